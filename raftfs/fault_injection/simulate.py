@@ -1,10 +1,10 @@
-"""``python -m raftfs.fault_injection.simulate``: run the simulator with many seeds, or with one seed and a trace.
+"""Command line of the simulator: run many seeds, or trace a single seed.
 
-python -m raftfs.fault_injection.simulate --seeds 1000            1000 fresh seeds; the first failure ends it, exit code
-1 python -m raftfs.fault_injection.simulate --seeds 1000 --jobs 4   in four processes python -m
-raftfs.fault_injection.simulate --seeds 100 --from 0    seeds 0 to 99 python -m raftfs.fault_injection.simulate --seeds
-100 --coverage  and how often each kind of fault came python -m raftfs.fault_injection.simulate --seed 7 --trace
-one seed, each event a line python -m raftfs.fault_injection.simulate --seeds 400 --from 0 --plant "votes are forgotten"
+Example arguments for ``python -m raftfs.fault_injection.simulate``:
+    --seeds 1000 --jobs 4     1000 random seeds in four processes; the first failure exits with code 1
+    --seeds 100 --from 0      seeds 0 to 99; add --coverage to count each kind of fault
+    --seed 7 --trace          one seed, with one line per event
+    --seeds 400 --from 0 --plant "votes are forgotten"
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from raftfs.fault_injection.simulation.coverage import table, total
 from raftfs.fault_injection.simulation.planted.catalog import PLANTS
 
 Outcome = tuple[Report | SimulationFailed, float]
-"""The result of one seed, and the CPU seconds that it took."""
+"""The result of one seed, and its CPU time in seconds."""
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Run the simulator, and return its exit code: 0 if all guarantees were kept."""
+    """Run the simulator and return the exit code: 0 if no guarantee was violated."""
     options = _parser().parse_args(arguments)
     if options.seed is not None:
         seeds = range(options.seed, options.seed + 1)
@@ -54,7 +54,7 @@ def main(arguments: list[str] | None = None) -> int:
 
 
 def _outcomes(seeds: range, options: argparse.Namespace) -> Iterator[Outcome]:
-    """Yield the outcomes in the order of the seeds."""
+    """Yield the outcomes in seed order, even if several processes run the seeds."""
     if options.jobs == 1:
         yield from (_outcome(seed, options.plant, trace=options.trace) for seed in seeds)
         return

@@ -1,7 +1,6 @@
-"""The model of a file store for the linearizability checker: which path has which value, and how each call changes
-that.
+"""The sequential specification of a file store, for the linearizability checker.
 
-A state is a frozenset of (path, value). A path that is not in it has no file. All directories exist.
+A state is a frozenset of (path, value) pairs, one for each existing file. All directories exist.
 """
 
 from __future__ import annotations
@@ -81,8 +80,8 @@ def parent(path: str) -> str:
 
 
 def without_unseen_values(history: Sequence[h.Operation]) -> list[h.Operation]:
-    """Return the history with the same value for all writes with an unknown outcome whose values appear in no answer
-    and no other call. This makes many states equal, and the check faster."""
+    """Return the history with one shared value for all writes whose outcome is unknown and whose value appears in no
+    result and no other call. This makes many states equal, which speeds up the check."""
     seen = {word.rpartition("=")[2] for one in history if one.result is not None for word in one.result.split(" ")}
     for one in history:
         seen.update(_asked_for(one.call))
@@ -95,7 +94,6 @@ def without_unseen_values(history: Sequence[h.Operation]) -> list[h.Operation]:
 
 
 def _asked_for(call: h.Call) -> Iterable[str]:
-    """Yield the values that a call expects to find."""
     match call:
         case h.Swap(_, expected):
             yield expected
@@ -106,11 +104,9 @@ def _asked_for(call: h.Call) -> Iterable[str]:
 
 
 def partitions(history: Sequence[h.Operation]) -> list[list[h.Operation]]:
-    """Split a history into parts that share no path. Each part can be checked alone, and the whole is linearizable if
-    each part is.
+    """Split a history into partitions that share no path. The history is linearizable if every partition is.
 
-    A rename joins its two paths, a transaction joins all its paths, and a list joins all paths directly below its
-    directory.
+    A rename or transaction connects all of its paths, and a listing connects all paths directly below its directory.
     """
     groups = _Groups()
     listed = {one.call.path for one in history if isinstance(one.call, h.Names)}
@@ -128,7 +124,7 @@ def partitions(history: Sequence[h.Operation]) -> list[list[h.Operation]]:
 
 
 def _touched(call: h.Call) -> Iterable[tuple[str, str]]:
-    """Yield the files and lists that a call reads or changes."""
+    """Yield a key for each file and each directory listing that a call reads or changes."""
     match call:
         case h.Names(path):
             yield ("list", path)
@@ -143,8 +139,6 @@ def _touched(call: h.Call) -> Iterable[tuple[str, str]]:
 
 
 class _Groups:
-    """Sets that are only ever joined (union-find)."""
-
     def __init__(self) -> None:
         self._parents: dict[tuple[str, str], tuple[str, str]] = {}
 

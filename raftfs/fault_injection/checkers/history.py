@@ -1,10 +1,8 @@
-"""The record of what clients asked a file store to do, when, and with what result: the input of the linearizability
-checker.
+"""A history of client operations with their times and results: the input of the linearizability checker.
 
-A history is a list of operations with times of the same clock. If a client never learned the outcome of an operation,
-it has no result and no end: it may have taken effect at any time after its begin, or never. A write that was refused
-without effect (``outcome: not_applied``) is left out, so that a later read of its value is an error. In a file, each
-line is one operation in JSON.
+All times come from the same clock. An operation whose outcome the client never learned has no result and no end: it may
+take effect at any time after it began, or never. A write that was rejected without effect (``outcome: not_applied``) is
+omitted, so a later read of its value is an error. History files hold one JSON operation per line.
 """
 
 from __future__ import annotations
@@ -16,11 +14,11 @@ from pathlib import Path
 import msgspec
 
 NEVER = math.inf
-"""The end of an operation with an unknown outcome."""
+"""The end time of an operation whose outcome is unknown."""
 
 
 class _Call(msgspec.Struct, frozen=True, tag_field="do"):
-    """The base of all calls. ``value`` stands for the bytes of one write, and no other write has the same."""
+    """The base class of all calls. A ``value`` stands for the bytes of one write and is unique to that write."""
 
 
 class Write(_Call, frozen=True, tag="write"):
@@ -31,14 +29,14 @@ class Write(_Call, frozen=True, tag="write"):
 
 
 class Create(_Call, frozen=True, tag="create"):
-    """Create a file if there is none at this path. Results: CREATED, EXISTS."""
+    """Create a file unless the path exists. Results: CREATED, EXISTS."""
 
     path: str
     value: str
 
 
 class Swap(_Call, frozen=True, tag="swap"):
-    """Compare and set: replace the file if it still has the value ``expected``. Results: REPLACED, MISMATCH."""
+    """Compare-and-swap: replace the file if it still has the value ``expected``. Results: REPLACED, MISMATCH."""
 
     path: str
     expected: str
@@ -52,8 +50,7 @@ class Delete(_Call, frozen=True, tag="delete"):
 
 
 class Rename(_Call, frozen=True, tag="rename"):
-    """Rename a file. It replaces another one only with ``replace``. Results: MOVED, MISSING (source), EXISTS
-    (target)."""
+    """Rename a file, overwriting the target only if ``replace``. Results: MOVED, MISSING (source), EXISTS (target)."""
 
     source: str
     target: str
@@ -67,14 +64,14 @@ class Read(_Call, frozen=True, tag="read"):
 
 
 class Names(_Call, frozen=True, tag="list"):
-    """List the files directly below a directory, in one page. Result: see :func:`listing`."""
+    """List the files directly below a directory, in one page. Result: see :func:`format_listing`."""
 
     path: str
 
 
 class Transaction(_Call, frozen=True, tag="transaction"):
-    """Make all changes of ``then`` together if each path in ``when`` has its value (None: no file). Results: DONE,
-    MISMATCH. The result is also MISMATCH if a change is impossible, such as removing a missing file."""
+    """Apply all changes in ``then`` atomically if each path in ``when`` has the given value (None: no file). Results:
+    DONE, or MISMATCH if a condition fails or a change is impossible, such as deleting a missing file."""
 
     when: tuple[tuple[str, str | None], ...]
     then: tuple[Write | Create | Swap | Delete | Rename, ...]
@@ -87,15 +84,15 @@ DELETED, MISSING, MOVED, DONE = "+deleted", "-missing", "+moved", "+done"
 
 
 def listing(found: Iterable[tuple[str, str]]) -> str:
-    """Return the result of a list that showed these (path, value) pairs."""
+    """Return the result string of a ``Names`` call that listed these (path, value) pairs."""
     return " ".join(f"{path}={value}" for path, value in sorted(found))
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """A call with its result and its times in seconds. With an unknown outcome, ``result`` is None and ``end`` is
-    NEVER.
+    """A call with its result and its start and end times in seconds.
 
-    ``revision`` is that in the answer, if there was one. ``client`` and ``note`` are only for people.
+    If the outcome is unknown, ``result`` is None and ``end`` is NEVER. ``revision`` is the revision in the response, if
+    any. ``client`` and ``note`` are only for display.
     """
 
     call: Call
@@ -112,7 +109,6 @@ class Operation(msgspec.Struct, frozen=True):
 
     @property
     def changed(self) -> bool:
-        """True if the client was told that it changed something."""
         return self.result is not None and self.result.startswith("+")
 
     def __str__(self) -> str:
@@ -123,7 +119,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 class _Line(msgspec.Struct):
-    """An operation in a file. JSON has no infinity, so NEVER is stored as null."""
+    """An operation as stored in a history file. JSON has no infinity, so NEVER is stored as null."""
 
     call: Call
     result: str | None
@@ -139,7 +135,7 @@ _decode = msgspec.json.Decoder(_Line).decode
 
 
 def save(history: Iterable[Operation], path: Path) -> None:
-    """Write a history to a file, in the order of its begins."""
+    """Write a history to a file, sorted by start time."""
     with path.open("wb") as file:
         for one in sorted(history, key=lambda operation: operation.begin):
             end = one.end if one.known else None
@@ -147,7 +143,7 @@ def save(history: Iterable[Operation], path: Path) -> None:
 
 
 def load(path: Path) -> list[Operation]:
-    """Read a history from a file. Raises msgspec.DecodeError for an invalid one."""
+    """Read a history from a file. Raise ``msgspec.DecodeError`` if the file is invalid."""
     return [_operation(_decode(line)) for line in path.read_bytes().splitlines()]
 
 

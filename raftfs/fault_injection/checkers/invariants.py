@@ -1,9 +1,8 @@
-"""Checks after each step of a test that the nodes keep the guarantees of Raft.
+"""Checks Raft's safety properties after each step of a test. The checks work with any implementation of Raft.
 
-The names are those in figure 3 of the Raft paper: election safety, log matching, leader completeness, state machine
-safety. Added to these is the promise to clients: every node applies an acknowledged command, exactly once, and after
-all commands that were acknowledged before it was proposed. The checks only use what they are given, so they fit any
-implementation of Raft.
+The properties are named as in figure 3 of the Raft paper: election safety, log matching, leader completeness and state
+machine safety. The guarantee to clients is checked too: every node applies an acknowledged command exactly once, and
+after all commands that were acknowledged before it was proposed.
 """
 
 from __future__ import annotations
@@ -12,11 +11,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 LogEntry = tuple[int, int, bytes]
-"""(index, term, bytes)"""
+"""(index, term, payload)"""
 
 
 class Violation(Exception):
-    """A guarantee was broken. ``rule`` is its name."""
+    """A guarantee was violated. ``rule`` is the name of the guarantee."""
 
     def __init__(self, rule: str, detail: str) -> None:
         super().__init__(f"{rule}: {detail}")
@@ -25,8 +24,7 @@ class Violation(Exception):
 
 @dataclass
 class Acknowledged:
-    """A command that was acknowledged to its client. The two numbers are the steps of the test in which it was proposed
-    and answered."""
+    """An acknowledged command, with the numbers of the test steps in which it was proposed and acknowledged."""
 
     command: bytes
     proposed_at: int
@@ -35,20 +33,19 @@ class Acknowledged:
 
 @dataclass
 class Checker:
-    """Receives all that happens in the cluster, and raises Violation as soon as a guarantee is broken."""
+    """Observes all nodes of a cluster, and raises ``Violation`` as soon as a guarantee is violated."""
 
     leaders: dict[int, str] = field(default_factory=dict)
     terms: dict[str, int] = field(default_factory=dict)
     entries: dict[tuple[int, int], tuple[bytes, int]] = field(default_factory=dict)
-    """(index, term) to the entry's bytes and the term of the entry before it. As these are equal on all nodes, so are
-    all entries up to this one."""
+    """Maps (index, term) to the entry's payload and the term of the previous entry. If these match on all nodes, then
+    by induction the logs match up to that index."""
     applied: dict[int, tuple[int, bytes, int]] = field(default_factory=dict)
-    """Index to the entry's term and bytes, and the lowest term of a node that applied it."""
+    """Maps an index to the entry's term and payload, and the lowest term in which any node applied the entry."""
     positions: dict[str, int] = field(default_factory=dict)
 
     def observe(self, name: str, *, term: int, leads: bool, log: Sequence[LogEntry]) -> None:
-        """Check the present term, role and log of a node. ``log`` may leave out a beginning that was observed
-        before."""
+        """Check a node's current term, role and log. ``log`` may omit a prefix that was observed before."""
         if term < self.terms.get(name, 0):
             raise Violation("terms never go back", f"{name} was in term {self.terms[name]}, and is in {term} now")
         self.terms[name] = term
@@ -90,12 +87,11 @@ class Checker:
             self.applied[index] = (term, data, node_term)
 
     def restarted(self, name: str, applied_index: int) -> None:
-        """Note that a node restarted with a state that includes all entries up to this index."""
+        """Record that a node restarted with a state that includes all entries up to ``applied_index``."""
         self.positions[name] = applied_index
 
     def finish(self, states: Mapping[str, Sequence[bytes]], acknowledged: Iterable[Acknowledged]) -> None:
-        """Check the end of a test, when all nodes are idle. ``states`` are the commands that each node has applied, in
-        order."""
+        """Run the final checks, once all nodes are idle. ``states`` lists each node's applied commands in order."""
         for name, commands in states.items():
             place: dict[bytes, int] = {}
             for at, command in enumerate(commands):

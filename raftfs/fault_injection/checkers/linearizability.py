@@ -1,19 +1,19 @@
-"""Checks that a history is linearizable: that there is an order of all operations in which each takes effect at one
-instant between its begin and its end, and each result follows from the operations before it.
+"""Checks that a history is linearizable: its operations can be ordered so that each takes effect at one instant between
+its start and its end, and each result follows from the preceding operations.
 
-The search is "just in time" (Lowe, "Testing for linearizability", 2017, after Wing and Gong, 1993). It goes through all
-begins and ends in the order of time, and keeps every possible *configuration*: a state, and the set of operations under
-way that have already taken effect in it. An operation must have taken effect when it ends. Only then does the search
-try orders of the operations under way. Equal configurations are merged, which makes the search fast.
+The search is just-in-time linearization (Lowe, "Testing for linearizability", 2017, after Wing and Gong, 1993). It
+processes all start and end events in time order and tracks every possible *configuration*: a state, and the set of
+pending operations that have already taken effect in it. An operation must have taken effect when it ends; only then
+does the search try orderings of the pending operations. Merging equal configurations makes the search fast.
 
-Three rules keep the set of configurations small, without changing the result:
+Three rules keep the set of configurations small without changing the verdict:
 
-- An operation under way takes effect at once if it changes nothing and would get its actual result. (Results must
-  therefore tell whether anything changed. That of a transaction which writes a file and removes it again does not.)
-- An operation with an unknown outcome never has to take effect. If two configurations have the same state and one used
-  only a part of the other's unknown operations, the other one is dropped.
-- Of several unknown operations with equal calls, the first to begin is used first. Unknown writes count as equal if no
-  answer shows their values.
+- A pending operation takes effect immediately if it changes nothing and would return its recorded result. A result must
+  therefore show whether anything changed, which rules out transactions that write a file and delete it again.
+- An operation with an unknown outcome never has to take effect. Of two configurations with the same state, the one that
+  used a superset of the other's unknown operations is dropped.
+- Of several unknown operations with equal calls, the earliest is used first. Unknown writes count as equal if their
+  values appear in no result.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from raftfs.fault_injection.checkers import file_model
 from raftfs.fault_injection.checkers.history import Operation
 
 CONFIGURATIONS_MAX: Final = 300_000
-"""The number of configurations that are examined for one part of a history before the search gives up."""
+"""The search gives up on a partition of a history after examining this many configurations."""
 
 _SHOWN_MAX: Final = 12
 
@@ -36,13 +36,13 @@ Step = Callable[[S, Any], tuple[S, str]]
 
 
 class Undecided(Exception):
-    """The search gave up, as too many operations are under way at once."""
+    """The search gave up because too many operations are concurrent."""
 
 
 @dataclass(frozen=True)
 class Violation:
-    """A result that no linearizable store gives: ``operation`` could not have its result in any order. ``states`` are
-    all possible states when it ended, and ``open`` are the operations that were under way."""
+    """A linearizability violation: no ordering explains the result of ``operation``. ``states`` are the possible states
+    when the operation ended, and ``pending`` are the other operations that were in progress."""
 
     operation: Operation
     states: list[str]
@@ -62,7 +62,7 @@ class Violation:
 
 @dataclass
 class Verdict:
-    """The result for a history. ``undecided`` counts the parts for which the search gave up."""
+    """The result of checking a history. ``undecided`` counts the partitions on which the search gave up."""
 
     violations: list[Violation] = field(default_factory=list)
     parts: int = 0
@@ -70,12 +70,12 @@ class Verdict:
 
     @property
     def linearizable(self) -> bool:
-        """True if an order was found for every part. An undecided part makes it False."""
+        """True if a valid ordering was found for every partition; False if any partition is undecided."""
         return not self.violations and not self.undecided
 
 
 def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATIONS_MAX) -> Verdict:
-    """Check a history of files; at its begin there are none. Each part is checked up to its first violation."""
+    """Check a history that starts with an empty store. Each partition is checked up to its first violation."""
     verdict = Verdict()
     for part in file_model.partitions(history):
         verdict.parts += 1
@@ -95,11 +95,10 @@ def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATI
 
 
 def revision_faults(history: Sequence[Operation]) -> list[str]:
-    """Check the revisions in the answers, over all files together. Returns descriptions of the errors.
+    """Check the revisions in all responses, across files, and return a description of each violation.
 
-    If an answer arrived before another request began, its revision must not be higher than that of the other answer. A
-    change must have a higher revision than all answers that arrived before it began, and no two changes may have the
-    same one.
+    A response must not have a lower revision than any response that arrived before its request started. A change must
+    have a strictly higher revision, and no two changes may share a revision.
     """
     complaints: list[str] = []
     told = [one for one in history if one.known and one.revision is not None]
@@ -127,7 +126,7 @@ def _revision(operation: Operation) -> int:
 def search(
     history: Sequence[Operation], step: Step[S], initial: S, *, configurations_max: int = CONFIGURATIONS_MAX
 ) -> Violation | None:
-    """Check a history whose effects ``step`` describes. Returns None if it is linearizable. Raises Undecided."""
+    """Check a history against the model ``step``. Return None if it is linearizable. May raise ``Undecided``."""
     run = _Search(history, step, initial, configurations_max)
     for is_end, operation in _events(history):
         if not is_end:
@@ -138,17 +137,18 @@ def search(
 
 
 def _events(history: Sequence[Operation]) -> list[tuple[bool, Operation]]:
-    """Return all begins and ends in the order of time. Operations that only touch at one instant count as
-    concurrent."""
+    """Return all start and end events in time order. Operations that meet at one instant count as concurrent."""
     ends = [(one.end, True, number) for number, one in enumerate(history) if one.known]
     begins = [(one.begin, False, number) for number, one in enumerate(history)]
     return [(is_end, history[number]) for _, is_end, number in sorted([*begins, *ends])]
 
 
 class _Search(Generic[S]):
-    """All possible configurations at one moment. A configuration is a state, the set of operations with a known result
-    that have taken effect, and the set of those with an unknown outcome. A set is an int with one bit for each
-    operation under way."""
+    """The search state: all possible configurations at one moment.
+
+    A configuration is a model state and two bit masks of the pending operations that have taken effect: one for
+    operations with a known result, and one for operations with an unknown outcome.
+    """
 
     def __init__(self, history: Sequence[Operation], step: Step[S], initial: S, configurations_max: int) -> None:
         self._history, self._step = history, step
@@ -170,9 +170,7 @@ class _Search(Generic[S]):
         ended, seen = _Configurations[S](), _Configurations[S]()
         work = deque(self._settle(*one) for one in self._now)
         while work:
-            state, known, unknown = (
-                work.popleft()
-            )  # those with the fewest unknown operations first, as they make others unnecessary
+            state, known, unknown = work.popleft()  # fewest unknown operations first: these subsume others
             if known & bit:
                 ended.add(state, known & ~bit, unknown)
                 continue
@@ -190,7 +188,7 @@ class _Search(Generic[S]):
         return True
 
     def _next(self, state: S, known: int, unknown: int) -> list[tuple[S, int, int]]:
-        """Return all configurations after one more operation that changes the state."""
+        """Return all configurations that result from applying one more state-changing operation."""
         found = []
         tried = set()
         for bit, operation in self._open.items():
@@ -208,7 +206,7 @@ class _Search(Generic[S]):
         return found
 
     def _settle(self, state: S, known: int, unknown: int) -> tuple[S, int, int]:
-        """Let all operations take effect that change nothing and get their actual result."""
+        """Apply every pending operation that changes nothing and would return its recorded result."""
         for bit, operation in self._open.items():
             if operation.result is not None and not known & bit:
                 after, told = self._step(state, operation.call)
@@ -229,13 +227,13 @@ def _show(state: object) -> str:
 
 
 class _Configurations(Generic[S]):
-    """A set of configurations. Of those that only differ in their unknown operations, it keeps the minimal ones."""
+    """A set of configurations. Among those that differ only in their unknown operations, it keeps the minimal ones."""
 
     def __init__(self) -> None:
         self._least: dict[tuple[S, int], list[int]] = {}
 
     def add(self, state: S, known: int, unknown: int) -> bool:
-        """Add a configuration. Return False if an existing one makes it unnecessary."""
+        """Add a configuration. Return False if an existing configuration subsumes it."""
         there = self._least.setdefault((state, known), [])
         if any(used & unknown == used for used in there):
             return False

@@ -1,6 +1,5 @@
-"""Several nodes in one process, without Raft: real HTTP servers on loopback with real services, states and chunks, on
-the in-memory log of :mod:`raftfs.fault_injection.in_memory.fakes`. For tests of the API, the frontend and the
-client."""
+"""Several nodes in one process, for tests of the API, the frontend and the client. HTTP servers, services, state
+machines and chunk stores are real; the in-memory log of :mod:`raftfs.fault_injection.in_memory.fakes` replaces Raft."""
 
 from __future__ import annotations
 
@@ -26,7 +25,7 @@ from raftfs.testing.ports import free_ports
 
 
 class InProcessNode:
-    """One node, with ``service`` behind an HTTP server at ``url``. ``stop`` makes it unreachable at once."""
+    """A node whose ``service`` is served over HTTP at ``url``. ``stop`` makes it unreachable immediately."""
 
     def __init__(self, config: NodeSettings, log: FakeLog, machine: StateMachine) -> None:
         self.id, self.url = config.id, config.me.url
@@ -65,8 +64,8 @@ class InProcessNode:
 
 
 class InProcessCluster:
-    """A cluster for ``async with``. The first node leads until a test calls ``cluster.log.lead(id)``; None stands for
-    no leader. ``version``: the active data format."""
+    """A cluster of in-process nodes, for use with ``async with``. ``version`` is the active data format. The first node
+    is the leader until a test calls ``cluster.log.set_leader``."""
 
     def __init__(
         self, path: Path, *, nodes: int = 3, deadline_s: float = 5.0, auth: AuthConfig | None = None,

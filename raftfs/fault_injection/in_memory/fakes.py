@@ -1,9 +1,8 @@
 """In-memory consensus, transport and clock, for tests of the service layer.
 
-A ``FakeLog`` is the replicated log of all members in this process. Each member applies its commands with a real state
-machine. A ``FakeNetwork`` connects the members. Both can fail as the real ones do: members can be stopped or cut off,
-requests can hang, and answers can get lost. Nothing is durable, and there are no elections: the test chooses the
-leader.
+``FakeLog`` is the replicated log of all members, each of which applies its commands to a real state machine.
+``FakeNetwork`` connects the members. Members can be stopped or partitioned, requests can hang, and responses can be
+lost. Nothing is durable, and there are no elections: the test chooses the leader.
 """
 
 from __future__ import annotations
@@ -29,8 +28,6 @@ T = TypeVar("T")
 
 
 class ManualClock:
-    """A clock that only moves when a test moves it."""
-
     def __init__(self, wall_ms: int = 1_700_000_000_000) -> None:
         self._wall_ms = wall_ms
         self._monotonic_s = 1000.0
@@ -49,14 +46,14 @@ class ManualClock:
         self._wall_ms += round(seconds * 1000)
 
     def set_wall(self, later_ms: int) -> None:
-        """Move the wall clock by ``later_ms``. A moment passes, too, after which a leader looks at the clocks again."""
+        """Step the wall clock by ``offset_ms``. Also advance time briefly, so that the leader rereads the clocks."""
         self.advance(0.02)
         self._wall_ms += later_ms
 
 
 class WatchedKernel(Kernel):
-    """The real system calls, for ``raftfs.disk.fsync.simulated``. Before each, ``look(what, path)`` is called with
-    "data", "directory" or "replace", and finds the disk as a power cut at this moment would leave it."""
+    """Real system calls with a hook, for ``raftfs.disk.fsync.simulated``. Before each call, ``on_call(kind, path)``
+    runs with the kind "data", "directory" or "replace", and sees the disk as a power cut would leave it."""
 
     def __init__(self, look: Callable[[str, Path], object]) -> None:
         self._look = look
@@ -75,7 +72,7 @@ class WatchedKernel(Kernel):
 
 
 class FakeVolume(Volume):
-    """A disk in memory for ``raftfs.disk.space``. Tests set ``free_bytes`` to the space that other programs leave."""
+    """An in-memory volume for ``raftfs.disk.space``. Tests set ``free_bytes`` to simulate other disk usage."""
 
     def __init__(self, free_bytes: int = 2**40, total_bytes: int = 2**40) -> None:
         self.free_bytes, self.total_bytes, self._held = free_bytes, total_bytes, 0
@@ -96,13 +93,11 @@ class FakeVolume(Volume):
 
 
 class FakeNetwork:
-    """The connections between the members. Members in ``down`` cannot talk to any other, and pairs in ``cut`` not to
-    each other.
+    """The network between the members. Members in ``down`` are unreachable, and pairs in ``cut`` are partitioned.
 
-    ``block(peer, kind)`` makes requests of a kind hang at ``peer`` until ``unblock``. With ``done=True`` the peer
-    processes them, and only its answers hang. ``lie(peer)`` makes its answers wrong. ``in_flight`` and
-    ``most_in_flight`` count the bytes on their way to each peer. ``requests`` and ``done`` count the requests that were
-    sent and processed, by (peer, kind).
+    ``block(peer, kind)`` makes requests of one kind hang at ``peer`` until ``unblock``. With ``done=True`` the peer
+    processes the requests, and only its responses hang. ``in_flight`` and ``peak_in_flight`` count the request bytes
+    per peer. ``requests`` and ``processed`` count the requests by (peer, kind).
     """
 
     def __init__(self, members: Sequence[str]) -> None:
@@ -163,8 +158,6 @@ class FakeNetwork:
 
 
 class FakeTransport:
-    """The transport of one member."""
-
     def __init__(self, network: FakeNetwork, me: str) -> None:
         self._network, self._me = network, me
 
@@ -188,11 +181,11 @@ class FakeTransport:
 
 
 class FakeLog:
-    """The replicated log. An entry is committed at once if the leader has a majority, and applied on every member that
-    the leader reaches.
+    """An in-memory replicated log. If the leader has a majority, an entry is committed immediately and applied on every
+    member that the leader can reach.
 
-    Members in ``slow`` are connected but receive no entries. The next ``forget_answers`` proposals are applied, but
-    reported as unknown.
+    Members in ``slow`` are connected but receive no entries. The next ``responses_to_drop`` proposals are applied but
+    reported as having an unknown outcome.
     """
 
     def __init__(
@@ -206,10 +199,10 @@ class FakeLog:
         self.forget_answers = 0
         self.slow: set[str] = set()
         self.configuration = configuration or Configuration.of(network.members)
-        self.change_s = 0.0  # time limit of the last change of the members
+        self.change_s = 0.0
 
     def lead(self, leader: str | None) -> None:
-        """Make another member the leader; None for none."""
+        """Start a new term with this leader, or without a leader if it is None."""
         self.leader, self.term = leader, self.term + 1
 
     def append(self, leader: str, command: bytes) -> Result:
@@ -237,7 +230,7 @@ class FakeLog:
 
 
 class FakeConsensus:
-    """One member's interface to the log."""
+    """One member's view of a ``FakeLog``."""
 
     def __init__(self, log: FakeLog, me: str, clock: Clock) -> None:
         self._log, self._me, self._clock = log, me, clock
@@ -248,7 +241,7 @@ class FakeConsensus:
         self.clocks = Clocks(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
     async def propose(self, command: bytes, *, timeout_s: float) -> Result:
-        # No await before the append: commands enter the log in the order of the calls.
+        # Do not await before the append: commands must enter the log in call order.
         if not self.is_leader:
             raise NotLeader(f"{self._me} is not the leader", outcome="not_applied")
         self._require_majority()
@@ -310,15 +303,14 @@ class FakeConsensus:
         return self._log.leader != self._me
 
     def retain_log(self, index: int | None) -> None:
-        """Only note the index, as the log in memory is never shortened."""
+        """Only record the index: the in-memory log is never compacted."""
         self.retained_index = index
 
     def shorten_log(self, segment_bytes: int) -> None:
-        """Does nothing, as the log is in memory."""
+        """Do nothing: the in-memory log has no segments."""
 
     @property
     def log_files(self) -> list[tuple[Path, int | None]]:
-        """Empty, as the log is in memory."""
         return []
 
     def discard_log(self, path: Path) -> None:

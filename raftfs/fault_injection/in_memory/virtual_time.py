@@ -1,10 +1,8 @@
-"""Virtual time and a virtual network, with which a test can lead a cluster in one process through any schedule, and
-repeat it exactly.
+"""A virtual clock and network, with which a test drives an in-process Raft cluster through any schedule, repeatably.
 
-Both work with any implementation of Raft. Nodes pass their messages to :class:`Network`, which delivers them when the
-test says so. Their time comes from :class:`Clock`. Links behave like TCP connections: messages arrive in order and none
-is lost until the connection breaks, which loses all messages in flight. A test can also delay a link, or duplicate a
-message; TCP never does that, but an attacker on the path can.
+Both work with any implementation of Raft. The network delivers messages only when the test asks it to. Links behave
+like TCP connections: messages arrive in order, and none is lost until the connection breaks, which drops all messages
+in flight. A test can also delay a link, or duplicate a message as an on-path attacker could.
 """
 
 from __future__ import annotations
@@ -15,12 +13,11 @@ from typing import Final, Generic, TypeVar
 
 Message = TypeVar("Message")
 
-DELIVERIES_MAX: Final = 1_000_000  # a drain that delivers more has found an endless exchange of messages
+DELIVERIES_MAX: Final = 1_000_000  # more deliveries in one drain indicate an endless exchange of messages
 
 
 class Clock:
-    """A clock that moves only when a test moves it. Each reading also adds ``step_s``, so that loops which wait for a
-    time come to an end."""
+    """A manually advanced clock. Each read also adds ``step_s``, so that busy-wait loops terminate."""
 
     def __init__(self, start_s: float = 1000.0, step_s: float = 1e-6) -> None:
         self.now_s = start_s
@@ -34,8 +31,7 @@ class Clock:
         return self.now_s
 
     def stall(self, reading: int, seconds: float) -> None:
-        """Let ``seconds`` pass just before a later reading, as if the process had stood still; 1 is the next
-        reading."""
+        """Skip ``seconds`` just before the nth read from now (1 is the next), as if the process had stalled."""
         self._stall = (reading, seconds)
 
     def advance(self, seconds: float) -> None:
@@ -43,10 +39,10 @@ class Clock:
 
 
 class Network(Generic[Message]):
-    """Links between named nodes, one for each direction, which deliver messages in order.
+    """Directed links between named nodes, each of which delivers messages in order.
 
-    ``deliver(source, target, message)`` passes a message to its target. ``announce(node, peer, up)`` tells a node that
-    its connection to a peer was made or broken. Two nodes may be connected in only one direction.
+    ``deliver(source, target, message)`` passes a message to its target. ``on_link_change(node, peer, up)`` notifies a
+    node that its connection to a peer was established or broken. Two nodes may be connected in only one direction.
     """
 
     def __init__(
@@ -68,12 +64,11 @@ class Network(Generic[Message]):
         return (source, target) in self._up
 
     def connect(self, a: str, b: str) -> None:
-        """Connect two nodes in both directions, and tell them. A link that is up stays as it is."""
+        """Connect two nodes in both directions and notify them. Links that are already up are unchanged."""
         for link in ((a, b), (b, a)):
             self.connect_one(*link)
 
     def connect_one(self, source: str, target: str) -> None:
-        """Connect one direction, and tell the sender."""
         if (source, target) not in self._up:
             self._up.add((source, target))
             self._announce(source, target, True)
@@ -83,7 +78,7 @@ class Network(Generic[Message]):
             self.connect_one(*link)
 
     def reset(self, a: str, b: str) -> None:
-        """Break the connection of two nodes, and tell them. Messages in flight are lost in both directions."""
+        """Break the connection between two nodes and notify them. Messages in flight are lost in both directions."""
         broken = [link for link in ((a, b), (b, a)) if link in self._up]
         for link in broken:
             self._up.discard(link)
@@ -92,10 +87,10 @@ class Network(Generic[Message]):
             self._announce(source, target, False)
 
     def reset_one(self, source: str, target: str, *, late: bool = False) -> None:
-        """Break one direction, and tell the sender.
+        """Break the link in one direction and notify the sender.
 
-        With ``late``, messages in flight may still arrive, even after those that are sent on the next connection: the
-        receiver then has two sockets, and may read them in any order.
+        With ``late``, messages in flight may still arrive, even after messages sent on the next connection: the
+        receiver then has two sockets and may read them in any order.
         """
         if (source, target) in self._up:
             self._up.discard((source, target))
@@ -105,30 +100,29 @@ class Network(Generic[Message]):
             self._announce(source, target, False)
 
     def isolate(self, name: str) -> None:
-        """Break all connections of a node."""
         for other in self.names:
             if other != name:
                 self.reset(name, other)
 
     def forget(self, name: str) -> None:
-        """Drop all late messages to a node, whose process has ended."""
+        """Drop all late messages to a node whose process has exited."""
         for source, target in self.links:
             if target == name:
                 self._late[source, target].clear()
 
     def send(self, source: str, target: str, message: Message) -> bool:
-        """Put a message on a link. Return False if the link is down; then the message is lost."""
+        """Queue a message on a link. If the link is down, drop the message and return False."""
         if not self.connected(source, target):
             return False
         self._queues[source, target].append(message)
         return True
 
     def block(self, source: str, target: str) -> None:
-        """Delay all messages on a link, in one direction, until :meth:`unblock`."""
+        """Hold back all messages from ``source`` to ``target`` until :meth:`unblock`."""
         self._blocked.add((source, target))
 
     def block_all(self, name: str) -> None:
-        """Delay all messages from and to a node."""
+        """Hold back all messages from and to a node."""
         for other in self.names:
             if other != name:
                 self.block(name, other)
@@ -141,15 +135,15 @@ class Network(Generic[Message]):
         self._blocked.clear()
 
     def in_flight(self, source: str, target: str) -> list[Message]:
-        """Return the messages on a link, oldest first."""
+        """Return the messages queued on a link, oldest first."""
         return list(self._queues[source, target])
 
     def busy(self) -> list[tuple[str, str]]:
-        """Return the links with messages that are not blocked, in a fixed order."""
+        """Return the unblocked links that have queued messages, in a fixed order."""
         return [link for link, queue in self._queues.items() if queue and link not in self._blocked]
 
     def deliver(self, source: str, target: str, count: int = 1) -> int:
-        """Deliver the oldest messages of a link, blocked or not. Return their number."""
+        """Deliver up to ``count`` of a link's oldest messages, even if it is blocked. Return the number delivered."""
         done = 0
         while done < count and self._queues[source, target]:
             self._deliver(source, target, self._queues[source, target].popleft())
@@ -157,21 +151,19 @@ class Network(Generic[Message]):
         return done
 
     def late(self) -> list[tuple[str, str]]:
-        """Return the links with messages left from a broken connection."""
         return [link for link, queue in self._late.items() if queue]
 
     def deliver_late(self, source: str, target: str) -> None:
-        """Deliver the oldest message left from a broken connection."""
+        """Deliver the oldest message that is left over from a broken connection."""
         self._deliver(source, target, self._late[source, target].popleft())
 
     def duplicate(self, source: str, target: str, position: int = 0) -> None:
-        """Put a copy of a message in flight at the end of its link."""
+        """Append a copy of an in-flight message to the queue of its link."""
         queue = self._queues[source, target]
         queue.append(queue[position])
 
     def drain(self) -> int:
-        """Deliver one message of each link in turn until all links that are not blocked are empty. Return the number of
-        messages."""
+        """Deliver messages round-robin until all unblocked links are empty. Return the number delivered."""
         done = 0
         while links := self.busy():
             for source, target in links:

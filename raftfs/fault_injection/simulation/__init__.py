@@ -1,12 +1,8 @@
-"""The deterministic simulator: it runs a whole cluster from a seed, and returns a report, or raises an error with the
-broken guarantee and the seed that repeats it.
+"""The deterministic simulator. It runs the real code of a whole cluster in one process, on a simulated ``environment``,
+with ``workloads``, ``faults`` and ``checks`` that are driven by one seed. Start reading at ``simulation``.
 
-The real code of a node (Raft, elections, reads, proposals, journal, state machine, services, the client's retries) runs
-in one process, with virtual time (``loop``), a simulated network (``network``) and simulated disks (``disk``).
-``faults`` causes failures, ``client`` reads and writes, and ``judge`` checks all nodes after each step.
-
-Nothing in the simulation may use the real clock, the real source of random numbers, or the order of a set: the same
-seed must give exactly the same events in any process.
+Simulated code must never use the real clock, real randomness or the iteration order of a set: a seed must produce
+exactly the same events in any process.
 """
 
 from raftfs.fault_injection.simulation.simulation import Plant, Report, Simulation, SimulationFailed

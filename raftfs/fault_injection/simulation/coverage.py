@@ -1,4 +1,4 @@
-"""The kinds of events in the simulation. ``Report.seen`` counts them, so that one can check that all of them happen."""
+"""The kinds of simulated events. ``Report.seen`` counts them, so that a test can check that every kind occurs."""
 
 from __future__ import annotations
 
@@ -77,11 +77,10 @@ KINDS: Final = {
     "at rest: deliver an old answer": "without other faults: an old acknowledgement reaches a leader",
     "at rest: removed members are quiet": "without other faults: removed members still run",
 }
-"""Each kind of event with its description."""
 
 
 def total(reports: Iterable[Report]) -> Counter[str]:
-    """Return how often each kind happened in all reports together, 0 for those that never did."""
+    """Return how often each kind of event occurred in all reports, including zero counts."""
     seen: Counter[str] = Counter(dict.fromkeys(KINDS, 0))
     for report in reports:
         seen.update(report.seen)
@@ -89,5 +88,4 @@ def total(reports: Iterable[Report]) -> Counter[str]:
 
 
 def table(seen: Counter[str]) -> str:
-    """Return a text with one line for each kind."""
     return "\n".join(f"{seen[kind]:8d}  {kind:46s} {what}" for kind, what in KINDS.items())

@@ -1,4 +1,4 @@
-"""One simulation: a cluster with its clients and faults, in phases, with the judge's checks at the end."""
+"""One simulation run: build a cluster with clients, inject faults, let the cluster recover, and check the results."""
 
 from __future__ import annotations
 
@@ -53,39 +53,38 @@ from raftfs.server.state import StateMachine
 from raftfs.settings import MemberConfig, NodeSettings, RaftTimes
 
 _SAFETY_S: Final = (1.5, 3.5)
-_LONGER: Final = 2.0  # factor for the length of seeds with changes of the members, or large files
-_BACKFILL_S: Final = 0.2  # short, as a new member only votes after it has looked for chunks
+_LONGER: Final = 2.0  # lengthens the fault phase of seeds with membership changes or large files
+_BACKFILL_S: Final = 0.2  # short, because a new member votes only after a backfill pass
 _LIVE_S_MAX: Final = 20.0
-_EARLY: Final = 0.25  # share of the seeds in which the faults begin before the cluster is formed
-_CHANGES: Final = 0.25  # share of the seeds in which the members change
-_PRUNES: Final = 0.2  # share of the seeds in which history is pruned all the time
-_ERASES: Final = 0.5  # share of these seeds in which the members also wipe what was deleted
+_EARLY: Final = 0.25  # share of seeds whose faults start before the cluster has formed
+_CHANGES: Final = 0.25  # share of seeds with membership changes
+_PRUNES: Final = 0.2  # share of seeds that prune history continuously
+_ERASES: Final = 0.5  # share of pruning seeds that also erase the deleted data
 _PRUNING_S: Final = 0.3
-_WIPING_GRACE_S: Final = 2.0  # members wipe several times in a grace period
-_COLLECT_S: Final = 0.5  # for chunks; each collection looks into 256 folders
-_COMPOSES: Final = 0.25  # share of the seeds in which files are composed from others
-_LOCKS: Final = 0.25  # share of the seeds in which mounts take turns at a lock
-_FORGETS: Final = 0.25  # share of the other seeds in which versions are deleted from history
-_UPLOADS: Final = 0.2  # share of the seeds with large files
-_PLACES: Final = 0.5  # share of those in which large files are on some of the members
-_ROLLBACKS: Final = 0.25  # share of the seeds with fixed members and full replicas in which disks are rolled back
-_CHUNKS_LOOK_S: Final = 0.03  # how often the judge looks at all chunks
-_GRACE_S: Final = (0.5, 1.5)  # for chunks that nothing refers to; short, as a seed takes some seconds
-_EXPIRY_S: Final = 3.0  # of uploads that no client continues
-_RESTS: Final = 0.4  # share of the seeds that end with a single fault
-_FILLS: Final = 0.1  # share of the seeds with fixed members and no large files that end with full disks instead
+_WIPING_GRACE_S: Final = 2.0  # members wipe several times per grace period
+_COLLECT_S: Final = 0.5  # each collection scans 256 directories
+_COMPOSES: Final = 0.25
+_LOCKS: Final = 0.25
+_FORGETS: Final = 0.25  # share of non-pruning seeds that delete versions from history
+_UPLOADS: Final = 0.2
+_PLACES: Final = 0.5  # share of large-file seeds that use a placement table
+_ROLLBACKS: Final = 0.25  # among seeds with fixed membership and full replication
+_CHUNKS_LOOK_S: Final = 0.03
+_GRACE_S: Final = (0.5, 1.5)  # short, because a run lasts only a few simulated seconds
+_EXPIRY_S: Final = 3.0
+_RESTS: Final = 0.4  # share of seeds that end with a single-fault scenario
+_FILLS: Final = 0.1  # among seeds with fixed membership and no large files
 _TIMES: Final = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)
 _LOG_SIZES: Final = (LogSizes(768, 2), LogSizes(2048, 2), LogSizes(64 * 1024, 4))
 _TAIL_BYTES: Final = 2048
 _APPEND_BYTES: Final = (100, 600, 2**20)
-"""Limits for the entries in one message. They are so low that a leader often needs several messages, as with large
-entries."""
+"""Limits on the entry bytes per message. Low limits make a leader send several messages, as large entries would."""
 _CONVERGED_S_MAX: Final = 300.0
 
 
 @dataclass(frozen=True)
 class Report:
-    """The result of a run. ``trace_hash`` is equal for two runs of the same seed with the same code."""
+    """The result of a run. Two runs of the same seed and code have the same ``trace_hash``."""
 
     seed: int
     nodes: int
@@ -96,12 +95,11 @@ class Report:
     elections: int
     trace_hash: str
     seen: dict[str, int]
-    """How often each kind of event happened (``KINDS`` of ``coverage``)."""
+    """How often each kind of event occurred (see ``coverage.EVENT_KINDS``)."""
 
 
 class SimulationFailed(AssertionError):
-    """A guarantee was broken in a run, which ``seed`` repeats. ``rule`` is the name of the guarantee, and ``plant``
-    that of a planted fault."""
+    """A run violated the guarantee ``rule``. ``seed`` reproduces the run, and ``plant`` names any planted bug."""
 
     def __init__(self, seed: int, rule: str, detail: str, plant: str | None = None) -> None:
         super().__init__(seed, rule, detail, plant)
@@ -115,21 +113,17 @@ class SimulationFailed(AssertionError):
 
 @dataclass(frozen=True)
 class Plant:
-    """A fault that is planted in the code, and the conditions under which it shows.
+    """A bug to plant in the code, and the scenario that exposes it.
 
-    The fault is in ``parts`` of the consensus, in the ``roster``, in the ``store`` of chunks, or in a change that
-    ``machine`` makes to each state machine, and ``service`` to each node's service. Or syncs of files with the suffix
-    ``forgets``, or of names for which ``forgets_names`` returns True, do nothing. Or clients send no idempotency keys
-    (``keys``).
+    The bug replaces the consensus ``components``, the ``roster`` or the chunk ``store``; or ``machine`` and ``service``
+    patch each node's state machine and service; or syncs skip the files with the suffix ``forgets`` or the names that
+    ``forgets_names`` selects; or clients omit their ``idempotency_keys``.
 
-    The conditions are: ``harm``, the kinds of faults that happen (methods of ``Nemesis``); ``trial``, the single fault
-    at the end (a method of ``Rest``); ``slow``, factors for slow disks; ``append_bytes``, the limit for entries in one
-    message; ``changes``, the kinds of changes of the members (methods of ``Operator``); the number of ``nodes``;
-    ``composes``, whether files are composed; ``forgets_versions``, whether versions are deleted from history;
-    ``locks``, whether mounts take turns at a lock; ``rollbacks``, whether disks are replaced by older images;
-    ``uploads``, whether there are large files, whose unneeded chunks have a grace period of ``grace_s``;
-    ``places``, whether these chunks are on some of the members, ``loses_chunks``, whether single ones disappear;
-    ``script``, a schedule at the end (a method of ``TrimScripts``); and ``fills_disks``, whether ``FullDisks`` runs.
+    The other fields define the scenario. ``harm`` names the fault kinds (methods of ``FaultScheduler``), ``changes``
+    the membership changes (methods of ``MembershipOperator``), and ``single_fault`` and ``script`` the final scenario
+    (of ``SingleFaultScenarios`` and ``EvictionScenarios``). ``slow`` lists disk slowdown factors, ``append_bytes``
+    limits the entry bytes per message, and ``grace_s`` is the grace period of unreferenced chunks. The flags enable
+    workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``rollbacks`` disk rollbacks.
     """
 
     parts: Components = field(default_factory=Components)
@@ -159,10 +153,10 @@ class Plant:
 
 
 class Simulation:
-    """A whole cluster in this process, with virtual time, network and disks, in which ``seed`` decides everything.
+    """A whole cluster in this process, with virtual time, network and disks. ``seed`` determines every event.
 
-    ``run`` returns a Report or raises SimulationFailed. Only one simulation can run in a process at a time, as it
-    replaces the process's clock for the consensus, and its fsync. ``trace`` is a file that gets a line for each event.
+    ``run`` returns a ``Report`` or raises ``SimulationFailed``. Only one simulation can run per process at a time,
+    because it replaces the consensus clock and fsync globally. ``trace`` is a file that receives one line per event.
     """
 
     def __init__(
@@ -229,8 +223,6 @@ class Simulation:
             return SimulationFailed(self.seed, "the code does not raise", f"{type(error).__name__}: {error}")
         return error
 
-    # --- building ------------------------------------------------------------------------------------------------
-
     def _random(self) -> random.Random:
         return random.Random(self._rng.random())
 
@@ -295,7 +287,6 @@ class Simulation:
             )  # fmt: skip
 
     def _settings(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeSettings:
-        """Return the configuration of a node."""
         settings = NodeSettings(
             id=name,
             cluster_id="simulated",
@@ -329,8 +320,6 @@ class Simulation:
             )
             for name, kind in kinds
         ]  # fmt: skip
-
-    # --- phases --------------------------------------------------------------------------------------------------
 
     async def _phases(self) -> None:
         for node in self._nodes.values():
@@ -391,7 +380,7 @@ class Simulation:
         for node in serving:
             for damage in node.service.reader.verify_contents(0)[2]:
                 self._judge.node_failed(node.name, damage)
-            for what, _ in node.service.repair.damages():  # no simulated fault may damage a pack
+            for what, _ in node.service.repair.damages():  # no simulated fault may corrupt a pack
                 self._judge.node_failed(node.name, CorruptData(what))
         self._judge.walls.check_state(serving[0].service.reader.clock_ms(), written_s)
         for node in self._nodes.values():
@@ -399,7 +388,7 @@ class Simulation:
         await self._finish(serving)
 
     async def _finish(self, serving: Sequence[Node]) -> None:
-        """Run one of the schedules that need a cluster without other faults."""
+        """Run one of the scenarios that need an otherwise fault-free cluster."""
         if self._operator is not None:
             await self._rest.stay_quiet(serving)
         elif self._fills_disks:
@@ -409,7 +398,7 @@ class Simulation:
             await self._rest.run(self._plant.trial)
 
     async def _settle_members(self, operator: Operator) -> Configuration:
-        """Wait until all members vote. Meanwhile, others get what a member holds whose disk was lost."""
+        """Wait until all members are voters. Meanwhile, reassign the slots of any member that lost its disk."""
         if self._placer is None:
             return await operator.finish()
         sparing = asyncio.ensure_future(self._placer.spare(lambda: operator.emptied))
@@ -419,17 +408,17 @@ class Simulation:
             sparing.cancel()
 
     async def _become_live(self) -> None:
-        """Check that a write succeeds soon after the end of the faults."""
+        """Check that a write succeeds soon after the faults end."""
         ends_s = self._loop.now_s + _LIVE_S_MAX
         while self._loop.now_s < ends_s:
-            self._nemesis.heal()  # the late end of a fault may have caused another one
+            self._nemesis.heal()  # the delayed end of one fault may have caused another
             if await self._clients[0].write("/live", timeout_s=2.0) and all(node.up for node in self._nodes.values()):
                 return
         raise Violation("liveness", f"no write succeeded in {_LIVE_S_MAX:g} s after the faults had stopped")
 
     async def _converge(self, nodes: Sequence[Node]) -> None:
-        """Check that all nodes reach the same applied index. A node that is far behind may need long, as little can be
-        in flight at a time, but it must make progress."""
+        """Check that all nodes reach the same applied index. A lagging node may take long, because the flow control
+        window is small, but it must keep making progress."""
         lowest, ends_s, last_s = -1, self._loop.now_s + _LIVE_S_MAX, self._loop.now_s + _CONVERGED_S_MAX
         while self._loop.now_s < min(ends_s, last_s):
             await asyncio.sleep(0.2)
@@ -445,8 +434,7 @@ class Simulation:
         self._loop.call_later(_CHUNKS_LOOK_S, self._watch_chunks)
 
     async def _settle_chunks(self, nodes: Sequence[Node]) -> None:
-        """Check that every member soon has exactly the chunks that are needed, and all large files as they should
-        be."""
+        """Check that every member soon stores exactly its assigned chunks, and reads all large files correctly."""
         ends_s = self._loop.now_s + _LIVE_S_MAX
         while (wrong := self._judge.chunks.astray(nodes)) is not None:
             if self._loop.now_s > ends_s:
@@ -456,8 +444,6 @@ class Simulation:
                     await node.call(_scrub)
             await asyncio.sleep(_COLLECT_S)
         await read_back(self._judge.large, nodes)
-
-    # --- trace and report ----------------------------------------------------------------------------------------
 
     def _fail(self, error: BaseException) -> None:
         if self._loop.failure is None:
@@ -484,13 +470,12 @@ class Simulation:
 
 
 async def _scrub(service: Service) -> None:
-    """Let a node look for damaged and missing chunks now."""
     service.scrub.now()
 
 
 def _on_simulated_disks(parts: Components) -> Components:
-    """Return the parts with a journal on a simulated disk, and with little of the log in memory. A journal with a
-    planted fault stays."""
+    """Return the components with a journal that uses the simulated disk and caches little of the log in memory. A
+    journal class with a planted bug is kept."""
     original = parts.journal
 
     def journal(directory: Path, **options: Any) -> Journal:
@@ -511,8 +496,8 @@ def _virtual_loop() -> Iterator[VirtualLoop]:
 
 @contextmanager
 def _abandoning_generators() -> Iterator[None]:
-    """Keep Python from reporting an asynchronous generator that was waiting when its process died: it counts as
-    running, and cannot be closed."""
+    """Suppress Python's report about an async generator that was suspended when its process died. Such a generator
+    counts as running and cannot be closed."""
     report = sys.unraisablehook
 
     def unless_abandoned(error: Any) -> None:
@@ -528,8 +513,8 @@ def _abandoning_generators() -> Iterator[None]:
 
 @contextmanager
 def _without_collections() -> Iterator[None]:
-    """Pause the garbage collector. It would cost time, and end abandoned generators at moments that no seed decides.
-    The final collection skips objects from before."""
+    """Disable Python's garbage collector, which would cost time and finalize abandoned generators at moments that the
+    seed does not control. The final collection skips objects that existed before."""
     before = gc.isenabled()
     gc.disable()
     gc.freeze()
@@ -544,8 +529,7 @@ def _without_collections() -> Iterator[None]:
 
 @contextmanager
 def _memory_directory() -> Iterator[str]:
-    """Yield a directory in memory, if the system has one, where fsync costs nothing. Power losses are simulated
-    anyway."""
+    """Yield a temporary directory, in memory if possible, where fsync is free. Power losses are simulated anyway."""
     memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="raftfs-simulation-", dir=memory, ignore_cleanup_errors=True) as directory:
         yield directory
@@ -562,5 +546,5 @@ def _quiet() -> Iterator[None]:
 
 
 def run_seeds(seeds: Sequence[int], *, plant: Plant | None = None) -> list[Report]:
-    """Run each seed in turn. Raises SimulationFailed at the first one that fails."""
+    """Run the seeds in order, and raise ``SimulationFailed`` for the first one that fails."""
     return [Simulation(seed, plant=plant).run() for seed in seeds]

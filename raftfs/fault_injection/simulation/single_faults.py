@@ -1,6 +1,6 @@
-"""Single faults in a cluster that has no others: a broken link, a dead leader, a leader without connections.
+"""Single faults in an otherwise healthy cluster: a broken link, a dead leader or an isolated leader.
 
-Without other faults, the right reaction is known exactly, including its time, as time is virtual.
+With virtual time and no other faults, the correct reaction and its timing are known exactly.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ _SETTLE_S: Final = 3.0
 _QUIET_S: Final = 3.0
 _BROKEN_LINK_S: Final = 1.5
 _MINORITY: Final = 2
-_SLACK_S: Final = 0.1  # time from a deadline until the node checks it
+_SLACK_S: Final = 0.1  # the time that a node may take to notice a deadline
 
 
 class Rest:
-    """Tries single faults on a cluster that is at rest. ``run`` tries one, drawn at random if none is named. Raises
-    Violation."""
+    """Single-fault scenarios for an idle cluster. ``run`` runs the named or a random one, and may raise
+    ``Violation``."""
 
     def __init__(
         self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random, times: RaftTimes,
@@ -52,7 +52,7 @@ class Rest:
         await trials[name]()
 
     async def stay_quiet(self, members: Sequence[Node]) -> None:
-        """Check that removed members that still run do not disturb the cluster."""
+        """Check that removed members that are still running do not disrupt the cluster."""
         self._network.settle()
         await asyncio.sleep(_SETTLE_S)
         before = {node.name: (node.consensus.term, node.consensus.leader_id) for node in members}
@@ -72,9 +72,9 @@ class Rest:
         return [name for name in self._nodes if name != leader.name]
 
     async def _break_a_link(self) -> None:
-        """Break the link between the leader and one follower, in one direction or both. The others still hear the
-        leader, so it must stay the leader. No client writes meanwhile; otherwise the follower's log would be too old
-        for an election anyway."""
+        """Cut the link between the leader and one follower, in one or both directions. The other followers still hear
+        the leader, so it must remain the leader. No client writes meanwhile; otherwise the follower's log would be too
+        stale to win an election anyway."""
         leader = self._leader()
         term, follower = leader.consensus.term, self._rng.choice(self._others(leader))
         links = [(leader.name, follower), (follower, leader.name)]
@@ -89,8 +89,7 @@ class Rest:
             raise Violation("loyalty", f"{leader.name} lost its office to one broken link")
 
     async def _kill_the_leader(self) -> None:
-        """Kill the leader. Its kernel closes its connections, so another node must lead before the shortest election
-        timeout."""
+        """Kill the leader. Its kernel closes its connections, so failover must beat the minimum election timeout."""
         leader = self._leader()
         term = leader.consensus.term
         leader.crash(power=False)
@@ -101,7 +100,7 @@ class Rest:
         leader.start()
 
     async def _silence_the_leader(self) -> None:
-        """Cut the leader off in both directions. It must step down within the longest election timeout."""
+        """Partition the leader in both directions. It must step down within the maximum election timeout."""
         leader = self._leader()
         cut = [link for name in self._others(leader) for link in ((leader.name, name), (name, leader.name))]
         self._trace("leader silenced", leader.name)
@@ -112,8 +111,8 @@ class Rest:
         self._network.mend(cut)
 
     async def _deliver_an_old_answer(self) -> None:
-        """Deliver an old acknowledgement of a follower after its leader was replaced, got another log, and leads again.
-        It must not count; if it does, the judge notices. Needs five nodes, of which the two are a minority."""
+        """Deliver a follower's old acknowledgement after the leader was deposed, had its log overwritten, and was
+        re-elected. The acknowledgement must not count. Needs five nodes, so that these two are a minority."""
         leader = self._leader()
         near, *far = self._rng.sample(self._others(leader), len(self._nodes) - 1)
         self._network.cut_off([link for a in (leader.name, near) for b in far for link in ((a, b), (b, a))])
@@ -139,14 +138,11 @@ class Rest:
 
 
 async def _run(node: Node, work: Coroutine[Any, Any, object]) -> None:
-    """Run a coroutine in the process of a node."""
     assert node.process is not None
     await node.process.spawn(work)
 
 
 async def _append(leader: Node, count: int) -> None:
-    """Append empty entries to the log."""
-
     async def work() -> None:
         for _ in range(count):
             leader.consensus._raft.propose(encode_batch([]))

@@ -1,4 +1,4 @@
-"""Histories that are right because of how they are made, and the same ones with a fault planted."""
+"""Generators of histories that are linearizable by construction, and of variants with planted violations."""
 
 from __future__ import annotations
 
@@ -12,12 +12,11 @@ from raftfs.fault_injection.checkers import file_model
 from raftfs.fault_injection.checkers import history as h
 
 _CAN_BE_LOST = h.Write | h.Delete | h.Swap | h.Rename | h.Transaction
-"""The calls of which some have an unknown outcome."""
 
 
 def made_up(seed: int, *, operations: int, directory: str = "/d", registers: bool = False) -> list[h.Operation]:
-    """A run of one call after the other, stretched: the call at moment t begins before t and ends after it, so that
-    they overlap, and t is a moment that explains it. Some outcomes are unknown, some unknown calls never happened."""
+    """Generate a sequential run, and widen each call's interval around its linearization point so that calls overlap.
+    Some outcomes are unknown, and some of those calls never take effect."""
     dice = random.Random(seed)
     state, history = file_model.EMPTY, []
     for number in range(operations):
@@ -59,14 +58,14 @@ def _call(dice: random.Random, number: int, directory: str, state: file_model.St
 
 
 def with_tail(history: Sequence[h.Operation], *tail: tuple[h.Call, str]) -> list[h.Operation]:
-    """Calls one after the other, after all else has ended."""
+    """Append sequential calls that start after all other operations have ended."""
     now = max((one.end for one in history if one.known), default=0.0) + 1
     return [*history, *(h.Operation(call, told, now + n, now + n + 0.5, "tail") for n, (call, told) in enumerate(tail))]
 
 
 def with_stale_read(history: Sequence[h.Operation], seed: int) -> list[h.Operation] | None:
-    """Some read sees a value that another write had replaced, for certain, before it began; None if there is no place
-    for that. Only for histories without renames, where nothing brings a value back."""
+    """Make one read return a value that was certainly overwritten before the read started. Return None if no read
+    qualifies. Only valid for histories without renames, in which an overwritten value cannot return."""
     found = list(_stale_places(history))
     if not found:
         return None
@@ -87,7 +86,7 @@ def _stale_places(history: Sequence[h.Operation]) -> Iterator[tuple[int, str]]:
 
 
 def explained_slowly(history: Sequence[h.Operation]) -> bool:
-    """The definition, tried out: is there an order? Every order is tried, so only for a few operations."""
+    """Check linearizability by trying every order, which is only feasible for a few operations."""
 
     def reach(state: file_model.State, left: tuple[h.Operation, ...]) -> bool:
         if not any(one.known for one in left):
@@ -99,7 +98,7 @@ def explained_slowly(history: Sequence[h.Operation]) -> bool:
             after, told = file_model.step(state, one.call)
             if one.result in (None, told) and reach(after, left[:number] + left[number + 1 :]):
                 return True
-        # An unknown one may just as well never happen.
+        # An operation with an unknown outcome may also never take effect.
         return any(
             not one.known and reach(state, left[:number] + left[number + 1 :]) for number, one in enumerate(left)
         )
@@ -108,7 +107,7 @@ def explained_slowly(history: Sequence[h.Operation]) -> bool:
 
 
 def muddled(seed: int, *, operations: int) -> list[h.Operation]:
-    """A short history whose answers are partly guessed: only a check tells whether they are right."""
+    """Generate a short history in which some results are replaced at random, so it may or may not be linearizable."""
     dice = random.Random(seed)
     history = made_up(seed, operations=operations, directory="/d")
     answers = [one.result for one in history if one.result is not None]

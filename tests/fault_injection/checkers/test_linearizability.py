@@ -1,4 +1,4 @@
-"""The checker, given histories that are right and histories that are wrong."""
+"""Tests of the linearizability checker with valid and invalid histories."""
 
 from __future__ import annotations
 
@@ -270,7 +270,7 @@ def _at(revision: int, call: Call, result: str, begin: float, end: float) -> Ope
 def test_revisions_on_answers_do_not_go_back() -> None:
     change = _at(5, h.Write(A, "a"), h.CREATED, 0, 1)
     assert not revision_faults([change, _at(5, h.Read(B), h.MISSING, 2, 3), _at(6, h.Write(B, "b"), h.CREATED, 2, 3)])
-    assert not revision_faults([change, _at(4, h.Read(B), h.MISSING, 0.5, 3)])  # beside the change
+    assert not revision_faults([change, _at(4, h.Read(B), h.MISSING, 0.5, 3)])  # concurrent read
     assert revision_faults([change, _at(4, h.Read(B), h.MISSING, 2, 3)])
     assert revision_faults([change, _at(5, h.Write(B, "b"), h.CREATED, 2, 3)])
     assert revision_faults([change, _at(5, h.Write(B, "b"), h.CREATED, 0, 1)])

@@ -1,8 +1,8 @@
-"""Each planted fault is found within the number of seeds that ``fault_injection/simulation/planted/catalog.py`` states.
+"""The simulator finds each planted bug within the number of seeds that ``planted.catalog`` states.
 
-Which seed it is depends on the code: a change of timing anywhere makes other runs of them all. So the test begins with
-seed 0 and ends at the first one that finds it, usually long before the stated number. With the same seed and the same
-harm, nothing is found where nothing is planted: so it is the fault that was found, and not the harm.
+Any change in timing alters every run, so the test tries seeds from 0 and stops at the first failure, usually long
+before the limit. A control run with the same seed and faults, but without the bug, must pass: this shows that the
+failure was caused by the bug and not by the injected faults.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Seeds that must keep every promise, that they meet every kind of fault, and that a seed is one run.
+"""Simulation runs violate no guarantee, cover every kind of fault, and are determined by their seed.
 
-More: ``python -m raftfs.fault_injection.simulate --seeds 1000``.
+To run more seeds: ``python -m raftfs.fault_injection.simulate --seeds 1000``.
 """
 
 from __future__ import annotations
@@ -18,14 +18,13 @@ from raftfs.fault_injection.simulation.simulation import Plant
 from raftfs.testing import Simulation, SimulationFailed
 
 FIXED = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
-"""157, 205, 360: members change while chunks are placed, and in some of these the removal of a drained member is
-requested. 300885: a machine that is emptied and added again while its old process was heard a moment ago. 401322: one
-that is hundreds of large entries behind when the faults end. 167509855: power that goes while pages get their
-checksums."""
+"""157, 205, 360: membership changes with a placement table; some of these request the removal of a drained member.
+300885: a machine is wiped and added again just after its old process was last heard. 401322: a node lags by hundreds of
+large entries when the faults end. 167509855: power is lost while page checksums are written."""
 HANDS_OVER = 10
-"""A leader with a bad disk chooses its successor among equals: once, the order of a set decided."""
+"""A leader with a failing disk picks one of several equal successors, a choice that once depended on set order."""
 FRESH = 20
-"""Drawn anew each time. One that fails has found something: its message says how to see it again."""
+"""These seeds differ in every test run. A failure is a real finding, and its message says how to reproduce it."""
 QUICK = range(8)
 WITH_LARGE_FILES = (24, 46)
 
@@ -48,7 +47,7 @@ def test_a_read_that_is_open_ends_when_all_other_members_are_removed(seed: int) 
 @pytest.mark.deep
 def test_fixed_seeds_keep_every_promise_and_meet_every_kind_of_fault() -> None:
     reports = [Simulation(seed).run() for seed in FIXED]
-    assert sum(report.acknowledged for report in reports) > 10 * len(FIXED)  # the faults leave room for work
+    assert sum(report.acknowledged for report in reports) > 10 * len(FIXED)  # progress despite faults
     seen = total(reports)
     assert set(seen) == set(KINDS), "each kind has its line in KINDS"
     assert not [kind for kind in KINDS if not seen[kind]]

@@ -1,11 +1,11 @@
-"""Checks the guarantees: on the nodes after each of their steps, and in the clients' histories at the end.
+"""Checks the guarantees on each node after every step, and in the clients' results at the end.
 
-While the nodes run, it checks Raft's invariants (``raftfs.fault_injection.checkers.invariants``), that equal applied
-indexes have equal state hashes, and that no command has a later time than a majority of the clocks (``walls``).
+During the run: Raft's invariants hold (``checkers.invariants``), equal applied indexes have equal state hashes, and no
+command's timestamp is ahead of a majority of the clocks (``cluster_time``).
 
-At the end, it checks that each acknowledged write was applied once, each write with an unknown outcome at most once,
-and each refused one never; that each read, also a stale one, returned the content at the revision in its answer; and
-that the whole history is linearizable (``raftfs.fault_injection.checkers.linearizability``).
+At the end: each acknowledged write was applied once, each write with an unknown outcome at most once, and each rejected
+write never; each read, even a stale one, returned the content at the revision in its response; and the history is
+linearizable (``checkers.linearizability``).
 """
 
 from __future__ import annotations
@@ -39,15 +39,15 @@ if TYPE_CHECKING:
     from raftfs.server.consensus.core.raft import Raft
 
 _FULL_LOOK_EVERY = 64
-_CALL_S_MAX = 3.0  # twice the time limit that clients set
+_CALL_S_MAX = 3.0  # twice the clients' timeout
 _DONE = (Code.OK, Code.CREATED, Code.REPLACED)
 COMPOSED_KEY = "composed"
-"""The metadata key of a composed file. Its value is also the end of the file's content, and unique."""
+"""The metadata key that marks a composed file. Its value is unique, and is also the suffix of the file's content."""
 
 
 @dataclass
 class Seen:
-    """The result of a read: at ``revision``, ``path`` had the content ``value``; None is no file."""
+    """The result of a read: at ``revision``, ``path`` had the content ``value`` (None: no file)."""
 
     path: str
     revision: int
@@ -57,8 +57,8 @@ class Seen:
 
 @dataclass
 class Written:
-    """The result of a write, with its value as ``key``, or of a removal, with its idempotency key. ``times`` is how
-    often it must have been applied: "once", "never" or "perhaps"."""
+    """The outcome of a change. ``key`` is the written value, or the idempotency key of a deletion. ``expected_times``
+    says how often the change must have been applied: "once", "never" or "perhaps"."""
 
     key: str
     times: str
@@ -67,7 +67,8 @@ class Written:
 
 @dataclass
 class Judge:
-    """Checks all ``nodes``, by name, and calls ``fail`` with the first Violation."""
+    """The simulator's test oracle: checks the guarantees on all ``nodes``, and calls ``fail`` with any
+    ``Violation``."""
 
     fail: Callable[[BaseException], None]
     nodes: Mapping[str, Node]
@@ -75,27 +76,24 @@ class Judge:
     history: list[Operation] = field(default_factory=list)
     seen: list[Seen] = field(default_factory=list)
     written: list[Written] = field(default_factory=list)
-    hashes: dict[int, bytes] = field(default_factory=dict)  # applied index to the state hash that all nodes must have
+    hashes: dict[int, bytes] = field(default_factory=dict)  # by applied index; must match on all nodes
     applications: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
-    """The value of a write, or the idempotency key of a removal, with the indexes of the entries in which it was
-    applied."""
+    """Maps the key of each ``ObservedWrite`` to the indexes of the log entries that applied it."""
     versions: dict[str, dict[int, bytes | None]] = field(default_factory=lambda: defaultdict(dict))
-    """Path to revision to content, for all versions that were not deleted from history."""
+    """Maps path and revision to content, for all versions that have not been deleted from history."""
     timeline: dict[str, list[tuple[int, bytes | None]]] = field(default_factory=lambda: defaultdict(list))
-    """Path to (revision, content) after each change, in order; None is no file."""
+    """Maps each path to its (revision, content) after each change, in order. A content of None means no file."""
     walls: Walls = field(init=False)
     large: LargeContents = field(default_factory=LargeContents)
     chunks: ChunkWatch = field(init=False)
     _last: dict[str, tuple[int, bool, int, int]] = field(default_factory=dict)
-    """Node to its term, whether it led, and the index and term of its last entry, when it was last checked."""
-    _committed: dict[str, int] = field(default_factory=dict)  # leader to the highest committed index that was checked
+    """Maps each node to (term, is leader, last log index, last log term) at its previous check."""
+    _committed: dict[str, int] = field(default_factory=dict)  # highest checked commit index, by leader
     _looks: int = 0
 
     def __post_init__(self) -> None:
         self.walls = Walls(self.nodes)
         self.chunks = ChunkWatch(self.fail, self.nodes)
-
-    # --- while it runs -------------------------------------------------------------------------------------------
 
     def restarted(self, name: str, state: StateMachine) -> None:
         self._last.pop(name, None)
@@ -103,13 +101,13 @@ class Judge:
         self.checker.restarted(name, state.applied_index)
 
     def forget(self) -> None:
-        """Begin again with a new cluster, after one that never applied anything."""
+        """Start over with a new cluster. The previous cluster must never have applied an entry."""
         self.checker = Checker()
         self._last.clear()
         self._committed.clear()
 
     def node_failed(self, name: str, error: BaseException) -> None:
-        """Report a node that stopped itself. None has a reason to, as the simulation does not damage durable data."""
+        """Report a node that stopped itself, which is always a bug: the simulator never corrupts the log or state."""
         if isinstance(error, Violation):
             self.fail(error)
         elif isinstance(error, SafetyViolation):
@@ -118,7 +116,6 @@ class Judge:
             self.fail(Violation("a node goes on", f"{name}: {type(error).__name__}: {error}"))
 
     def look(self, node: Node) -> None:
-        """Check a node after one of its steps."""
         self._check_rejoin(node)
         has_withdrawn = node.consensus._raft.rejoin.withdrawn is not None
         if (has_withdrawn and not node.service.snapshots._eviction.has_evicted) or node.service.divergence.doubt:
@@ -138,10 +135,10 @@ class Judge:
         self._looks += 1
         first = journal.first_index
         if first > 1:
-            first += 1  # after a state snapshot, the log begins with an empty entry in place of the snapshot's last one
+            first += 1  # after a state snapshot, the log starts with a placeholder for the snapshot's last entry
         began_to_lead = leads and (last is None or not last[1] or last[0] != term)
         if last is not None and not began_to_lead and self._looks % _FULL_LOOK_EVERY:
-            # If the last entry seen before is unchanged, so are all entries before it.
+            # If the previously observed last entry is unchanged, all earlier entries are unchanged too.
             known = min(last[2], last_index)
             if known >= first and (known < last[2] or journal.term(known) == last[3]):
                 first = known
@@ -152,7 +149,7 @@ class Judge:
             self.fail(violation)
 
     def _check_rejoin(self, node: Node) -> None:
-        """Check that a node rejoins only once after each rollback, and never without one."""
+        """Check that a node rejoins at most once per rollback, and never without a rollback."""
         if node.consensus._raft.rejoin.stage is None:
             if node.rolled_back == "rejoining":
                 node.rolled_back = None
@@ -162,12 +159,12 @@ class Judge:
             node.rolled_back = "rejoining"
 
     def _check_commit(self, label: str, raft: Raft) -> None:
-        """Check that an entry which a leader considers committed is durable on a majority (the Raft paper, section
-        5.3). Nodes that are down, or have lost their data since, count as having it."""
+        """Check that the entry at a leader's commit index is durable on a majority (Raft paper, section 5.3). Nodes
+        that are down, or have since lost their data, count as having the entry."""
         index = self._committed[label] = raft.safe_index
         term = raft.journal.term(index)
         if term != raft.state.term or raft.configuration_index > index:
-            return  # committed by an earlier leader, or by a majority of other members
+            return  # committed by an earlier leader, or under a different membership
         voters = raft.configuration.voters
         holders = [name for name in voters if not self._lacks(name, raft, index, term)]
         if 2 * len(holders) <= len(voters):
@@ -187,7 +184,6 @@ class Judge:
     def applied(
         self, node: Node, index: int, term: int, commands: Sequence[bytes], results: Sequence[Result], state_hash: bytes
     ) -> None:
-        """Check an entry that a node has applied."""
         consensus = node.consensus
         try:
             self.checker.apply(
@@ -227,7 +223,7 @@ class Judge:
                 self.timeline[one.path].append((result.revision, one.data))
                 self.versions[one.path][result.revision] = one.data
             elif isinstance(one, Remove):
-                if one is command:  # transactions have the value that they write as their key
+                if one is command:  # a transaction is keyed by the value that it writes
                     self.applications[envelope.key or ""].append(index)
                 self.timeline[one.path].append((result.revision, None))
                 self.versions[one.path][result.revision] = None
@@ -239,7 +235,7 @@ class Judge:
                 self.timeline[one.path].append((result.revision, left[max(left)] if left else None))
 
     def _check_composed(self, made: CommitFile, value: str) -> None:
-        """Check that a composed file has the content that its source has at the same revision."""
+        """Check that a composed file contains the content that its source had at the same revision."""
         (source,) = made.sources
         changes = self.timeline[source.path]
         present = changes[-1][1] if changes else None
@@ -248,14 +244,11 @@ class Judge:
             self.fail(Violation("composed of what is there", detail))
 
     def ended(self, name: str, oldest_call_s: float | None, now_s: float) -> None:
-        """Check that calls end at their deadline at the latest: applied, refused or unknown."""
+        """Check that every call ends by its deadline, whether it is applied, rejected or of unknown outcome."""
         if oldest_call_s is not None and now_s - oldest_call_s > _CALL_S_MAX:
             raise Violation("every call ends", f"{name} has not answered for {now_s - oldest_call_s:.1f} s")
 
-    # --- at the end ----------------------------------------------------------------------------------------------
-
     def finish(self) -> None:
-        """Check the results of all clients. Raises Violation."""
         for write in self.written:
             times = len(self.applications.get(write.key, ()))
             if times > 1:

@@ -1,12 +1,10 @@
-"""Large files as the judge knows them: their contents, and where the chunks have to be.
+"""Models the contents of large files, and checks that their chunks are durable.
 
-A large file consists of blocks, and the name of a block tells its bytes. Each command that changes a large file has the
-name of the new block at the end of its idempotency key. So the judge follows the contents in the order of the log, and
-compares fingerprints instead of bytes.
+A large file consists of blocks, whose names determine their bytes. The idempotency key of each command that changes a
+large file ends with the new block's name, so the model can follow the log and compare fingerprints instead of bytes.
 
-``ChunkWatch`` looks at the disks. Every chunk of a file or of an old version has to be whole and durable on a
-majority of the voters. Copies that the simulator itself took away since count as there. If a table says which members
-hold which chunks, ``promises`` says how many copies there must be.
+Every chunk of a file or old version must be intact and durable on a majority of the voters, or, with a placement table,
+on as many members as ``replica_counts`` requires. Replicas that the simulator destroyed count as present.
 """
 
 from __future__ import annotations
@@ -29,10 +27,9 @@ if TYPE_CHECKING:
 _PREFIX: Final = "/large"
 _CHUNKS_MAX: Final = 10_000
 OVERWRITES: Final = "-over"
-"""The end of the name of a block that does not follow the others, but replaces their bytes from OVERWRITTEN_AT on."""
+"""A block whose name has this suffix is not appended, but overwrites the bytes at ``OVERWRITE_OFFSET``."""
 OVERWRITTEN_AT: Final = 1000
 Blocks = tuple[str, ...]
-"""The content of a file, as the names of its blocks."""
 
 
 def large_path(number: int) -> str:
@@ -41,7 +38,7 @@ def large_path(number: int) -> str:
 
 @lru_cache(64)
 def block(name: str) -> bytes:
-    """Return the bytes of a block. Its name begins with its size and a point."""
+    """Return the bytes of a block. A block's name starts with its size and a dot."""
     size = int(name.partition(".")[0])
     return (f"{name} ".encode() * (size // len(name) + 1))[:size]
 
@@ -56,14 +53,14 @@ def fingerprint(blocks: Blocks) -> bytes:
 
 
 class LargeContents:
-    """The contents of all large files, as the commands in the log make them."""
+    """The expected contents of all large files, derived from the commands in the log."""
 
     def __init__(self) -> None:
         self._blocks: dict[str, Blocks] = {}
 
     def follow(self, command: Command, key: str) -> tuple[str, bytes | None] | None:
-        """Follow a command that was carried out. Return the path that it changed, and the fingerprint of the new
-        content, None for no file. Return None for a command that changes no large file."""
+        """Update the model with an applied command. Return the changed path and the fingerprint of its new content
+        (None: no file), or return None if the command changes no large file."""
         match command.file if isinstance(command, PatchFile) else command:
             case CommitFile(path=path, sources=sources) if path.startswith(_PREFIX):
                 made = [*(name for source in sources for name in self._blocks[source.path]), _new_block(key)]
@@ -80,7 +77,6 @@ class LargeContents:
         return path, fingerprint(self._blocks[path])
 
     def present(self) -> dict[str, bytes]:
-        """Return the fingerprint of each file that exists now, by its path."""
         return {path: fingerprint(blocks) for path, blocks in self._blocks.items()}
 
 
@@ -89,25 +85,24 @@ def _new_block(key: str) -> str:
 
 
 class ChunkWatch:
-    """Checks where the chunks are on the disks of all ``nodes``, and calls ``fail`` with a Violation."""
+    """Checks the chunks on the disks of all ``nodes``, and calls ``fail`` with any ``Violation``."""
 
     def __init__(self, fail: Callable[[BaseException], None], nodes: Mapping[str, Node]) -> None:
         self._fail, self._nodes = fail, nodes
         self.members_change = False
         self.promises = Promises(nodes)
         self._taken: set[tuple[bytes, str]] = set()
-        """(digest, node) of the copies that the simulator took away, until the node has the chunk again."""
+        """(digest, node) of each replica that the simulator destroyed, until the node has the chunk again."""
 
     def take(self, node: Node, digests: Iterable[bytes]) -> None:
-        """Note that the simulator takes these copies away."""
+        """Record that the simulator is about to destroy these replicas."""
         lost = {digest for digest in digests if node.machine.disk.chunks.holds(digest)}
         self._taken |= {(digest, node.name) for digest in lost}
         self.promises.take(node.name, lost)
 
     def look(self, newest_index: int) -> None:
-        """Check the chunks of all files and their old versions at ``newest_index``, if a node that runs has applied it.
-        Older states may still refer to chunks that are rightly gone. So may an upload whose client was told that it is
-        broken off."""
+        """Check the chunks of all files and old versions at ``newest_index``, if a running node has applied it. Older
+        states and aborted uploads may refer to chunks that were correctly deleted."""
         newest = next((n for n in self._nodes.values() if n.up and n.consensus.applied_index >= newest_index), None)
         if newest is None:
             return
@@ -126,7 +121,7 @@ class ChunkWatch:
                 self._fail(Violation("chunks are on a majority", f"{what}; {need} of {sorted(expected)} must have it"))
 
     def _look_by_table(self, newest: Node, table: Placement) -> None:
-        """Check that each chunk has as many copies as were promised, on any members."""
+        """Check that each chunk has its guaranteed number of replicas, on any members."""
         reader, members = newest.service.reader, newest.consensus.configuration.ids
         self._taken = {
             (digest, name) for digest, name in self._taken if not self._nodes[name].machine.disk.chunks.holds(digest)
@@ -139,8 +134,8 @@ class ChunkWatch:
                 self._fail(Violation("chunks keep their copies", f"{what}, by the table {table.slots[digest[0]]}"))
 
     def astray(self, members: Sequence[Node]) -> str | None:
-        """Return what is wrong with the chunks of a cluster at rest: each member has to have every chunk that is
-        referred to and due to it, and no other. None if all is well."""
+        """Describe the first member that is down or does not store exactly the referenced chunks assigned to it. Return
+        None if there is no such member. The cluster must be quiescent."""
         for node in members:
             files = node.machine.disk.chunks
             wanted = _due_chunks(node) if node.up else set()
@@ -152,13 +147,13 @@ class ChunkWatch:
 
 
 def _due_chunks(node: Node) -> set[bytes]:
-    """Return the digests of the chunks that a node should have, by its newest table."""
+    """Return the digests of the chunks that a node should store according to its newest placement table."""
     table, chunks = node.service.reader.placement(), node.service.reader.chunks(b"", _CHUNKS_MAX)
     return {ref.digest for ref in chunks if table.is_due(node.name, ref.digest[0])}
 
 
 async def read_back(contents: LargeContents, nodes: Sequence[Node]) -> None:
-    """Check that each node returns the right bytes of all large files. Raises Violation."""
+    """Raise ``Violation`` unless every node returns the expected bytes for every large file."""
 
     async def read(path: str, service: Service) -> bytes:
         file = await service.files.open(path, ReadOptions())
@@ -171,9 +166,9 @@ async def read_back(contents: LargeContents, nodes: Sequence[Node]) -> None:
 
 
 def due(node: Node, _digest: bytes, *, members_change: bool) -> tuple[frozenset[str], int]:
-    """Return which members should have a chunk, by the configuration that ``node`` knows, and how many of them must
-    have it at any time: a majority. After a new member has got its vote, these may be one too few for a while, but
-    still more than the largest minority."""
+    """Return the members that should store a chunk according to ``node``'s configuration, and how many of them must
+    have it at all times: a majority. Just after a new member becomes a voter, the chunk may be one replica short of a
+    majority, but it is still on more members than the largest minority."""
     voters = node.consensus.configuration.voters
     largest_minority = (len(voters) - 1) // 2
     return voters, largest_minority + 1 if members_change else len(voters) // 2 + 1

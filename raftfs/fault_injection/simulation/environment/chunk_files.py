@@ -1,9 +1,8 @@
-"""The chunks on a simulated disk: real files, and a record of which of them, and which of their names, are durable.
+"""The chunks on a simulated disk: real files, and a record of which contents and directory entries are durable.
 
-They have a place of their own beside the other files of the machine
-(``fault_injection/simulation/environment/durable_names.py``), as their 256 folders would take too long to copy at each
-crash. A chunk's file is written once, synced and renamed, and its folder is synced. After a power loss, a name that was
-not synced may be there or not, and a file that was not synced has lost its end.
+Chunks are tracked separately from the machine's other files (``durable_names``), because copying their 256 directories
+at every crash would be too slow. A chunk file is written once, synced and renamed, and then its directory is synced.
+After a power loss, an unsynced name may or may not exist, and an unsynced file is truncated.
 """
 
 from __future__ import annotations
@@ -21,20 +20,18 @@ from raftfs.server.chunks.store import Data, Written, chunk_path
 
 _FOLDER_NAME_LENGTH = 2
 CHUNK: Final = ".chunk"
-"""Stands for the suffix of chunks' files, which have none."""
+"""Selects chunk files, which have no suffix, in ``SimDisk.unsynced_suffix``."""
 
 
 class ChunkFiles:
-    """The chunk store's directory ``root`` on one machine. ``spoiled`` has the inodes of damaged files."""
+    """The chunk directory of one simulated machine."""
 
     def __init__(self, home: Path, rng: random.Random) -> None:
         self.root, self._attic, self._rng = home / "chunks", home / "chunks-attic", rng
         self.spoiled: set[int] = set()
-        self._durable: dict[str, dict[str, int]] = {}  # folder → durable name → inode
-        self._synced: set[int] = set()  # inodes of files with durable bytes; ``attic`` has a link to each of them
+        self._durable: dict[str, dict[str, int]] = {}  # directory → name → inode
+        self._synced: set[int] = set()  # each has a hard link in ``_hard_link_dir``
         self._attic.mkdir(parents=True)
-
-    # --- syncs ---------------------------------------------------------------------------------------------------
 
     def sync_data(self, path: Path) -> None:
         inode = path.stat().st_ino
@@ -44,7 +41,7 @@ class ChunkFiles:
 
     def sync_directory(self, path: Path, forgets: ForgetsNames) -> None:
         if len(path.name) != _FOLDER_NAME_LENGTH:
-            return  # the folders themselves are always there, and what is in the others need not last
+            return  # slot directories always exist, and the contents of other directories need not be durable
         before, present = self._durable.get(path.name, {}), _names(path)
         place = path.relative_to(self.root.parent)
         self._durable[path.name] = {
@@ -53,10 +50,8 @@ class ChunkFiles:
             if (inode := (before if forgets(place / name) else present).get(name)) is not None
         }
 
-    # --- faults --------------------------------------------------------------------------------------------------
-
     def lose_power(self) -> None:
-        """Change the files to what a power loss leaves. These are durable then."""
+        """Leave the files as a power loss would. Whatever remains is durable."""
         if not self.root.exists():
             return
         for folder in sorted(self.root.iterdir()):
@@ -78,7 +73,6 @@ class ChunkFiles:
         self._durable[folder.name] = _names(folder)
 
     def _clean(self) -> None:
-        """Forget the files that have no name any more."""
         for link in self._attic.iterdir():
             if link.stat().st_nlink == 1:
                 link.unlink()
@@ -86,7 +80,6 @@ class ChunkFiles:
                 self.spoiled.discard(int(link.name))
 
     def wipe(self) -> None:
-        """Continue with an empty disk."""
         for folder in [] if not self.root.exists() else self.root.iterdir():
             for path in folder.iterdir():
                 path.unlink()
@@ -94,7 +87,7 @@ class ChunkFiles:
         self._clean()
 
     def lose(self, digest: bytes, *, whole: bool) -> None:
-        """Remove the file of a chunk (``whole``), or damage its content."""
+        """Delete a chunk's file if ``delete`` is set; otherwise corrupt one of its bytes."""
         path = chunk_path(self.root, digest)
         if whole:
             path.unlink()
@@ -106,21 +99,19 @@ class ChunkFiles:
         self.spoiled.add(path.stat().st_ino)
 
     def forget_name(self, digest: bytes) -> None:
-        """Let the name of a chunk be in memory only, as if the process had died between rename and fsync."""
+        """Make a chunk's name non-durable, as if the process had died between the rename and the fsync."""
         path = chunk_path(self.root, digest)
         self._durable[path.parent.name].pop(path.name)
 
-    # --- questions -----------------------------------------------------------------------------------------------
-
     def digests(self) -> set[bytes]:
-        """Return the digests of all chunks that are there, durable or not."""
+        """Return the digests of all chunks on the disk, durable or not."""
         folders = self.root.iterdir() if self.root.exists() else ()
         return {
             bytes.fromhex(n) for folder in folders if len(folder.name) == _FOLDER_NAME_LENGTH for n in _names(folder)
         }
 
     def holds(self, digest: bytes) -> bool:
-        """Return True if the chunk is there undamaged, and will be after any power loss."""
+        """Return True if the chunk is intact and would survive any power loss."""
         path = chunk_path(self.root, digest)
         try:
             inode = path.stat().st_ino
@@ -136,10 +127,10 @@ def _names(folder: Path) -> dict[str, int]:
 
 
 class SimulatedChunks(ChunkStore):
-    """The real chunk store. ``close`` closes the files that a dead process was writing."""
+    """The real chunk store, with a ``close`` method that closes the files that a dead process was writing."""
 
     def __init__(self, root: Path, **options: Any) -> None:
-        self._writing: set[int] = set()  # file descriptors
+        self._writing: set[int] = set()
         super().__init__(root, **options)
 
     def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[Written]:

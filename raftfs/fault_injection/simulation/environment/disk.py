@@ -1,13 +1,11 @@
-"""A simulated disk: real files in a directory, and a record of which of them are durable
-(``fault_injection/simulation/environment/durable_names.py``).
+"""A simulated disk: real files in a directory, and a record of what is durable (``durable_names``).
 
-Code that makes data durable calls ``raftfs.disk.fsync``, which calls the :class:`SimulatedKernel`. It records the file
-or directory as it is at this moment. When the machine loses power, each file returns to its recorded content, but any
-of the sectors written since may have reached the disk. Names may be those of the directory's last sync, or later ones.
-If only the process dies, all written data stay, as the kernel has them.
+``raftfs.disk.fsync`` calls :class:`SimKernel`, which records the current content of the file or directory. On power
+loss, each file reverts to its recorded content, except that any sector written since may have reached the disk. Names
+may be those of the directory's last sync, or later ones. If only the process dies, all written data survives.
 
-SQLite calls fsync itself, which is not seen here. Its database file only changes at checkpoints. Of its write-ahead
-log, a power loss leaves any beginning that is at least as long as at the last checkpoint.
+SQLite's own fsync calls are not visible here. Its database file changes only at checkpoints. A power loss truncates its
+write-ahead log to any length between the length at the last checkpoint and the current length.
 """
 
 from __future__ import annotations
@@ -26,19 +24,17 @@ from raftfs.fault_injection.simulation.environment.durable_names import ForgetsN
 from raftfs.fault_injection.simulation.environment.event_loop import current_process
 from raftfs.server.consensus.log.journal import Flush, Journal
 
-SECTOR_BYTES = (
-    64  # the unit that a torn write loses or keeps; smaller than on real disks, as are the entries of the log
-)
+SECTOR_BYTES = 64  # the unit of a torn write; smaller than on real disks, like the simulated log entries
 _DATABASE = "state.db"
 _SUMS = "state.db-sums"
 _PACKS = "state.db-packs"
 _DISK_BYTES = 2**40
-_COPIES = "snapshot-out"  # state snapshots for other members, deleted at each start
-SCALE = 64  # a node sees each byte of a limited disk as so many, as its thresholds for free space are in MiB
+_COPIES = "snapshot-out"  # state snapshots for other members; deleted at every start
+SCALE = 64  # nodes see a limited disk this much larger, because their free-space thresholds are in MiB
 
 
 class Disk:
-    """The disk of one machine. ``root`` is the directory with the present files."""
+    """The disk of one machine. ``root`` is the directory that holds the current files."""
 
     def __init__(self, root: Path, rng: random.Random) -> None:
         self._home, self._rng = root, rng
@@ -47,25 +43,22 @@ class Disk:
         self.root.mkdir(parents=True)
         self.full = False
         self.capacity: int | None = None
-        """The bytes that state, log and reserve may take; None: no limit."""
-        self.reserve_bytes = self.reserved_bytes = 0  # the configured size of the reserve, and its present size
+        """The space available to the state, the log and the reserve; None means unlimited."""
+        self.reserve_bytes = self.reserved_bytes = 0  # the reserve's configured size and its current size
         self.fails = False
         self.ends_in: int | None = None
-        """The process ends within a later sync; 0 is the next one. None: it does not."""
+        """The process dies during a later sync; 0 means the next sync, and None means never."""
         self.forgets: str | None = None
-        """A planted fault: syncs of files with this suffix do nothing, or of all chunks' files (CHUNK)."""
+        """A planted bug: syncing a file with this suffix does nothing. ``CHUNK_PSEUDO_SUFFIX`` selects all chunks."""
         self.forgets_names: ForgetsNames = lambda _path: False
-        """A planted fault: syncs of a directory leave out the names for which this returns True."""
+        """A planted bug: a directory sync skips the names for which this function returns True."""
         self.syncs = 0
         self.torn = 0
-        """The number of files with data that were not durable at a power loss."""
         self._names = Names(
             self.root, root / "attic", lambda name: name.startswith(_DATABASE) and name not in (_SUMS, _PACKS)
         )
         self._log_synced_bytes = 0
         self.chunks = ChunkFiles(root.parent, rng)
-
-    # --- while the machine runs ----------------------------------------------------------------------------------
 
     def used_bytes(self) -> int:
         folders = (self.root, self.root / _PACKS, self.root / "journal")
@@ -73,7 +66,7 @@ class Disk:
         return self.reserved_bytes + sum(file.stat().st_size for file in files)
 
     def free_bytes(self) -> int:
-        """Return the free space. A write of SQLite is only checked before it begins, so it may exceed the capacity."""
+        """Return the free space. SQLite writes are checked only before they start, so they may exceed the capacity."""
         if self.full:
             return 0
         return _DISK_BYTES if self.capacity is None else max(self.capacity - self.used_bytes(), 0)
@@ -87,7 +80,7 @@ class Disk:
             return
         log = self.root / f"{_DATABASE}-wal"
         if path.name == _SUMS and log.exists():
-            self._log_synced_bytes = log.stat().st_size  # SQLite has synced the log before this checkpoint
+            self._log_synced_bytes = log.stat().st_size  # SQLite synced the WAL before this checkpoint
         self._sync()
         if self.forgets is None or not path.name.endswith(self.forgets):
             self._names.sync_data(path)
@@ -116,11 +109,9 @@ class Disk:
                 current_process().loop.seen["process: ended within a sync"] += 1
                 current_process().end()
 
-    # --- restarts and power losses -------------------------------------------------------------------------------
-
     def survive(self, *, power: bool) -> None:
-        """Prepare the files for the next start of the machine, after its process died, or with ``power``, after a power
-        loss. They are copied into a new directory, so that open files of the old process cannot change them."""
+        """Prepare the files for a restart after the process died, or after a power loss if ``power`` is set. The files
+        are copied to a new directory, so that the old process's open files cannot change them."""
         old, self._life = self.root, self._life + 1
         new = self._home / str(self._life)
         shutil.copytree(old, new, ignore=shutil.ignore_patterns("*-shm", _COPIES))
@@ -133,7 +124,6 @@ class Disk:
             self.chunks.lose_power()
 
     def wipe(self) -> None:
-        """Replace the disk by an empty one."""
         self._life += 1
         self.root = self._home / str(self._life)
         self.root.mkdir()
@@ -143,14 +133,14 @@ class Disk:
         self.clean()
 
     def take_image(self) -> Path:
-        """Copy the present files, except chunks, as a volume snapshot does. The copy replaces an earlier one."""
+        """Copy the current files, except chunks, like a volume snapshot. The image replaces any earlier one."""
         image = self._home.parent / "image"
         shutil.rmtree(image, ignore_errors=True)
         shutil.copytree(self.root, image, ignore=shutil.ignore_patterns("*-shm", _COPIES))
         return image
 
     def restore(self, image: Path) -> None:
-        """Replace the files by those of an image. All of them are durable."""
+        """Replace the files with those of an image, and mark them all as durable."""
         self._life += 1
         self.root = image.rename(self._home / str(self._life))
         self._names.wipe(self.root, self._life)
@@ -160,7 +150,6 @@ class Disk:
         self.clean()
 
     def clean(self) -> None:
-        """Remove the directories of earlier starts."""
         for folder in self._home.iterdir():
             if folder.name != "attic" and folder != self.root:
                 shutil.rmtree(folder)
@@ -194,7 +183,7 @@ class Disk:
 
 
 class SimulatedKernel(Kernel):
-    """Passes each sync to the disk of the process that calls it."""
+    """Routes each sync to the simulated disk of the calling process."""
 
     def sync_data(self, fd: int, path: Path) -> None:
         _disk().sync_data(path)
@@ -207,7 +196,7 @@ class SimulatedKernel(Kernel):
 
 
 class SimulatedVolume(Volume):
-    """The free space of a simulated disk. Only a disk with a limited capacity has a reserve."""
+    """Reports the free space of a simulated disk. Only a disk with a limited capacity has a reserve."""
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
@@ -237,7 +226,7 @@ class SimulatedVolume(Volume):
 
 
 class UnscaledSpace:
-    """A ``Space`` for code that compares free space with the sizes of real files."""
+    """Wraps a ``Space`` and undoes ``DISK_SIZE_SCALE``, for code that compares free space with real file sizes."""
 
     def __init__(self, space: Space, disk: Disk) -> None:
         self._space, self._disk = space, disk
@@ -249,8 +238,7 @@ class UnscaledSpace:
 
 
 class SimulatedJournal(Journal):
-    """The real journal, on a disk that may be full. ``touched`` is True if log or term may have changed since it was
-    last reset."""
+    """The real journal on a disk that may be full. ``dirty`` is set whenever the log or the term may have changed."""
 
     touched = True
 

@@ -1,10 +1,9 @@
-"""Records which files and names of a simulated disk are durable, and restores the disk after a power loss.
+"""Records which file contents and names on a simulated disk are durable, and restores them after a power loss.
 
-The content of a file is durable as it was at the file's last sync, and a name as it was at the last sync of its
-directory. After a power loss, each name that changed since then is either the old or the new one, independently of
-others. Only a rename is a single change. If the old name is durably gone, the new one is durable, too. A file or
-directory keeps its identity (``Id``) when it is renamed. The directory ``attic`` has a link to each one that was ever
-synced, so that it can be restored.
+A file's content is durable as of the file's last sync, and a name as of its directory's last sync. After a power loss,
+each name that has changed since then is independently either old or new. A rename is atomic, however: if the old name
+is durably gone, the new name is durable too. Files and directories keep their ``FileId`` when renamed. Every file that
+was ever synced has a hard link in a separate directory, from which it can be restored.
 """
 
 from __future__ import annotations
@@ -16,19 +15,18 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 Id = tuple[int, int]
-"""(number of the machine's start, inode)"""
+"""(disk generation, inode). The generation increases at every restart."""
 
 ForgetsNames = Callable[[Path], bool]
-"""A function that returns True for a path in the data directory if syncs of its directory must leave it out."""
+"""Returns True for a path, relative to the data directory, that directory syncs should skip."""
 
 Tear = Callable[[bytes, bytes], bytes]
-"""A function from (durable content, written content) to the content after a power loss."""
+"""Maps (durable content, written content) to the content after a power loss."""
 
 
 class Names:
-    """The names and files under ``root``, which is a new directory after each start of the machine. ``unseen`` returns
-    True for the names of files that SQLite writes. Their syncs are not seen here, so that they appear and disappear but
-    are never torn."""
+    """Tracks the names and files under ``root``, which is a new directory after every restart. SQLite's syncs are not
+    visible here, so files for which ``is_sqlite_file`` returns True can appear and disappear but are never torn."""
 
     def __init__(self, root: Path, attic: Path, unseen: Callable[[str], bool]) -> None:
         self._root, self._attic, self._unseen = root, attic, unseen
@@ -50,8 +48,6 @@ class Names:
     def _directories(self) -> Iterator[Path]:
         yield self._root
         yield from (path for path in sorted(self._root.iterdir()) if path.is_dir())
-
-    # --- syncs ---------------------------------------------------------------------------------------------------
 
     def sync_data(self, path: Path) -> None:
         self._bytes[self._link_file(path)] = path.read_bytes()
@@ -79,16 +75,14 @@ class Names:
             self._sync_new_names(gone)
 
     def _sync_new_names(self, gone: set[Id]) -> None:
-        """Make the new name of renamed files durable, as their old name is durably gone."""
+        """Make the new names of renamed files durable, because their old names are durably gone."""
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
                 if found in gone:
                     self._synced.setdefault(self._id(directory), {})[name] = found
 
-    # --- restarts and power losses -------------------------------------------------------------------------------
-
     def move(self, root: Path, life: int) -> None:
-        """Continue with ``root``, a copy of the present files, at the next start of the machine."""
+        """Switch to ``root``, a copy of the current files that is made for a restart."""
         new: dict[Id, Id] = {self._id(self._root): (life, root.lstat().st_ino)}
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
@@ -113,14 +107,13 @@ class Names:
                     self._link_file(directory / name)
 
     def wipe(self, root: Path, life: int) -> None:
-        """Continue with an empty disk."""
         self._root, self._life = root, life
         self._bytes, self._synced = {}, {}
         for link in list(self._attic.iterdir()):
             link.unlink()
 
     def lose_power(self, rng: random.Random, tear: Tear) -> None:
-        """Change the files to what a power loss leaves. These are durable then."""
+        """Leave the files as a power loss would. Whatever remains is durable."""
         places = {
             found: folder / name for folder in self._directories() for name, found in self._list_names(folder).items()
         }
@@ -135,7 +128,6 @@ class Names:
         self.make_durable()
 
     def make_durable(self) -> None:
-        """Record all present files and names as durable."""
         self._bytes, self._synced = {}, {}
         for directory in self._directories():
             self._synced[self._id(directory)] = self._list_names(directory)
@@ -146,8 +138,8 @@ class Names:
                         self._bytes[known] = path.read_bytes()
 
     def _restore_directory(self, directory: Path, rng: random.Random, tear: Tear, undone: dict[Id, bool]) -> None:
-        """Restore a directory after a power loss. ``undone`` tells for each file whether its change of name is undone,
-        so that both names of a renamed file agree."""
+        """Restore a directory after a power loss. ``undone`` records for each file whether its name change is reverted,
+        so that the old and the new name of a renamed file are treated consistently."""
         synced, present = self._synced.get(self._id(directory), {}), self._list_names(directory)
         for name in sorted(synced.keys() | present.keys()):
             path, old, new = directory / name, synced.get(name), present.get(name)

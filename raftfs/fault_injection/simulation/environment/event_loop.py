@@ -1,10 +1,9 @@
-"""An asyncio event loop with virtual time, and simulated processes on it.
+"""An asyncio event loop with virtual time, and the simulated processes that run on it.
 
-Time only passes when there is nothing left to do at the present moment. Then it jumps to the next timer. Each callback
-belongs to the process that created it, which a context variable tells. So several nodes can share one loop, and still
-crash, pause, and have clocks of their own: callbacks of a dead process never run, those of a paused process wait, and
-each process sees its own time. Work for threads runs on the loop, too, after a time drawn by the process's random
-number generator.
+When no callback is ready, time jumps to the next timer. A context variable assigns each callback to the process that
+created it, so several nodes can share one loop and still crash, pause and have their own clocks: callbacks of a dead
+process never run, and those of a paused process wait. Thread work also runs on the loop, after a delay drawn from the
+process's random number generator.
 """
 
 from __future__ import annotations
@@ -27,30 +26,26 @@ _current: contextvars.ContextVar[Process | None] = contextvars.ContextVar("proce
 
 
 class ProcessEnded(BaseException):
-    """Unwinds the code that a process was running when it died. No code of a node may catch it."""
+    """Unwinds the code that a process was running when it died. Node code must never catch this exception."""
 
 
 class Stuck(Exception):
-    """There is no callback and no timer left, so nothing can ever happen again."""
+    """No callbacks or timers remain, so the simulation can make no further progress."""
 
 
 def current_process() -> Process:
-    """Return the process whose code is running."""
     process = _current.get()
     assert process is not None, "only a simulated process may come here"
     return process
 
 
 class Job:
-    """Work for a thread that has not been done yet."""
-
     def __init__(self, work: Callable[[], Any], future: asyncio.Future[Any]) -> None:
         self.work, self.future = work, future
 
 
 class Process:
-    """One process of a node, from its start to its end. ``started_s`` is its monotonic clock at the start, and ``rate``
-    the speed of that clock."""
+    """One run of a node's process. Its monotonic clock starts at ``started_s`` and runs at the speed ``rate``."""
 
     def __init__(self, loop: VirtualLoop, name: str, rng: random.Random, *, started_s: float, rate: float) -> None:
         self.loop, self.name, self.rng = loop, name, rng
@@ -58,14 +53,13 @@ class Process:
         self.slowness = 1.0
         self.disk: Any = None
         self.ran: Callable[[], None] = lambda: None
-        """Called after each of its steps."""
         self.died: Callable[[], None] = lambda: None
         self._base = (loop.now_s, started_s)
         self.rate = rate
-        self._held: list[asyncio.Handle] = []  # callbacks that wait until a paused process continues
+        self._held: list[asyncio.Handle] = []  # run when the paused process resumes
         self._paused = False
         self._tasks: list[asyncio.Task[Any]] = []
-        self._free_at: dict[Any, list[float]] = {}  # executor to the times at which its threads have done their jobs
+        self._free_at: dict[Any, list[float]] = {}  # by executor: when each thread finishes its jobs
         self.jobs: dict[int, Job] = {}
         self._job_number = 0
         self.context = contextvars.copy_context()
@@ -75,25 +69,19 @@ class Process:
         state = "dead" if not self.alive else "paused" if self._paused else "alive"
         return f"<Process {self.name}, {state}>"
 
-    # --- its clock -----------------------------------------------------------------------------------------------
-
     def clock(self) -> float:
-        """Return the monotonic clock of the process in seconds."""
         world, own = self._base
         return own + (self.loop.now_s - world) * self.rate
 
     def to_world(self, own_s: float) -> float:
-        """Return the loop's time at which the clock of the process shows ``own_s``."""
+        """Return the loop time at which the process's clock will show ``own_s``."""
         world, own = self._base
         return world + (own_s - own) / self.rate
 
     def set_rate(self, rate: float) -> None:
         self._base, self.rate = (self.loop.now_s, self.clock()), rate
 
-    # --- start, pause and end ------------------------------------------------------------------------------------
-
     def spawn(self, work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
-        """Start a task in this process."""
         return self.loop.create_task(work, context=self.context)
 
     @property
@@ -101,7 +89,7 @@ class Process:
         return self._paused
 
     def pause(self) -> None:
-        """Stop the process, as SIGSTOP does."""
+        """Suspend the process, like SIGSTOP."""
         self._paused = True
 
     def resume(self) -> None:
@@ -110,23 +98,23 @@ class Process:
         self._held = []
 
     def end(self) -> NoReturn:
-        """End the process within the code that is running."""
+        """Kill the process from within its own running code."""
         self.die()
         raise ProcessEnded(self.name)
 
     def die(self) -> None:
-        """End the process. None of its callbacks runs any more."""
+        """Kill the process. None of its callbacks will run again."""
         if self.alive:
             self.alive = False
             self._held = []
             self.died()
 
     def bury(self) -> None:
-        """Close the coroutines of a dead process now. Otherwise Python would do it at an unpredictable time."""
+        """Close a dead process's coroutines now; otherwise Python would close them at an unpredictable time."""
         self.loop.burying = True
         try:
             with warnings.catch_warnings():
-                warnings.simplefilter("ignore", RuntimeWarning)  # their last steps may want to begin new tasks
+                warnings.simplefilter("ignore", RuntimeWarning)  # their cleanup code may try to start new tasks
                 self._end_coroutines()
         finally:
             self.loop.burying = False
@@ -138,15 +126,11 @@ class Process:
             else:
                 waits_for = task._fut_waiter  # type: ignore[attr-defined]
                 if waits_for is not None and waits_for.done():
-                    _ = (
-                        waits_for.cancelled() or waits_for.exception()
-                    )  # the same for the future that it was waiting for
+                    _ = waits_for.cancelled() or waits_for.exception()  # likewise for the awaited future
                 task._log_destroy_pending = False  # type: ignore[attr-defined]
                 with suppress(RuntimeError, ProcessEnded):
                     task.get_coro().close()
         self._tasks = []
-
-    # --- called by the loop --------------------------------------------------------------------------------------
 
     def made(self, task: asyncio.Task[Any]) -> None:
         self._tasks.append(task)
@@ -162,7 +146,7 @@ class Process:
             self.ran()
 
     def work_in_thread(self, executor: Any, work: Callable[[], Any]) -> asyncio.Future[Any]:
-        """Do ``work`` after some time. The jobs of one thread run one after the other."""
+        """Run ``work`` after a simulated delay. Jobs on the same simulated thread run sequentially."""
         future: asyncio.Future[Any] = self.loop.create_future()
         free_at = self._free_at.setdefault(executor, [0.0] * getattr(executor, "_max_workers", 1))
         thread = free_at.index(min(free_at))
@@ -200,8 +184,7 @@ class Process:
 
 
 class VirtualLoop(asyncio.BaseEventLoop):
-    """The event loop of a simulation, in virtual time. ``now_s`` is the time of the simulation, and ``time()`` that of
-    the process that calls it."""
+    """An event loop in virtual time. ``now_s`` is the global time, and ``time()`` is the calling process's time."""
 
     _ready: deque[asyncio.Handle]
 
@@ -210,12 +193,9 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self.now_s = 1000.0
         self.steps = 0
         self.stalls = 0.005
-        """The share of jobs in threads that hang for a while."""
         self.seen: Counter[str] = Counter()
-        """How often each kind of event has happened."""
         self._timers: list[tuple[float, int, asyncio.TimerHandle]] = []
-        """(time, number, timer). Timers for the same time run in the order of their numbers, in which they were
-        created."""
+        """A heap of (time, sequence number, timer). Timers with the same time run in creation order."""
         self._timer_number = 0
         self.failure: BaseException | None = None
         self.burying = False
@@ -243,7 +223,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
     def call_at_world(
         self, when_s: float, callback: Callable[..., object], *args: Any, context: contextvars.Context | None = None
     ) -> asyncio.TimerHandle:
-        """Call ``callback`` at a time of the simulation, not of a process."""
+        """Schedule ``callback`` at a global simulation time, regardless of any process's clock."""
         timer = asyncio.TimerHandle(when_s, callback, args, self, context)
         self._timer_number += 1
         heapq.heappush(self._timers, (when_s, self._timer_number, timer))
@@ -266,13 +246,13 @@ class VirtualLoop(asyncio.BaseEventLoop):
         return task
 
     def _failed(self, _: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
-        """End the simulation if a task or callback fails and no code handles the error."""
+        """End the simulation when a task or callback raises an unhandled exception."""
         error = context.get("exception")
         if not isinstance(error, ProcessEnded) and self.failure is None:
             self.failure = error or RuntimeError(context["message"])
 
     def _asyncgen_finalizer_hook(self, generator: AsyncGenerator[Any, Any]) -> None:
-        """Finish an abandoned generator as asyncio does, unless its process is dead."""
+        """Finalize an abandoned async generator as asyncio does, unless its process is dead."""
         if not self.burying:
             super()._asyncgen_finalizer_hook(generator)  # type: ignore[misc]
 
@@ -305,17 +285,17 @@ class VirtualLoop(asyncio.BaseEventLoop):
         raise Stuck("no timer is left")
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Do nothing: cancelled timers are skipped at their time."""
+        """Do nothing: cancelled timers are skipped when they are due."""
 
     def _process_events(self, event_list: Any) -> None:
-        """Do nothing, as there are no sockets."""
+        """Do nothing: there are no sockets."""
 
     def _write_to_self(self) -> None:
-        """Do nothing, as there are no threads to wake the loop."""
+        """Do nothing: there are no threads that could wake the loop."""
 
 
 class SimulatedWorker(Worker):
-    """A worker without a thread: its calls take simulated time."""
+    """A replacement for ``WorkerThread`` whose calls run on the loop and take simulated time."""
 
     def __init__(self, name: str) -> None:
         pass

@@ -1,10 +1,9 @@
-"""The simulated network between the members, with connections that are slow, break, hang or are cut, like those of TCP.
+"""The simulated network between members, with TCP-like connections that can be slow, break, hang or be partitioned.
 
-Each member connects to every other one, and sends only on its own connections, as ``PeerTransport`` does. On one
-connection, no message is lost or overtakes another. When it breaks, messages in flight are lost, or arrive late: even
-after those sent on the next connection, or twice. Each end notices the break at a different time, the receiver perhaps
-never. While a direction is cut, messages wait, as TCP repeats them, until the cut ends or the sender gives the
-connection up.
+Like ``PeerTransport``, each member dials every other member and sends only on its outgoing connections. A connection
+neither loses nor reorders messages. When it breaks, messages in flight are lost or arrive late: possibly twice, or
+after messages on the next connection. Each end notices the break at a different time, the receiver possibly never.
+While a direction is cut, messages wait, as with TCP retransmission, until the cut heals or the sender times out.
 """
 
 from __future__ import annotations
@@ -29,13 +28,13 @@ from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.consensus.transport.rpc import Handler
 
 IN_FLIGHT_BYTES = 1024
-"""A leader sends entries to a follower while fewer bytes than this are unacknowledged."""
+"""A leader sends entries to a follower only while fewer bytes than this are unacknowledged."""
 _REDIAL_S = (0.02, 0.5)
 _REFUSED_REDIAL_S = 1.0
-_TICK_S = 1e-6  # minimum time between two messages on one connection, so that their order is certain
+_TICK_S = 1e-6  # the minimum time between two messages on a connection, which fixes their order
 _SMALL_BYTES = 64
 _LOOK_S = 0.1
-_GIVE_UP_S = 10.0  # how long a sender waits for acknowledgements of TCP
+_GIVE_UP_S = 10.0  # how long a sender waits for TCP acknowledgements
 
 _FATES = {
     (True, False): "lost",
@@ -43,14 +42,14 @@ _FATES = {
     (False, True): "twice",
     (False, False): "in time, though its connection broke",
 }
-"""(removed from its connection, arrives late outside of it) to the name of this event."""
+"""Maps (dropped from its connection, delivered late) to the event name for a message on a broken connection."""
 
 Trace = Callable[..., None]
 
 
 class _Frame(bytes):
-    """An encoded message. ``size``: its bytes as far as flow control covers them. That excludes the members'
-    positions, and the part of an entry that exceeds the window: an entry is a batch of commands, and is never split."""
+    """An encoded message. ``size`` counts only the bytes that flow control covers. It excludes the members' log
+    positions and the part of an entry that exceeds the window, because an entry is never split."""
 
     size: int
 
@@ -66,7 +65,7 @@ class _Frame(bytes):
 
 
 class Wire:
-    """A connection from its sender to its receiver."""
+    """A one-way connection from a sender to a receiver."""
 
     def __init__(self, source: SimulatedTransport, target: SimulatedTransport, number: int) -> None:
         self.source, self.target, self.number = source, target, number
@@ -74,28 +73,28 @@ class Wire:
         self.open = True
         self.source_closed = asyncio.Event()
         self.last_s = 0.0
-        self.waiting: list[_Frame] = []  # messages that wait for the end of a cut
+        self.waiting: list[_Frame] = []  # delivered when the cut heals
         self.flying: dict[int, tuple[asyncio.TimerHandle, _Frame]] = {}
         self.sent = 0
 
     def bytes_on_the_way(self) -> int:
-        """Return the bytes that were sent and have not arrived, without heartbeats and other short messages."""
+        """Return the bytes that were sent but have not arrived, excluding heartbeats and other small messages."""
         return sum(raw.size for raw in self.waiting if raw.size > _SMALL_BYTES) + sum(
             raw.size for _, raw in self.flying.values() if raw.size > _SMALL_BYTES
         )
 
 
 class Network:
-    """The connections, cuts and delays. Usually a message takes at most ``delay_s``."""
+    """The connections, cuts and delays between all members. A message normally takes at most ``delay_s``."""
 
     def __init__(self, loop: VirtualLoop, names: Sequence[str], rng: random.Random, trace: Trace) -> None:
         self.loop, self.names, self._trace = loop, list(names), trace
         self.delay_s = 0.002
         self.spike = 0.0
-        """The share of messages that take up to half a second."""
+        """The probability that a message is delayed by up to half a second."""
         self.late = 0.5
-        """The share of the messages in flight on a breaking connection that arrive late, or twice."""
-        self.calm = False  # True while messages neither arrive late nor twice
+        """The probability that a message in flight on a breaking connection arrives late or twice."""
+        self.calm = False  # if True, messages never arrive late or twice
         self.members: dict[str, SimulatedTransport] = {}
         self.cut: set[tuple[str, str]] = set()
         self._seed = rng.random()
@@ -105,13 +104,10 @@ class Network:
         self.on_violation: Callable[[Exception], None] = lambda _error: None
 
     def rng(self, source: str, target: str) -> random.Random:
-        """Return the random number generator for all messages from ``source`` to ``target``."""
         known = self._rngs.get((source, target))
         if known is None:
             known = self._rngs[source, target] = random.Random(f"{self._seed} {source} {target}")
         return known
-
-    # --- faults --------------------------------------------------------------------------------------------------
 
     def cut_off(self, links: Iterable[tuple[str, str]]) -> None:
         links = set(links)
@@ -120,7 +116,7 @@ class Network:
         self.cut |= links
 
     def mend(self, links: Iterable[tuple[str, str]]) -> None:
-        """End cuts, and deliver the messages that waited."""
+        """End the cuts on these links, and deliver the messages that were held back."""
         self.cut -= set(links)
         for wire in [wire for member in self.members.values() for wire in member.wires.values()]:
             if wire.waiting and self.passes(wire.source.name, wire.target.name):
@@ -132,7 +128,6 @@ class Network:
         return (source, target) not in self.cut
 
     def way_s(self, source: str, target: str) -> float:
-        """Return a random time that a message takes."""
         rng = self.rng(source, target)
         if rng.random() < self.spike:
             self.loop.seen["message: very late"] += 1
@@ -140,7 +135,6 @@ class Network:
         return 0.0001 + rng.random() * self.delay_s
 
     def break_wire(self, source: str, target: str) -> None:
-        """Break the connection that ``source`` made to ``target``."""
         member = self.members.get(source)
         wire = None if member is None else member.wires.get(target)
         if wire is not None:
@@ -149,7 +143,7 @@ class Network:
             self._close(wire)
 
     def settle(self) -> None:
-        """Let all members notice their broken connections now."""
+        """Make all senders notice their broken connections now."""
         for member in self.members.values():
             for wire in member.wires.values():
                 if not wire.open or wire.target.incoming.get(member.name) is not wire:
@@ -157,8 +151,7 @@ class Network:
                     self._notify_sender(wire, 0.0)
 
     def slip_in(self, source: str, target: str, raw: bytes) -> None:
-        """Deliver bytes that ``source`` did not send on its connection. If the receiver refuses them, the connection
-        breaks."""
+        """Deliver forged bytes as if ``source`` had sent them. If the receiver rejects them, the connection breaks."""
         member = self.members.get(source)
         wire = None if member is None else member.wires.get(target)
         if wire is not None and wire.open:
@@ -174,8 +167,8 @@ class Network:
             self._close(wire)
 
     def process_died(self, dead: SimulatedTransport, *, power: bool) -> None:
-        """Close the connections of a dead process, after its last messages. With ``power``, its machine is off and
-        closes nothing."""
+        """Close a dead process's connections after its last messages. With ``power``, the machine has lost power and
+        closes nothing, so its peers must time out."""
         del self.members[dead.name]
         for peer in dead.wires:
             wire = dead.wires[peer]
@@ -190,10 +183,8 @@ class Network:
                 wait_s = self.rng(member.name, dead.name).uniform(0.05, 3.0) if power else 0.0
                 self._notify_sender(to_dead, wait_s)
 
-    # --- connections ---------------------------------------------------------------------------------------------
-
     def dial(self, source: SimulatedTransport, peer: str) -> bool:
-        """Make a connection. Return False if the peer cannot be reached now."""
+        """Open a connection. Return False if the peer is unreachable or the handshake fails."""
         target = self.members.get(peer)
         if (
             target is None
@@ -216,8 +207,7 @@ class Network:
         return True
 
     def greet(self, source: SimulatedTransport, target: SimulatedTransport) -> bool:
-        """Exchange the messages Hello and Welcome, in which both members identify themselves. Return False if one
-        refuses the other."""
+        """Simulate the exchange of ``PeerHello`` and ``PeerWelcome``. Return False if either side rejects the other."""
         refused = target.roster.admit(source.name, source.roster.uuid, source.roster.fresh())
         if refused is None:
             refused = source.roster.admit(target.name, target.roster.uuid, target.roster.fresh())
@@ -229,15 +219,15 @@ class Network:
         return refused is None and target.name in source.peers and source.name in target.peers
 
     def _exchange_positions(self, source: SimulatedTransport, target: SimulatedTransport) -> None:
-        """Pass on the positions in Hello and Welcome, each in its receiver's process."""
+        """Exchange the log positions that the handshake carries, each in the context of its receiver's process."""
         ours, theirs = source.roster.positions, target.roster.positions
         if (position := ours.get(theirs.own)) is not None:
-            with suppress(ProcessEnded):  # the receiver may die while it writes the rejoin mark
+            with suppress(ProcessEnded):  # the receiver may die while it writes its rejoin file
                 target.process.context.copy().run(theirs.merge, [position])
         ours.merge(theirs.all())
 
     def leave(self, member: SimulatedTransport, peer: str) -> None:
-        """End the connections of a member with another one, in both directions."""
+        """Close the connections between ``member`` and ``peer`` in both directions."""
         self._trace("leaves", member.name, peer)
         wire = member.wires.pop(peer, None)
         if wire is not None:
@@ -254,7 +244,7 @@ class Network:
 
     def send(self, wire: Wire, raw: _Frame) -> None:
         if not wire.open:
-            return  # the sender has not noticed yet that it broke
+            return  # the sender has not yet noticed that the connection is broken
         if raw.size > _SMALL_BYTES and wire.bytes_on_the_way() > self.in_flight_bytes_max:
             self.on_violation(
                 Violation(
@@ -301,7 +291,7 @@ class Network:
             )
 
     def _drop_in_flight(self, wire: Wire) -> None:
-        """Lose the messages in flight, or deliver them late and in any order, or both in time and late."""
+        """Decide for each message in flight whether it is lost, on time, late and out of order, or duplicated."""
         rng = self.rng(wire.source.name, wire.target.name)
         wire.waiting = []
         for number in list(wire.flying):
@@ -326,8 +316,8 @@ class Network:
             self._notify_receiver(wire)
 
     async def ask(self, source: SimulatedTransport, peer: str, kind: str, payload: bytes) -> bytes:
-        """Send a request outside of Raft, and return the answer. Both wait while the way is cut. If the peer dies, the
-        connection is closed."""
+        """Send a non-Raft request and return the response. Both wait while their link is cut. Raise ``Unavailable`` if
+        the peer is unreachable or dies."""
         await asyncio.sleep(self.way_s(source.name, peer))
         target = self.members.get(peer)
         if target is None or kind not in target.handlers or not self.greet(source, target):
@@ -343,7 +333,7 @@ class Network:
         return answer.result()
 
     async def _until_mended(self, source: str, target: str) -> None:
-        while not self.passes(source, target):  # noqa: ASYNC110  # the end of a cut sets no event
+        while not self.passes(source, target):  # noqa: ASYNC110  # healing a cut sets no event
             await asyncio.sleep(_LOOK_S)
 
     async def _serve(
@@ -355,7 +345,7 @@ class Network:
         except RaftfsError as error:
             done = error
         except Exception as error:
-            done = RaftfsError(f"internal error: {type(error).__name__}")  # as BulkServer says it
+            done = RaftfsError(f"internal error: {type(error).__name__}")  # as BulkServer reports it
         await self._until_mended(target.name, source.name)
         when = self.loop.now_s + self.way_s(target.name, source.name)
         self.loop.call_at_world(when, _answer, answer, done, context=source.process.context)
@@ -376,14 +366,14 @@ class Network:
 
 @dataclass
 class Peer:
-    """Another member as this one knows it. ``uuid`` is the data directory to which the configuration binds its name."""
+    """A member's record of a peer. ``uuid`` identifies the data directory that the configuration binds to its name."""
 
     uuid: str
     dialing: asyncio.Task[None]
 
 
 class SimulatedTransport:
-    """The transport of one member, in place of ``PeerTransport``."""
+    """The simulated replacement for one member's ``PeerTransport``."""
 
     def __init__(self, network: Network, roster: Roster, process: Process) -> None:
         self._network, self.name, self.roster, self.process = network, roster.me, roster, process
@@ -396,13 +386,12 @@ class SimulatedTransport:
         self._rng = process.rng
 
     async def start(self) -> None:
-        """Begin to connect to the other members."""
         self._network.members[self.name] = self
         self.roster.on_change = self._follow
         self._follow()
 
     def _follow(self) -> None:
-        """Connect to all members in the roster, and end the connections to all others."""
+        """Connect to all members in the roster, and disconnect from all other nodes."""
         book = self.roster.other_members
         for name, peer in list(self.peers.items()):
             record = book.get(name)
@@ -467,14 +456,12 @@ class SimulatedTransport:
             raise Unavailable(f"{peer} did not answer in {timeout_s:g} s") from None
 
     def closed(self, wire: Wire) -> None:
-        """Handle the break of this member's own connection."""
         if self.wires.get(wire.target.name) is wire:
             del self.wires[wire.target.name]
             self.on.disconnected(wire.target.name)
             wire.source_closed.set()
 
     def lost(self, wire: Wire) -> None:
-        """Handle the break of a peer's connection to this member."""
         if self.incoming.get(wire.source.name) is wire:
             del self.incoming[wire.source.name]
             self.on.lost(wire.source.name)
@@ -490,8 +477,7 @@ def _answer(future: asyncio.Future[bytes], done: bytes | RaftfsError) -> None:
 
 
 def describe(message: m.Message) -> str:
-    """Return a message as one line, without details that depend on the order in which a leader sends to its
-    followers."""
+    """Format a message for the trace, omitting details that depend on the order in which a leader sends."""
     more = ""
     if isinstance(message, m.Append):
         more = f" after {message.prev_index}/{message.prev_term} +{len(message.entries)} commit {message.commit_index}"

@@ -1,8 +1,7 @@
-"""One node of the simulation, over all its restarts: a machine with a disk and clocks, on which the real parts of a
-node run.
+"""One simulated node across all its restarts, assembled as in ``raftfs.server.node``.
 
-It builds a node as ``service.node`` does. State machine, consensus and services are real; transport, disk, event loop
-and clocks are simulated. There is no HTTP.
+The state machine, consensus and services are real. The transport, disk, event loop and clocks are simulated, and there
+is no HTTP.
 """
 
 from __future__ import annotations
@@ -54,18 +53,18 @@ from raftfs.server.state.storage.pack_writer import PackSizes, PackWriter
 from raftfs.server.state.storage.repacking import Pressure
 from raftfs.settings import MemberConfig, NodeSettings
 
-_DIES_INSTALLING = 0.5  # the share of state snapshots whose installation is interrupted
+_DIES_INSTALLING = 0.5
 _INSTALL_SYNCS = 8
-_PACKS = PackSizes(least=1, most=4096)  # the clients' files have a few bytes
+_PACKS = PackSizes(least=1, most=4096)  # the clients' files are only a few bytes long
 
 
 class NoChunks(SimulatedChunks):
-    """A chunk store without chunks, for the seeds without large files. It saves the time to look into its folders."""
+    """An always-empty chunk store, for seeds without large files. It avoids the cost of scanning directories."""
 
     def __init__(self, root: Path, **options: Any) -> None:
-        """Create no directories."""
+        """Skip the base class's initializer, which creates directories."""
         self._writing = set()
-        self.clock = float  # never used, as there are no chunks
+        self.clock = float  # unused, because there are no chunks
         self.trimmed = TrimmedCopies(root, None)
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
@@ -91,8 +90,7 @@ class NoChunks(SimulatedChunks):
 
 @cache
 def _fresh_database() -> bytes:
-    """Return the database of a new state machine. It is only created once, as this takes longer than the rest of a
-    start."""
+    """Return the database file of a new state machine. Cached, because creating it dominates a node's startup time."""
     with TemporaryDirectory(prefix="raftfs-simulation-") as folder:
         path = Path(folder) / "state.db"
         StateMachine(path).close()
@@ -100,7 +98,7 @@ def _fresh_database() -> bytes:
 
 
 class Machine:
-    """The parts that survive the death of a process: the disk and the clocks."""
+    """The parts of a node that outlive its process: the disk and the clocks."""
 
     def __init__(self, loop: VirtualLoop, root: Path, rng: random.Random) -> None:
         self.loop, self.rng = loop, rng
@@ -115,7 +113,7 @@ class Machine:
         return self.loop.now_s - self._boot_s
 
     def boot(self) -> None:
-        """Restart the monotonic clock after a power loss."""
+        """Reset the monotonic clock after a power loss."""
         self._boot_s = self.loop.now_s - self.rng.uniform(5.0, 20.0)
 
     def wall_ms(self) -> int:
@@ -123,8 +121,6 @@ class Machine:
 
 
 class Clock:
-    """The clocks that the service uses."""
-
     def __init__(self, machine: Machine, process: Process) -> None:
         self._machine, self._process = machine, process
 
@@ -139,7 +135,7 @@ class Clock:
 
 
 class WatchedMachine(StateMachine):
-    """The real state machine, on a disk that may be full. The judge checks each applied entry."""
+    """The real state machine on a disk that may be full. It passes each applied entry to the ``Oracle``."""
 
     def __init__(self, path: Path, node: Node) -> None:
         super().__init__(path, packs=node.pack_sizes)
@@ -166,21 +162,20 @@ class WatchedMachine(StateMachine):
         return super().reclaim(free_bytes // scale, pressure)
 
     def close(self) -> None:
-        """Close the database of a dead process without a checkpoint, as these files are not used again."""
+        """Close a dead process's database without a checkpoint, because its files are not used again."""
         self._db.close()
 
 
 @dataclass(frozen=True)
 class Flows:
-    """Limits for the entries that a leader sends: the bytes in one message, and those without an answer on one
-    connection."""
+    """A leader's limits on entry bytes per message, and on unacknowledged entry bytes per connection."""
 
     append_bytes: int
     in_flight_bytes: int
 
 
 class Node:
-    """A node. ``up`` is True while its process runs and has finished its start."""
+    """A simulated node. ``up`` is True while its process is running and has completed startup."""
 
     def __init__(
         self, config: NodeSettings, machine: Machine, network: Network, judge: Judge, parts: Components,
@@ -188,8 +183,8 @@ class Node:
         spoil: Callable[[StateMachine], None], store: type[SimulatedChunks],
         spoil_service: Callable[[Service], None],
     ) -> None:  # fmt: skip
-        """``roster`` decides which members may connect. Without ``identities``, the members never change, and their
-        data directories are not compared."""
+        """``roster`` decides which members may connect. Without ``checks_uuids``, the membership is fixed and the
+        identities of data directories are not compared."""
         self._sizes, self._flows, self._roster, self._identities = sizes, flows, roster, identities
         self._spoil, self._store, self._spoil_service = spoil, store, spoil_service
         self._emptied = 0
@@ -197,7 +192,7 @@ class Node:
         self._state: WatchedMachine
         self.uuid = ""
         self.positions = KnownPositions(config.id)
-        """What the node knows about the members' logs. It survives every crash, the strictest test for false alarms."""
+        """The known log positions of all members. They survive every crash: the strictest test for false alarms."""
         self.rolled_back: Literal["undetected", "rejoining"] | None = None
         self.name, self.machine, self.judge = config.id, machine, judge
         self._config, self._network, self._parts, self._trace = config, network, parts, trace
@@ -208,19 +203,17 @@ class Node:
         self._close = ExitStack()
         self.transport: SimulatedTransport | None = None
         self._calls: dict[asyncio.Future[Any], float] = {}
-        """The calls of clients that have no answer yet, with the time of each."""
+        """The start time of each client call that is waiting for its response."""
 
     def __repr__(self) -> str:
         return f"<Node {self.label}, {'up' if self.up else 'down'}>"
 
     @property
     def label(self) -> str:
-        """The node's name, with a number after its disk was lost: each data directory has to keep the guarantees on its
-        own."""
+        """The node's name, plus a number after a disk wipe: each data directory is checked as a separate node."""
         return f"{self.name}.{self._emptied}" if self._emptied else self.name
 
     def wipe(self) -> None:
-        """Replace the disk by an empty one."""
         self.crash(power=True)
         self.judge.chunks.take(self, self.machine.disk.chunks.digests())
         self.machine.disk.wipe()
@@ -228,31 +221,28 @@ class Node:
         self.uuid, self.positions, self.rolled_back = "", KnownPositions(self.name), None
 
     def roll_back(self, image: Path, positions: list[Position]) -> None:
-        """Replace the disk by an image of it, at which time the node knew ``positions``."""
+        """Restore a disk image. ``positions`` are the log positions that the node knew when the image was taken."""
         self.crash(power=True)
         self.machine.disk.restore(image)
         self.positions, self.rolled_back = KnownPositions(self.positions.own, positions), "undetected"
         self.judge.checker.terms.pop(self.label, None)
 
     def configure(self, members: list[MemberConfig]) -> None:
-        """Use another list of members in the configuration file from the next start on."""
+        """Change the member list in the node's configuration, effective from the next start."""
         self._config = replace(self._config, members=members)
 
     def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizes) -> None:
-        """Give the disk of this running node a capacity, with so much free space beyond the reserve."""
+        """Limit the capacity of this running node's disk, leaving ``free_bytes`` in addition to the reserve."""
         disk = self.machine.disk
         if self.process is not None:
-            self.process.context.copy().run(self._state.empty_log)  # or its size would decide the capacity
+            self.process.context.copy().run(self._state.empty_log)  # or the WAL's size would inflate the capacity
         disk.capacity, disk.reserve_bytes = disk.used_bytes() + free_bytes + reserve_bytes, reserve_bytes
         self.pack_sizes = self._state._packs.sizes = packs
         space = self.service.context.space
         space.reserve_bytes = reserve_bytes * SCALE
         space.measure()
 
-    # --- starts and crashes --------------------------------------------------------------------------------------
-
     def start(self) -> None:
-        """Start a process with the data on the disk."""
         machine = self.machine
         self._trace("start", self.name)
         self.process = Process(
@@ -281,7 +271,7 @@ class Node:
             self.uuid = check_identity(config, lambda: uuid.UUID(int=rng.getrandbits(128)))
         install(root)
         if not (root / "state.db").exists():
-            for suffix in ("-wal", "-sums"):  # left from a database whose name was lost
+            for suffix in ("-wal", "-sums"):  # left over from a database whose directory entry was lost
                 (root / f"state.db{suffix}").unlink(missing_ok=True)
             (root / "state.db").write_bytes(_fresh_database())
         self._state = state = WatchedMachine(root / "state.db", self)
@@ -364,7 +354,6 @@ class Node:
         loop.call_later(rng.uniform(1.0, 2.0), self.start_again)
 
     def start_again(self) -> None:
-        """Start the node unless it runs."""
         if self.process is None:
             self.start()
 
@@ -376,7 +365,7 @@ class Node:
         self.judge.look(self)
 
     def changed(self) -> bool:
-        """Return True if the log or the term may have changed since the last call."""
+        """Return True if the log or the term may have changed since the previous call."""
         journal = self.consensus._journal
         if not isinstance(journal, SimulatedJournal):
             return True
@@ -384,7 +373,7 @@ class Node:
         return touched
 
     def crash(self, *, power: bool) -> None:
-        """Kill the process. With ``power``, the machine loses power and all data that were not synced."""
+        """Kill the process. With ``power``, the machine also loses power, and with it all unsynced data."""
         process = self.process
         if process is None:
             return
@@ -393,7 +382,7 @@ class Node:
         self._end_life(power=power)
 
     def _end_jobs(self, process: Process) -> None:
-        """Finish the work that was under way in threads completely, partly or not at all."""
+        """Run each pending thread job completely, partly or not at all, as a crash would."""
         for job in list(process.jobs.values()):
             if process.alive and process.rng.random() < 0.5:
                 self.machine.disk.ends_in = process.rng.choice((0, 0, 1, None))
@@ -402,7 +391,7 @@ class Node:
         self.machine.disk.ends_in = None
 
     def _ended(self) -> None:
-        """Handle the death of the process within its own code."""
+        """Schedule the cleanup for later, because the process may have died in the middle of its own code."""
         self.machine.loop.call_soon(self._handle_death, self.process, context=Context())
 
     def _handle_death(self, process: Process | None) -> None:
@@ -420,7 +409,7 @@ class Node:
         self.machine.disk.clean()
 
     def stop(self) -> None:
-        """End the simulation of this node."""
+        """Shut the node down at the end of the simulation."""
         if self.process is not None:
             self.process.alive = False
             self._close_files(self._forget(power=False))
@@ -439,7 +428,7 @@ class Node:
         return process
 
     def _close_files(self, process: Process) -> None:
-        """Close the files of a dead process. Their directory is not used any more."""
+        """Close the coroutines and files of a dead process, whose directory is no longer in use."""
         process.bury()
         self._close.close()
         self.transport = None
@@ -450,18 +439,13 @@ class Node:
         return reader
 
     def oldest_call_s(self) -> float | None:
-        """Return the time of the oldest call without an answer; None if there is none."""
         return min(self._calls.values(), default=None)
 
-    # --- calls of clients ----------------------------------------------------------------------------------------
-
     def call(self, work: Callable[[Service], Coroutine[Any, Any, Any]]) -> asyncio.Future[Any]:
-        """Run a function of the service in the node. The result raises ConnectionRefusedError if the node is not up,
-        and ConnectionResetError if it dies."""
+        """Run ``work`` with the node's service, in the node's process. The returned future raises
+        ``ConnectionRefusedError`` if the node is not up, and ``ConnectionResetError`` if it dies."""
         answer: asyncio.Future[Any] = self.machine.loop.create_future()
-        answer.add_done_callback(
-            lambda answer: answer.cancelled() or answer.exception()
-        )  # the client may have given up
+        answer.add_done_callback(lambda answer: answer.cancelled() or answer.exception())  # the caller may be gone
         if self.process is None or not self.up:
             answer.set_exception(ConnectionRefusedError(f"{self.name} is down"))
             return answer

@@ -1,8 +1,7 @@
-"""PySyncObj without the additional rules of raftfs. This module only translates its messages.
+"""Stock PySyncObj, without the rules that raftfs adds. This module only translates its messages.
 
-It uses the journal of raftfs, but never waits until an entry is durable, as PySyncObj does not. Its own timer decides
-about elections. The timeout is drawn once at each start of a node, since PySyncObj would use a random source that no
-seed controls.
+It uses raftfs's journal but, like PySyncObj, never waits for an entry to be durable. PySyncObj's own timer triggers
+elections. The timeout is drawn once per node start, because PySyncObj's random source is not controlled by the seed.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ _TICK_S = 0.02
 
 
 class _NoElections(Elections):
-    """Leaves elections to PySyncObj's own timer, and only sees to it that this is checked often enough."""
+    """Leaves elections to PySyncObj's own timer, and only ensures that the timer is checked often enough."""
 
     def tick(self) -> None:
         pass
@@ -28,7 +27,7 @@ class _NoElections(Elections):
 
 
 class PlainRaft(Raft):
-    """PySyncObj as a program uses it according to its documentation, except for the journal."""
+    """PySyncObj used as its documentation describes, but with raftfs's journal."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options, elections=_NoElections)
@@ -89,4 +88,4 @@ class PlainRaft(Raft):
             self._engine.deliver(peer, type="timeout_now", term=message.term)
 
     def durable(self) -> None:
-        """Do nothing, as nothing waits for the disk."""
+        """Do nothing: stock PySyncObj never waits for the disk."""

@@ -1,7 +1,6 @@
-"""Takes single chunks from the simulated disks: a file disappears, or its content is damaged.
+"""Deletes or corrupts individual chunk replicas on the simulated disks.
 
-Only chunks that every member has to which they are due are taken, and one copy of each, so that the others must always
-make it whole again.
+Only one replica of a fully replicated chunk is destroyed at a time, so the cluster must always be able to repair it.
 """
 
 from __future__ import annotations
@@ -17,13 +16,11 @@ from raftfs.server.state import Placement
 
 
 class Thief:
-    """``run`` takes chunks until it is cancelled."""
-
     def __init__(
         self, loop: VirtualLoop, nodes: Mapping[str, Node], judge: Judge, rng: random.Random, trace: Callable[..., None]
     ) -> None:
         self._loop, self._nodes, self._judge, self._rng, self._trace = loop, nodes, judge, rng, trace
-        self._period_s = rng.choice((0.3, 3.0, 30.0))  # rarely in most seeds, as a loss that is allowed hides others
+        self._period_s = rng.choice((0.3, 3.0, 30.0))  # mostly rare, because tolerated losses can mask bugs
 
     async def run(self) -> None:
         while True:

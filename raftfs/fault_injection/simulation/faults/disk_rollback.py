@@ -1,7 +1,7 @@
-"""Rolls simulated machines back to disk images that were taken while they ran.
+"""Rolls simulated machines back to disk images that were taken while they were running.
 
-It causes only rollbacks that the cluster promises to survive: every other node knows a position that the image has not
-reached, and some other node still has everything that the machine loses. Several members may rejoin at once.
+Only rollbacks that the cluster guarantees to survive are injected: every other node knows a log position that the image
+has not reached, and some other node still has everything that the machine loses. Several members may rejoin at once.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from raftfs.fault_injection.simulation.environment.node import Node
 from raftfs.server.consensus.messages import Position
 from raftfs.server.consensus.recovery.positions import is_behind
 
-_HARMLESS: Final = 0.1  # probability of a rollback while all nodes have every committed entry
+_HARMLESS: Final = 0.1  # used when no node lacks a committed entry
 
 
 def _lacks_committed(node: Node, other: Node) -> bool:
@@ -28,7 +28,7 @@ def _lacks_committed(node: Node, other: Node) -> bool:
 
 @dataclass(frozen=True)
 class _Image:
-    """A copy of a disk in ``directory``, with the node's term, log end, known positions and chunks at that time."""
+    """A copy of a disk, with the node's term, last log entry, known log positions and chunks at that time."""
 
     directory: Path
     term: int
@@ -38,8 +38,6 @@ class _Image:
 
 
 class Restorer:
-    """``run`` takes and restores images until it is cancelled."""
-
     def __init__(
         self, loop: VirtualLoop, nodes: Mapping[str, Node], judge: Judge, rng: random.Random, trace: Callable[..., None]
     ) -> None:
@@ -70,15 +68,15 @@ class Restorer:
         return [other for other in self._nodes.values() if other is not node]
 
     def _is_detectable(self, node: Node, image: _Image) -> bool:
-        """Return True if all others know that the image is old, and no other rollback depends on what ``node``
-        knows."""
+        """Return True if all other nodes can tell that the image is stale, and no other rollback is still undetected.
+        Detecting such a rollback may depend on the log positions that ``node`` would forget."""
         others = self._others(node)
         known = [other.positions.get(node.positions.own) for other in others]
         undetected = any(other.rolled_back == "undetected" for other in others)
         return not undetected and all(one and is_behind(one, image.term, image.last_entry) for one in known)
 
     def _holders(self, node: Node) -> list[Node]:
-        """Return the other nodes that durably have the term and a log at least as new as that of ``node``."""
+        """Return the other nodes whose term and durable log are at least as new as those of ``node``."""
         state, found = node.consensus._state, []
         for other in self._others(node):
             if other.up and not other.rolled_back and other.consensus.term >= state.term:
@@ -98,7 +96,7 @@ class Restorer:
                 self._judge.chunks.take(node, [digest])
                 chunks.lose(digest, whole=True)
         self._loop.call_later(self._rng.uniform(0.0, 0.2), node.start_again)
-        if self._rng.random() < 0.5:  # the worst moment to lose those that have the newest entries
+        if self._rng.random() < 0.5:  # the worst moment to lose the nodes that have the newest entries
             for holder in holders:
                 holder.crash(power=False)
                 self._loop.call_later(self._rng.uniform(0.5, 2.0), holder.start_again)

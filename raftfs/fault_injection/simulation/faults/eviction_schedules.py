@@ -1,8 +1,7 @@
-"""Schedules in which a copy would be given up wrongly if the rule for that (``service/placement/eviction_rule.py``)
-lacked a part.
+"""Scripted scenarios that would evict a replica wrongly if a part of ``placement.eviction_rule`` were missing.
 
-Each needs several rare events in one order, which random seeds hardly ever meet. They begin with a cluster of five at
-rest. Copies are on two members.
+Each needs several rare events in a specific order, which random seeds almost never produce. All of them start with an
+idle five-node cluster and use a replication factor of two.
 """
 
 from __future__ import annotations
@@ -50,7 +49,7 @@ _SILENT_S: Final = 60.0
 
 
 class TrimScripts:
-    """Runs one of the schedules, its methods. The judge notices lost copies."""
+    """Scripted eviction scenarios, one per method; ``run`` runs one by name. ``Oracle`` detects data loss."""
 
     def __init__(
         self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, judge: Judge, trace: Callable[..., None]
@@ -66,10 +65,8 @@ class TrimScripts:
         await getattr(self, name)(*others)
         await asyncio.sleep(_AFTERWARDS_S)
 
-    # --- schedules -----------------------------------------------------------------------------------------------
-
     async def sleep_too_long(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """Two machines fall asleep with all answers. They wake up when those who gave them have lost their copies."""
+        """Suspend two evicting nodes once they have all confirmations; resume them after the owners lose the chunk."""
         await self._prepare(a, b, c, d)
         sleeping = [node.process for node in (c, d) if node.process is not None]
         for process in sleeping:
@@ -85,8 +82,8 @@ class TrimScripts:
             process.resume()
 
     async def hold_again(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """A member gets the slot back while it is about to give its copy up, and another one is removed, as all
-        holders have the chunk."""
+        """Reassign the slot to a member that is about to evict its replica, then remove a previous owner, which is
+        allowed because all current owners have the chunk."""
         await self._prepare(a, b, c, d)
         self._hold(b, always=True)
         await self._place([a, c], leaving=[b], knowing=self._nodes.values())
@@ -95,8 +92,8 @@ class TrimScripts:
         self._release()
 
     async def put_again(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """Two members are about to give their copies up when the chunk is put there again. It was deleted everywhere
-        meanwhile, and its holders are silent."""
+        """Put a chunk again on two members that are about to evict it, after it was garbage-collected everywhere and
+        while its owners are unresponsive."""
         await self._prepare(a, b, c, d)
         await self._remove()
         await self._until("the chunk is deleted", lambda: not self._whole())
@@ -106,8 +103,8 @@ class TrimScripts:
         self._release()
 
     async def vouch_for_what_is_old(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """An upload counts on two members that are no holders. They give their copies up, as the holders have the
-        chunk, too; but these have long noted that nothing needs it, and delete it before the log refers to it."""
+        """Let an upload rely on two non-owners, which evict their replicas because the owners have the chunk too. The
+        owners marked the chunk as garbage long ago, and must not delete it before the log refers to it."""
         await self._place([a, b], knowing=self._nodes.values())
         await self._write()
         collectors = [_Collector(a), _Collector(b)]
@@ -129,7 +126,7 @@ class TrimScripts:
         await leader.call(partial(_refer, copies))
 
     async def lose_a_name(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """A holder died before the name of its new copy was durable, and vouches for it when it is back."""
+        """Crash an owner before its new replica's name is durable, and let it confirm the replica after restarting."""
         await self._place([c, d], knowing=self._nodes.values())
         await self._write()
         self._hold(c, d, always=True)
@@ -142,8 +139,8 @@ class TrimScripts:
         self._release()
 
     async def vouch_by_an_old_table(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """Two members are about to give their copies up by a table, and do not hear of the next one, by which they
-        hold the chunk. Those who gave them their word ask them now."""
+        """Cut two evicting members off from the leader, so that they miss a new placement table that makes them owners.
+        The previous owners, which confirmed their replicas, now request confirmations from these two."""
         await self._prepare(a, b, c, d)
         leader = self._leader().name
         links = [link for node in (c, d) for link in ((leader, node.name), (node.name, leader))]
@@ -154,10 +151,8 @@ class TrimScripts:
         await asyncio.sleep(_AFTERWARDS_S)
         self._network.mend(links)
 
-    # --- steps ---------------------------------------------------------------------------------------------------
-
     async def _prepare(self, a: Node, b: Node, c: Node, d: Node) -> None:
-        """Move the chunk of a file from c and d to a and b, until c and d are about to give their copies up."""
+        """Move a file's chunk from c and d to a and b, and pause c and d just before they evict their replicas."""
         await self._place([c, d], knowing=self._nodes.values())
         await self._write()
         await self._until("the holders have it", lambda: self._whole() == {c.name, d.name})
@@ -179,7 +174,7 @@ class TrimScripts:
             await asyncio.sleep(_LOOK_S)
 
     async def _place(self, holders: Iterable[Node], *, knowing: Iterable[Node], leaving: Iterable[Node] = ()) -> None:
-        """Give all slots to these members, and wait until the nodes in ``knowing`` have applied that."""
+        """Assign all slots to ``owners``, and wait until the nodes in ``applied_on`` have applied the new table."""
         row = [node.name for node in holders]
         table = Placement(0, len(row), [row] * FOLDERS, [node.name for node in leaving])
         await self._leader().call(partial(place, table))
@@ -188,18 +183,18 @@ class TrimScripts:
         )
 
     async def _write(self) -> None:
-        """Write the file, several times if holders are silent."""
+        """Write the file, retrying if the owners are unresponsive."""
         while not await self._leader().call(_write_file):
             pass
 
     async def _remove(self) -> None:
-        """Remove the file, and wait until no member needs its chunk."""
+        """Delete the file, and wait until no member references its chunk."""
         await self._leader().call(_remove_file)
         readers = [node.service.reader for node in self._nodes.values()]
         await self._until("nothing refers to it", lambda: not any(one.is_referenced(_DIGEST) for one in readers))
 
     def _hold(self, *nodes: Node, always: bool = False) -> None:
-        """Let the trimming of these nodes wait when it has all answers, or ``always``, before it asks others."""
+        """Pause eviction on these nodes once they have all confirmations, or with ``always``, before requesting any."""
         for node in nodes:
             trimmer: Any = node.service.trimmer
             trimmer._thread = With(trimmer._thread, call=partial(self._call_late, node, trimmer._thread, always))
@@ -213,12 +208,10 @@ class TrimScripts:
         return await thread.call(function)
 
     def _release(self) -> None:
-        """Let the trimming of all nodes go on."""
         self._may_go_on.set()
 
 
 def _silence(node: Node) -> None:
-    """Let a node answer no put of a chunk for a while."""
     assert node.transport is not None
     for kind, handler in list(node.transport.handlers.items()):
         if kind in ("chunk.put", "chunk.add", "chunk.puts"):
@@ -244,12 +237,12 @@ async def _remove_file(service: Service) -> None:
 
 
 async def _put_chunk(service: Service) -> Copies:
-    """Begin an upload: put its chunk on enough members."""
+    """Start an upload by pushing its chunk to a write quorum."""
     return await service.chunk_sender.send({_DIGEST: _DATA}, WriteOptions())
 
 
 async def _refer(copies: Copies, service: Service) -> None:
-    """Finish the upload: let the log refer to the chunk."""
+    """Finish the upload, so that the log refers to the chunk."""
     upload = (await service.proposer.propose(UploadBegin(_PATH, 10_000))).upload
     assert upload is not None
     chunk = UploadChunk(upload.id, 0, ChunkRef(_DIGEST, len(_DATA)))
@@ -258,7 +251,7 @@ async def _refer(copies: Copies, service: Service) -> None:
 
 
 class _Collector:
-    """The collection of a node, which only runs when it is told to."""
+    """Takes over a node's garbage collector, so that it collects chunks only when ``collect`` is called."""
 
     def __init__(self, node: Node) -> None:
         self._node, self._collector = node, cast(Any, node.service.collector)

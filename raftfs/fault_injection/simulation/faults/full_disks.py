@@ -1,7 +1,7 @@
-"""The disks fill up with small files, and the operator follows the manual: deletes files, and then their history.
+"""A scenario in which small files fill the disks, and the operator deletes files and their history, as the manual says.
 
-The capacity stays as it is, so all space has to come from the deletions. Reads must work throughout, and afterwards
-deletions and writes, too. The live bytes of a pack are several times the reserve.
+The capacity never grows, so all space must come from the deletions. Reads must work throughout, and deletions and
+writes must work afterwards. The live bytes of a pack are several times the size of the reserve.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ _SMALLEST_FREE_BYTES: Final = 1536 * 1024
 _RESERVE_BYTES: Final = 256 * 1024
 _PACKS: Final = PackSizes(least=1, most=2 * _FREE_BYTES)
 _NEARLY_FULL_BYTES: Final = 256 * 1024
-_PAUSE_S: Final = 0.6  # between writes from then on, as the leader learns of full disks only once a second
+_PAUSE_S: Final = 0.6  # once the disks are nearly full: the leader learns of full disks only once a second
 _ATTEMPT_S: Final = 2.0
 _LIVE_S_MAX: Final = 60.0
 
 
 class FullDisks:
-    """Runs this schedule on a cluster that has no other faults. Raises Violation."""
+    """Runs the scenario on an otherwise fault-free cluster. ``run`` raises ``Violation`` on failure."""
 
     def __init__(
         self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random,
@@ -49,10 +49,10 @@ class FullDisks:
 
     async def run(self) -> None:
         if any(node.service.cluster.time_ahead_ms or not node.consensus.clocks.is_proved for node in self._nodes):
-            return  # after wrong clocks, history is deliberately kept for a while
+            return  # after clock errors, history is deliberately retained for a while
         self._network.settle()
         self._network.in_flight_bytes_max = 2**30
-        spared = self._rng.choice([None, *self._nodes]) if len(self._nodes) > 2 else None  # it will lead
+        spared = self._rng.choice([None, *self._nodes]) if len(self._nodes) > 2 else None  # becomes the leader
         small = [node for node in self._nodes if node is not spared]
         # A member with an even smaller disk exhausts its reserve while the others continue.
         smallest = self._rng.choice(small) if spared is None and len(small) > 2 and self._rng.random() < 0.5 else None
@@ -96,8 +96,6 @@ class FullDisks:
             await self._on_leader("a read", lambda service: _read(service, next(iter(self._files))))
             await asyncio.sleep(0.5)
 
-    # --- requests ------------------------------------------------------------------------------------------------
-
     def _options(self, key: str) -> WriteOptions:
         return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_S)
 
@@ -126,8 +124,8 @@ class FullDisks:
         del self._files[path]
 
     async def _read_everywhere(self, path: str) -> None:
-        """Read a file on every member that can be current: one that needs a snapshot has to wait for a leader with free
-        space."""
+        """Read and verify a file on every member. For a member that is down or full, read on the leader instead: a
+        member that needs a state snapshot cannot catch up until the leader has free space."""
         for node in self._nodes:
             if node.up and not node.service.context.space.full:
                 found = await self._repeat(f"a read on {node.name}", lambda node=node: node, lambda s: _read(s, path))  # type: ignore[misc]
@@ -162,17 +160,14 @@ async def _read(service: Service, path: str) -> bytes:
     return b"".join([piece async for piece in file.read(0, file.stat.size)])
 
 
-# --- planted faults --------------------------------------------------------------------------------------------------
-
-
 def copy_before_freeing(machine: StateMachine) -> None:
-    """Repacking frees nothing until all live bytes of a pack are copied."""
+    """Planted bug: repacking frees no space until all live bytes of a pack have been copied."""
     packs: Any = machine._packs
     packs.truncate = lambda _number, _size: None
 
 
 def reclaim_only_as_leader(service: Service) -> None:
-    """A member does not reclaim space by its own need."""
+    """Planted bug: a follower does not reclaim space when its own disk is full."""
     reclaimer: Any = service.reclaimer
     reclaim = reclaimer.round
 

@@ -1,9 +1,8 @@
-"""Nodes that are not members and connect to a peer port with valid messages.
+"""Simulates non-members that connect to a peer port and send well-formed messages.
 
-Such a node has an unknown name, or it is a removed member with its old data directory, or it has the name of a member
-but another data directory. The roster decides whether it is accepted, as for all nodes. If it is, it sends the most
-harmful messages that a listener could make up: it acknowledges the leader's entries, confirms its leadership, grants
-every vote, and sends entries as the leader of a new term.
+A non-member has an unknown name, is a removed member with its old data directory, or uses a member's name with another
+data directory. The roster decides whether to admit it. If admitted, it sends the most harmful messages possible: it
+acknowledges the leader's entries, confirms its leadership, grants every vote, and sends entries in a new term.
 """
 
 from __future__ import annotations
@@ -23,8 +22,6 @@ _SPEAKS_EVERY_S: Final = 0.005
 
 
 class Strangers:
-    """Processes that are not members. ``come`` lets one of them connect to a node."""
-
     def __init__(
         self, loop: VirtualLoop, nodes: dict[str, Node], rng: random.Random, trace: Callable[..., None]
     ) -> None:
@@ -43,8 +40,8 @@ class Strangers:
             self._loop.call_soon(self._speak, node, transport, name, until_s, context=transport.process.context)
 
     def _identities(self, at: SimulatedTransport) -> list[tuple[str, str, bool]]:
-        """Return name, data directory and whether that is empty, for all kinds of such nodes. Members whose data
-        directory is not known yet are left out: the first node that connects with their name is accepted."""
+        """Return (name, data directory UUID, is empty) for each kind of non-member. Members whose data directory is not
+        yet known are omitted, because the first node that connects under such a name is admitted."""
         roster, other = at.roster, f"{self._rng.getrandbits(64):016x}"
         found = [("stranger", other, self._rng.random() < 0.5)]
         if roster.checks:
@@ -64,7 +61,7 @@ class Strangers:
             try:
                 transport.on.message(name, message)
             except m.ProtocolViolation:
-                return  # its connection is closed
+                return  # the receiver closes the connection
         later_s = self._loop.now_s + _SPEAKS_EVERY_S
         self._loop.call_at_world(
             later_s, self._speak, node, transport, name, until_s, context=transport.process.context
@@ -72,7 +69,7 @@ class Strangers:
 
 
 def _lies(node: Node) -> list[m.Message]:
-    """Return the messages that do most harm to a node in its present state."""
+    """Return the messages that do the most harm to a node in its current state."""
     consensus = node.consensus
     journal, term = consensus._journal, consensus.term
     last, last_term = journal.last_index, journal.last_term

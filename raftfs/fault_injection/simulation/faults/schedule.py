@@ -1,8 +1,8 @@
-"""The simulator's nemesis: which faults happen, when and for how long, all drawn from the seed.
+"""The random fault schedule: the seed determines which faults occur, when, and for how long.
 
-In each seed, some kinds of faults are left out and others happen often. A rare fault would be hidden by frequent ones,
-and many bugs need several faults of the same kind. Changes of the members are in ``operator``. Damage of durable data
-is not simulated yet.
+Each seed omits some kinds of faults and makes others frequent, because frequent faults hide rare ones, and many bugs
+need several faults of one kind. The method names of the faults appear in coverage counts and in ``BugSpec.harm``.
+Membership changes are in ``workloads.membership``. Corruption of the log or database is not simulated.
 """
 
 from __future__ import annotations
@@ -22,12 +22,11 @@ from raftfs.server.consensus.log.entries import NO_OP
 
 _HOURS_MS: Final = 10_000_000
 _MONTHS_MS: Final = 10_000_000_000
-_ALL_CLOCKS: Final = 0.2  # the share of clock faults that affect all clocks
+_ALL_CLOCKS: Final = 0.2  # the share of clock steps that affect every node
 
 
 class Nemesis:
-    """Causes faults in a simulation. ``run`` does so until it is cancelled, and ``heal`` ends all of them. With
-    ``only``, it uses only these kinds of faults."""
+    """Injects random faults until ``run`` is cancelled. ``only`` restricts the kinds of faults."""
 
     def __init__(
         self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, ways: Ways, rng: random.Random,
@@ -66,7 +65,7 @@ class Nemesis:
             kind()
 
     def heal(self) -> None:
-        """End all faults, and start all nodes."""
+        """End all faults and start all stopped nodes."""
         self._network.calm = True
         self._loop.stalls = 0.0
         self._network.delay_s, self._network.spike, self._ways.lost = 0.001, 0.0, 0.0
@@ -82,14 +81,12 @@ class Nemesis:
                 if node.process.paused:
                     node.process.resume()
 
-    # --- choices -------------------------------------------------------------------------------------------------
-
     def _leader(self) -> Node | None:
         leaders = [node for node in self._nodes.values() if node.up and node.consensus.is_leader]
         return self._rng.choice(leaders) if leaders else None
 
     def _node(self) -> Node:
-        """Return a random node, often the leader."""
+        """Return a random node, with a bias toward the leader."""
         leader = self._leader()
         if leader is not None and self._rng.random() < 0.6:
             return leader
@@ -97,10 +94,8 @@ class Nemesis:
 
     def _later(self, longest_s: float, undo: Callable[[], None], at_least_s: float = 0.0) -> None:
         if self._rng.random() < 0.6:
-            longest_s *= 0.3  # with too many faults at once, there is nothing left to break
+            longest_s *= 0.3  # with too many simultaneous faults, nothing is left to break
         self._loop.call_later(at_least_s + self._rng.uniform(0.01, longest_s), undo)
-
-    # --- the network ---------------------------------------------------------------------------------------------
 
     def _pair(self) -> tuple[str, str]:
         a, b = self._rng.sample(self._network.names, 2)
@@ -115,7 +110,6 @@ class Nemesis:
         self._later(3.0, lambda: self._network.mend(links), at_least_s)
 
     def _cut_link(self) -> None:
-        """Cut the link between two nodes, in one direction or both."""
         a, b = self._pair()
         self._cut([(a, b), (b, a)] if self._rng.random() < 0.5 else [(a, b)])
 
@@ -126,15 +120,14 @@ class Nemesis:
         self._cut([link for a in names[:at] for b in names[at:] for link in ((a, b), (b, a))])
 
     def _isolate(self) -> None:
-        """Cut a node off from all others, as a receiver, as a sender, or both."""
+        """Cut a node's incoming links, its outgoing links, or both."""
         name = self._node().name
         others = [other for other in self._network.names if other != name]
         deaf, mute = self._rng.choice(((True, False), (False, True), (True, True)))
         self._cut([(other, name) for other in others if deaf] + [(name, other) for other in others if mute])
 
     def _talk_nonsense(self) -> None:
-        """Deliver a message that no correct member sends. Its receiver must close the connection and ignore the
-        message."""
+        """Deliver a message that no correct member would send. The receiver must ignore it and disconnect."""
         source, target = self._pair()
         node = self._nodes[target]
         if not node.up:
@@ -155,7 +148,7 @@ class Nemesis:
         self._strangers.come(self._node())
 
     def _depose(self) -> None:
-        """Cut the leader off until the others have elected a new one. Clients still reach the old leader."""
+        """Partition the leader until the others elect a new one. Clients can still reach the old leader."""
         leader = self._leader()
         if leader is not None and not self._network.cut:
             self._depose_one(leader)
@@ -166,21 +159,19 @@ class Nemesis:
         self._cut(links, at_least_s=1.0)
 
     def _strand(self) -> None:
-        """Like ``_depose``, but the old leader also loses power. When it returns, it has applied less than it once knew
-        to be committed, and the end of its log exists nowhere else."""
+        """Like ``_depose``, but the old leader also loses power. After restarting, it has applied fewer entries than it
+        once knew to be committed, and no other node has the tail of its log."""
         leader = self._leader()
         if leader is not None and not self._network.cut:
             self._depose_one(leader)
             self._loop.call_later(self._rng.uniform(0.1, 1.0), lambda: self._crash(leader, power=True))
 
     def _starve(self) -> None:
-        """Delay all messages from the leader to a follower for a long time, while the connection stays open."""
+        """Delay all messages from the leader to one follower for a long time, without closing the connection."""
         leader = self._leader()
         if leader is not None and not self._network.cut:
             follower = self._rng.choice([name for name in self._network.names if name != leader.name])
             self._cut([(leader.name, follower)], at_least_s=2.0)
-
-    # --- processes and machines ----------------------------------------------------------------------------------
 
     def _kill(self) -> None:
         self._crash(self._node(), power=False)
@@ -198,7 +189,7 @@ class Nemesis:
             self._crash(node, power=power)
 
     def _die_in_sync(self) -> None:
-        """Cut the power of a machine during an fsync."""
+        """Crash a node during one of its next fsync calls."""
         node = self._node()
         node.machine.disk.ends_in = self._rng.randrange(4)
         self._later(3.0, node.start_again)
@@ -227,10 +218,8 @@ class Nemesis:
         disk.full = True
         self._later(2.0, lambda: setattr(disk, "full", False))
 
-    # --- clocks --------------------------------------------------------------------------------------------------
-
     def _jump_wall(self) -> None:
-        """Set a clock wrong by hours or months, or all clocks, as after a power failure without batteries."""
+        """Step one wall clock by hours or months, or all of them, as after a power failure without clock batteries."""
         most_ms = self._rng.choice((_HOURS_MS, _MONTHS_MS))
         ahead_ms = self._rng.randint(-most_ms, most_ms)
         all_of_them = self._rng.random() < _ALL_CLOCKS
@@ -248,8 +237,6 @@ class Nemesis:
         node.machine.rate = self._rng.uniform(0.95, 1.05)
         if node.process is not None:
             node.process.set_rate(node.machine.rate)
-
-    # --- operators -----------------------------------------------------------------------------------------------
 
     def _transfer(self) -> None:
         for node in self._nodes.values():

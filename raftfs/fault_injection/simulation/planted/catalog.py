@@ -1,7 +1,6 @@
-"""Faults in the code of raftfs, one at a time, to prove that the simulator finds each of them.
+"""The catalog of planted bugs, each of which the simulator must find.
 
-Each class leaves out a rule of docs/design/consensus.md or membership.md, or sends wrong answers to clients. ``PLANTS``
-has their names, and the number of seeds in which each is found.
+Each bug omits a rule of docs/design/consensus.md or membership.md, or returns wrong results to clients.
 """
 
 from __future__ import annotations
@@ -37,21 +36,21 @@ from raftfs.server.state.commands import GiveBack, LockSet
 
 
 class AcksBeforeDurable(Raft):
-    """Without rule 1: entries count as stored before they are on this node's disk, for this node and for others."""
+    """Planted bug (rule 1): entries count as stored, locally and in acknowledgements, before they are durable."""
 
     def _cap_at_durable(self, index: int) -> int:
         return index
 
 
 class IgnoresRollbacks(RollbackDetector):
-    """A member on an older copy of its data directory votes as if it had lost nothing."""
+    """Planted bug: a member that runs on an older copy of its data directory votes as if it had lost nothing."""
 
     def check(self, position: m.Position) -> bool:
         return False
 
 
 class SendsAgain(Raft):
-    """No rule is missing, but old entries are sent again after new ones, as PySyncObj often does."""
+    """A Raft variant that resends old entries after new ones, as PySyncObj often does. This alone is not a bug."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -67,15 +66,14 @@ class SendsAgain(Raft):
 
 
 class CutsWhatMatches(SendsAgain):
-    """Without rule 2: PySyncObj gets entries that the log already has, and removes the log's end after the first of
-    them."""
+    """Planted bug (rule 2): PySyncObj is given entries that the log already has, and truncates the log there."""
 
     def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
         return prev, entries
 
 
 class CountsEveryAck(Raft):
-    """Without rule 3: acknowledgements of earlier terms count."""
+    """Planted bug (rule 3): acknowledgements from earlier terms are counted."""
 
     def step(self, peer: str, message: m.Message) -> None:
         if isinstance(message, m.AppendAck) and message.term < self.state.term and not message.reset:
@@ -86,14 +84,14 @@ class CountsEveryAck(Raft):
 
 
 class CommitsUnverified(Raft):
-    """Without rule 4: PySyncObj uses the leader's commit index without a check that the entries match."""
+    """Planted bug (rule 4): PySyncObj adopts the leader's commit index without checking that the entries match."""
 
     def _verified_commit(self, append: m.Append, verified: int) -> int:
         return append.commit_index
 
 
 class SendsAllAtOnce(Raft):
-    """Without rule 8: the bytes in flight to a follower have no limit."""
+    """Planted bug (rule 8): the bytes in flight to a follower are unlimited."""
 
     def _begin_replication(self, peer: str) -> None:
         super()._begin_replication(peer)
@@ -102,7 +100,7 @@ class SendsAllAtOnce(Raft):
 
 
 class BelievesMembers(Raft):
-    """Without rule 9: messages that no correct member sends are accepted if their format is valid."""
+    """Planted bug (rule 9): any well-formed message is accepted, even one that no correct member would send."""
 
     def _check_entries(self, message: m.Append) -> None:
         pass
@@ -116,14 +114,14 @@ class BelievesMembers(Raft):
 
 
 class Disloyal(Elections):
-    """Without rule 5: every pre-vote and vote is granted, even if there is a live leader."""
+    """Planted bug (rule 5): pre-votes and votes are granted even while there is a live leader."""
 
     def _follows_live_leader(self) -> bool:
         return self._state.is_leader
 
 
 class AsksForVotesAtOnce(Elections):
-    """Without pre-vote (rule 5): a node that does not hear from a leader begins a new term and asks for votes."""
+    """Planted bug (rule 5): a node that hears no leader starts a new term and requests votes without a pre-vote."""
 
     def _ask(self, now_s: float) -> None:
         self._quiet_since_s, self._timeout_s = now_s, self._draw_timeout()
@@ -131,14 +129,14 @@ class AsksForVotesAtOnce(Elections):
 
 
 class WaitsForTheTimeout(Elections):
-    """Without rule 6: the end of the leader's connection does not start an election."""
+    """Planted bug (rule 6): losing the connection to the leader does not start an election."""
 
     def lost(self, peer: str) -> None:
         pass
 
 
 class LeadsWithoutQuorum(Raft):
-    """Without check-quorum (rule 5): a leader does not step down when it gets no answers."""
+    """Planted bug (rule 5, check-quorum): a leader does not step down when it receives no responses."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -152,7 +150,7 @@ class LeadsWithoutQuorum(Raft):
 
 
 class AppliesBeforeDurable(Raft):
-    """Entries are applied as soon as they are committed, even if they are not on this node's disk."""
+    """Planted bug: entries are applied as soon as they are committed, even if they are not yet durable locally."""
 
     @property
     def safe_index(self) -> int:
@@ -160,7 +158,7 @@ class AppliesBeforeDurable(Raft):
 
 
 class ReadsUnconfirmed(ReadIndex):
-    """A leader answers reads without confirming that it still leads."""
+    """Planted bug: a leader serves reads without confirming that it is still the leader."""
 
     def _begin_round(self) -> None:
         callbacks, self._waiting = self._waiting, []
@@ -169,7 +167,7 @@ class ReadsUnconfirmed(ReadIndex):
 
 
 class ReadsAtOnce(ReadIndex):
-    """A new leader answers reads before an entry of its own term is committed, with an old commit index."""
+    """Planted bug: a new leader serves reads with a stale commit index, before it commits an entry of its own term."""
 
     def tick(self) -> None:
         if self._state.is_leader and self._round is None and self._waiting:
@@ -178,7 +176,7 @@ class ReadsAtOnce(ReadIndex):
 
 
 class AnswersForOthers(Proposals):
-    """The results of an entry go to every proposal at this index, even if it was made in another term."""
+    """Planted bug: an entry's results are returned to every proposal at its index, even those from another term."""
 
     def applied(self, index: int, term: int, results: Sequence[Any]) -> None:
         self._open[index] = [(term, batch) for _, batch in self._open.pop(index, ()) if len(batch) == len(results)]
@@ -186,8 +184,7 @@ class AnswersForOthers(Proposals):
 
 
 class WaitsForEver(Proposals):
-    """Without rule 7: proposals have no deadline, and get no answer if another leader's entry replaces them (like the
-    callbacks of PySyncObj)."""
+    """Planted bug (rule 7): as in PySyncObj, proposals never time out, nor fail when their entry is overwritten."""
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
         return await super().submit(command, wake, timeout_s=3e8)
@@ -201,7 +198,7 @@ class WaitsForEver(Proposals):
 
 
 class SaysNotApplied(Proposals):
-    """A proposal without a result at its deadline is reported as not applied, instead of unknown."""
+    """Planted bug: a proposal that times out is reported as not applied, although its outcome is unknown."""
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
         try:
@@ -212,7 +209,7 @@ class SaysNotApplied(Proposals):
 
 
 class LetsAnybodyIn(Roster):
-    """Without the other half of rule 9: connections from nodes that are not members are accepted."""
+    """Planted bug (rule 9): connections from non-members are accepted."""
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
         super().admit(name, uuid, fresh)
@@ -220,7 +217,7 @@ class LetsAnybodyIn(Roster):
 
 
 class TrustsNames(Roster):
-    """A node with a member's name is accepted with any data directory."""
+    """Planted bug: a node that uses a member's name is admitted with any data directory."""
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
         refused = super().admit(name, uuid, fresh)
@@ -232,14 +229,12 @@ class TrustsNames(Roster):
 
 
 class ListenersCount(Raft):
-    """Learners count for the quorum."""
-
     def _apply_configuration(self) -> None:
         self._change_peers(self.configuration.ids - {self.state.me}, frozenset())
 
 
 class ChangesAtOnce(Raft):
-    """A change of the members does not wait until the previous one is committed."""
+    """Planted bug: a membership change does not wait for the previous change to be committed."""
 
     def check_change(self, new: Configuration) -> None:
         if not self.state.leads_with_committed_term or self.state.me not in new.voters:
@@ -247,7 +242,7 @@ class ChangesAtOnce(Raft):
 
 
 class LeavesAtOnce(Roster):
-    """A removed member is refused at once, although its removal may never be committed."""
+    """Planted bug: a removed member is rejected immediately, although its removal may never be committed."""
 
     def follow(self, index: int, configuration: Configuration) -> None:
         super().follow(index, configuration)
@@ -257,25 +252,25 @@ class LeavesAtOnce(Roster):
 
 
 class GoesByItsOwnClock(Clocks):
-    """The leader only uses its own clock for the cluster's time."""
+    """Planted bug: the leader derives the cluster time from its own clock alone."""
 
     def bounds(self) -> Bounds:
         return Bounds(self._wall_ms(), self._wall_ms())
 
 
 def undo_nothing(machine: StateMachine) -> None:
-    """A transaction that is refused leaves the changes that were made before the error."""
+    """Planted bug: a rejected transaction keeps the changes that it made before the error."""
     machine._handlers[Transaction].__self__._undo = lambda before: None  # type: ignore[attr-defined]
 
 
 def forget_the_past_alone(machine: StateMachine) -> None:
-    """A version that is deleted from history stays if it is the present one."""
+    """Planted bug: deleting the current version of a file from history leaves that version in place."""
     forgetting = machine._handlers[Forget].__self__  # type: ignore[attr-defined]
     forgetting._restore_previous = lambda _path, _place, _wanted, _past: Result(Code.OK, machine._meta.revision)
 
 
 def lock_what_is_delegated(service: Service) -> None:
-    """A lock is given without a recall, and the state does not refuse it."""
+    """Planted bug: a lock is granted without recalling the file's delegation."""
 
     async def no_recall(_path: str, _inode: int | None, _timeout_s: float) -> None:
         return
@@ -284,41 +279,41 @@ def lock_what_is_delegated(service: Service) -> None:
 
 
 def ignore_delegations(machine: StateMachine) -> None:
-    """The state gives locks on a file whose locks are delegated."""
+    """Planted bug: the state machine grants locks on a file whose locks are delegated."""
     machine._handlers[LockSet].__self__._refuse_delegated = lambda _command: None  # type: ignore[attr-defined]
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:
-    """The locks that were decided under a delegation end with it."""
+    """Planted bug: locks that were granted under a delegation are lost when the delegation is returned."""
     give_back = machine._handlers[GiveBack]
     machine._handlers[GiveBack] = lambda command: give_back(GiveBack(command.path, command.lease, command.number, []))
 
 
 def ignore_leases(machine: StateMachine) -> None:
-    """A mount whose lease has ended still writes."""
+    """Planted bug: a mount can still write after its lease has expired."""
     apply = machine._apply_one
     machine._apply_one = lambda envelope: apply(envelope and structs.replace(envelope, lease=None))  # type: ignore[method-assign]
 
 
 def remember_other_hashes(machine: StateMachine) -> None:
-    """Each node reports another state hash for the first entry."""
+    """Planted bug: each node reports a different state hash for the first entry."""
     machine._hashes = ((1, bytes(machine._path)),)
 
 
 def compose_of_what_was(machine: StateMachine) -> None:
-    """A file is composed from the content that its source had when the request began."""
+    """Planted bug: a file is composed from the content that its source had when the request started."""
     machine._tree._check_source = lambda source: None  # type: ignore[method-assign]
 
 
 def _in_data_directory(path: Path) -> bool:
-    """Return True for files directly in the data directory: journal, node.json, founder, state.db."""
+    """Return True for names directly in the data directory: journal, node.json, founder, state.db."""
     return len(path.parts) == 1
 
 
 @dataclass(frozen=True)
 class Planted:
-    """A fault with the number of seeds, from 0 on, that are enough to find it. ``intact`` are the parts for the same
-    test without the fault."""
+    """A planted bug that one of the seeds in ``range(max_seeds)`` must find. ``intact_components`` replace the buggy
+    components in the control run."""
 
     plant: Plant
     within: int
@@ -326,7 +321,7 @@ class Planted:
 
     @property
     def control(self) -> Plant:
-        """The same test without the fault. It must find nothing."""
+        """The same scenario without the bug: a control run that must find no violation."""
         whole = Plant()
         return replace(
             self.plant, parts=self.intact, forgets=None, forgets_names=whole.forgets_names, keys=True,
@@ -355,12 +350,12 @@ def _chunks(**options: Any) -> Plant:
 
 
 def _hasty(**fault: Any) -> Plant:
-    """Return a plant for two nodes that collect chunks soon, while their disks may be slow."""
+    """Return a scenario of two nodes with a short grace period for chunks, and with disks that may be slow."""
     return _chunks(**fault, nodes=2, slow=_SLOW, grace_s=0.2, harm=("slow_down", "pause"))
 
 
 def _placed(**options: Any) -> Plant:
-    """Return a plant for chunks that are on some of five members."""
+    """Return a scenario of five nodes with a placement table."""
     return _chunks(**options, places=True, nodes=5)
 
 
@@ -475,4 +470,3 @@ PLANTS: Final[dict[str, Planted]] = {
         _scripted("sleep_too_long", service=eviction_faults.give_up_by_old_answers), 3
     ),
 }
-"""Each fault by its name."""

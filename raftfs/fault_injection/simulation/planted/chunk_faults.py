@@ -1,4 +1,4 @@
-"""Faults in what raftfs does with chunks, for ``planted``: each leaves out a rule of docs/design/storage.md."""
+"""Planted bugs in chunk storage, for ``catalog``. Each omits a rule of docs/design/storage.md."""
 
 from __future__ import annotations
 
@@ -17,12 +17,11 @@ from raftfs.server.service.service import Service
 
 
 def is_chunk(path: Path) -> bool:
-    """Return True for the name of a chunk, as a planted fault of the disk."""
     return path.parts[0] == "chunks"
 
 
 class ForgetsPuts(SimulatedChunks):
-    """A chunk that was known to be unneeded counts as such although it was put again."""
+    """Planted bug: a chunk that was marked as unreferenced stays marked although it is put again."""
 
     def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[Written]:
         noted = {digest: self._unreferenced[digest[0]].get(digest) for digest in chunks}
@@ -34,7 +33,7 @@ class ForgetsPuts(SimulatedChunks):
 
 
 class DeletesAtOnce(SimulatedChunks):
-    """Unneeded chunks have no grace period."""
+    """Planted bug: unreferenced chunks are deleted without a grace period."""
 
     def collect(
         self, held: Callable[[int], Set[bytes]], is_referenced: Callable[[bytes], bool], due_s: float
@@ -43,7 +42,7 @@ class DeletesAtOnce(SimulatedChunks):
 
 
 class With:
-    """Another object, with some of its attributes replaced."""
+    """A proxy for an object that overrides some of its attributes."""
 
     def __init__(self, whole: Any, **replaced: Any) -> None:
         self._whole = whole
@@ -54,7 +53,7 @@ class With:
 
 
 def collect_by_an_old_state(service: Service) -> None:
-    """A collection does not make the state current first."""
+    """Planted bug: garbage collection skips the read barrier, and so may use a stale state."""
 
     async def barrier(*, timeout_s: float) -> int:
         return 0
@@ -64,7 +63,7 @@ def collect_by_an_old_state(service: Service) -> None:
 
 
 def rely_on_old_copies(service: Service) -> None:
-    """The leader refers to chunks that were put long ago without putting them again."""
+    """Planted bug: the leader commits references to chunks that were pushed long ago, without pushing them again."""
 
     async def send_again_if_old(moment: float, again: Callable[[], Awaitable[float]]) -> None:
         pass
@@ -74,7 +73,7 @@ def rely_on_old_copies(service: Service) -> None:
 
 
 def believe_members_complete(service: Service) -> None:
-    """The leader believes that each member has every chunk when it changes the members."""
+    """Planted bug: during a membership change, the leader assumes that every member has every chunk."""
     members: Any = service.members
     cluster = members._cluster
 

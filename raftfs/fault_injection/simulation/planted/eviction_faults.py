@@ -1,5 +1,4 @@
-"""Faults in how members give up chunks, for ``planted``: each leaves out a part of the rule in
-``raftfs/server/service/placement/eviction_rule.py``."""
+"""Planted bugs in replica eviction, for ``catalog``. Each omits a part of ``placement.eviction_rule``."""
 
 from __future__ import annotations
 
@@ -20,13 +19,12 @@ def _without(*left_out: Condition) -> tuple[Condition, ...]:
 
 
 def _confirm_by(service: Service, confirm: Callable[[bytes], bool]) -> None:
-    """Let a node vouch for its copies in another way than by a put."""
+    """Make a node confirm its replicas with ``confirm`` instead of ``ChunkStore.confirm``."""
     trimmer: Any = service.trimmer
     trimmer._store = With(trimmer._store, confirm=confirm)
 
 
 def ask_one_holder(service: Service) -> None:
-    """One yes is enough."""
     trimmer: Any = service.trimmer
 
     async def who_has(digests: Sequence[bytes]) -> tuple[dict[bytes, frozenset[str]], bool]:
@@ -39,7 +37,7 @@ def ask_one_holder(service: Service) -> None:
 
 
 def vouch_without_a_put(service: Service) -> None:
-    """A yes leaves the grace period of a chunk as it is, and goes on asking others for it."""
+    """Planted bug: confirming a replica neither restarts its grace period nor cancels its pending eviction."""
     store: Any = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
@@ -55,7 +53,7 @@ def vouch_without_a_put(service: Service) -> None:
 
 
 def vouch_without_reading(service: Service) -> None:
-    """A member says yes if it has a file with the name of the chunk."""
+    """Planted bug: a member confirms a replica if the chunk's file exists, without verifying its content."""
     store: Any = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
@@ -66,7 +64,7 @@ def vouch_without_reading(service: Service) -> None:
 
 
 def vouch_before_durable(service: Service) -> None:
-    """A member says yes although the name of the chunk may not be durable."""
+    """Planted bug: a member confirms a replica although the name of the chunk's file may not be durable."""
     store: Any = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
@@ -77,23 +75,22 @@ def vouch_before_durable(service: Service) -> None:
 
 
 def vouch_without_holding(service: Service) -> None:
-    """A member says yes although its newest table does not give it the slot, and goes on asking others."""
+    """Planted bug: a member confirms a replica in a slot that it does not own, and continues to evict that replica."""
     vouch_without_a_put(service)
     service.trimmer.may_vouch = lambda member, slot, newest: True
 
 
 def give_up_by_an_old_table(service: Service) -> None:
-    """A newer table does not end what a member has begun to ask."""
+    """Planted bug: a newer placement table does not cancel a pending eviction."""
     service.trimmer.conditions = _without(eviction_rule.table_is_the_same)
 
 
 def give_up_by_old_answers(service: Service) -> None:
-    """The answers may be of any age."""
     service.trimmer.conditions = _without(eviction_rule.answers_are_young)
 
 
 def accept_any_table(machine: StateMachine) -> None:
-    """The state accepts a table by which half of the slots have no holder."""
+    """Planted bug: the state machine stores a placement table in which half of the slots have no owner."""
     places: Any = machine._handlers[Place].__self__  # type: ignore[attr-defined]
 
     def accept(command: Place) -> Result:
@@ -109,12 +106,12 @@ def accept_any_table(machine: StateMachine) -> None:
 
 
 def believe_the_table(service: Service) -> None:
-    """If the table names no holder, no member has to agree."""
+    """Planted bug: if the placement table names no owner, a replica is evicted without any confirmation."""
     service.trimmer.conditions = _without(eviction_rule.enough_agreed)
 
 
 class GivesUpWhatWasPut(SimulatedChunks):
-    """A put does not end what a member has begun to ask."""
+    """Planted bug: putting a chunk again does not cancel its pending eviction."""
 
     def give_up(self, digests: Iterable[bytes], may_go: Callable[[bytes], bool]) -> list[bytes]:
         digests = list(digests)

@@ -1,8 +1,7 @@
-"""Simulated clients, which read and write, retry as the client library does, and record a history.
+"""Simulated clients that read and write files and record a history.
 
-The retries are those of the library (``raftfs.client.http.retry``): first another node at once, then pauses, always
-with the same idempotency key. HTTP and forwarding are left out. Instead, a node gets a call after a delay, and its
-answer arrives after another delay, or is lost.
+They use the client library's retry policy (``raftfs.client.http.retry``): first another node immediately, then backoff,
+always with the same idempotency key. There is no HTTP: requests and responses are delayed, and responses can be lost.
 """
 
 from __future__ import annotations
@@ -40,8 +39,7 @@ Work = Callable[[Service], Coroutine[Any, Any, Any]]
 
 @dataclass
 class Ways:
-    """The connections between clients and nodes. ``lost`` is the share of answers that are lost. ``passes(a, b)``
-    returns True if node ``a`` reaches node ``b``, so that it can forward a request to it."""
+    """The network between clients and nodes. ``can_reach(a, b)`` is True if node a can forward requests to node b."""
 
     passes: Callable[[str, str], bool]
     delay_s: float = 0.002
@@ -49,7 +47,7 @@ class Ways:
 
 
 class Client:
-    """A simulated client, which does random operations in ``run`` until ``stopped`` is set."""
+    """A client whose ``run`` method performs random operations until ``stopped`` is set."""
 
     def __init__(
         self, name: str, loop: VirtualLoop, nodes: dict[str, Node], judge: Judge, ways: Ways, rng: random.Random,
@@ -59,10 +57,10 @@ class Client:
         self._ways, self._rng, self._trace, self._paths = ways, rng, trace, paths
         self._preferred = self._home = rng.randrange(len(nodes))
         self._stays = rng.random() < 0.3
-        """True for a client that always reads from the same node, and mostly reads."""
+        """True for a client that mostly reads, and always reads from the same node."""
         self._keys = keys
         self._count = 0
-        self._known: dict[str, tuple[str, int]] = {}  # path to the value and revision that this client last saw there
+        self._known: dict[str, tuple[str, int]] = {}  # the value and revision last seen at each path
         self.stopped = False
         self.acknowledged = 0
 
@@ -87,8 +85,6 @@ class Client:
             else:
                 await self.peek(path)
             await asyncio.sleep(self._rng.random() * pause_s)
-
-    # --- operations ----------------------------------------------------------------------------------------------
 
     async def write(self, path: str, timeout_s: float | None = None) -> bool:
         """Write a file. Return True if the write was acknowledged."""
@@ -125,12 +121,12 @@ class Client:
             self._judge.written.append(Written(key, "once", f"{self.name}: {call}"))
 
     async def transact(self, path: str, other: str) -> None:
-        """Write one file and change another one in a transaction; sometimes on condition that the first one has not
-        changed since this client last saw it. If the second change is impossible, nothing changes."""
+        """Write ``path`` and change ``other`` in one transaction, sometimes on the condition that ``path`` is unchanged
+        since this client last saw it. If the second change is impossible, nothing changes."""
         value, second = self._value(), self._value()
         change = self._rng.choice((h.Write(other, second), h.Create(other, second), h.Delete(other)))
         if path == other and isinstance(change, h.Delete):
-            return  # the checker needs results that tell whether anything changed
+            return  # the linearizability checker needs results that show whether anything changed
         known = self._known.get(path) if self._rng.random() < 0.5 else None
         call = h.Transaction(() if known is None else ((path, known[0]),), (h.Write(path, value), change))
         command = Transaction(
@@ -155,7 +151,7 @@ class Client:
             self.acknowledged += 1
 
     async def read(self, path: str) -> None:
-        """Do a linearizable read at any node."""
+        """Perform a linearizable read on any node."""
         begin = self._loop.time()
         self._preferred = self._home if self._stays else self._rng.randrange(len(self._nodes))
         try:
@@ -169,7 +165,7 @@ class Client:
             self._known[path] = value.decode(), stat.revision
 
     async def peek(self, path: str) -> None:
-        """Do a stale read: the node may return old data, but they must be those of the revision in its answer."""
+        """Perform a stale read. The node may return old data, but it must match the revision in the response."""
         try:
             value, revision, _ = await self._attempt(self._reading(path, "stale"), _ATTEMPT_S_MAX)
         except (RaftfsError, OSError):
@@ -177,7 +173,6 @@ class Client:
         self._judge.seen.append(Seen(path, revision, value, f"{self.name}, stale"))
 
     async def forget_history(self) -> None:
-        """Change the settings, so that old versions are pruned from now on."""
         key = f"{self.name}.forget"
 
         async def work(service: Service) -> Result:
@@ -190,7 +185,7 @@ class Client:
                 return
 
     async def seal_repeatedly(self) -> None:
-        """Have the members wipe what was pruned and cut their logs, as after forgotten versions, among the faults."""
+        """Repeatedly make the members wipe pruned data and truncate their logs, as after versions are forgotten."""
 
         async def work(service: Service) -> Result:
             return await service.proposer.propose(Erase(seal=True), timeout_s=_ATTEMPT_S_MAX)
@@ -202,7 +197,6 @@ class Client:
                 self._loop.seen["erasure: sealed"] += 1
 
     def _time_limit_s(self) -> float:
-        """Return the time limit for a node to process an attempt."""
         return self._rng.uniform(0.1, _ATTEMPT_S_MAX)
 
     def _value(self) -> str:
@@ -216,7 +210,7 @@ class Client:
             try:
                 file = await service.files.open(path, options)
             except NotFound:
-                # The error has no revision, and that of the parent directory would come from another read.
+                # The error carries no revision, and the parent directory's revision would need a separate read.
                 return None, -1, None
             return b"".join([piece async for piece in file.read(0, file.stat.size)]), file.info.revision, file.stat
 
@@ -257,8 +251,6 @@ class Client:
             return True
         return False
 
-    # --- history -------------------------------------------------------------------------------------------------
-
     def _record(self, call: h.Call, result: str, begin: float, revision: int | None = None) -> None:
         self._trace("told", self.name, call, result, revision)
         if revision is not None and revision < 0:
@@ -266,16 +258,13 @@ class Client:
         self._judge.history.append(h.Operation(call, result, begin, self._loop.time(), self.name, revision))
 
     def _record_failure(self, call: h.Call, begin: float, error: RaftfsError, *keys: str) -> None:
-        """Record an operation that failed. ``keys`` are its idempotency keys, for the check how often it was applied
-        (see Written)."""
+        """Record a failed operation. ``keys`` identify its changes for the exactly-once check (``ObservedWrite``)."""
         self._trace("told", self.name, call, error.code, error.outcome)
         refused = error.outcome == "not_applied"
         times = "never" if refused else "perhaps"
         self._judge.written += [Written(key, times, f"{self.name}: {call}") for key in keys]
         if not refused:
             self._judge.history.append(h.Operation(call, None, begin, h.NEVER, self.name))
-
-    # --- calls ---------------------------------------------------------------------------------------------------
 
     async def _call(self, work: Work, *, mutation: bool, timeout_s: float | None) -> Any:
         ends = self._loop.time() + (self._rng.uniform(0.3, 4.0) if timeout_s is None else timeout_s)
@@ -294,13 +283,12 @@ class Client:
             await asyncio.sleep(delay_s)
 
     def _serving_node(self, node: Node) -> Node:
-        """Return the node that processes a write: a follower forwards it to the leader."""
+        """Return the node that processes a write sent to ``node``; a follower forwards it to the leader."""
         leader = self._nodes.get(node.consensus.leader_id or "") if node.up else None
         return node if leader is None or not self._ways.passes(node.name, leader.name) else leader
 
     async def _attempt(self, work: Work, timeout_s: float, *, mutation: bool = False) -> Any:
-        """Send a call to a node, and return its result. Raises the error of the node, ConnectionError or
-        TimeoutError."""
+        """Send one call and return its result. Raise the node's error, ``ConnectionError`` or ``TimeoutError``."""
         node = list(self._nodes.values())[self._preferred]
         if mutation:
             node = self._serving_node(node)
@@ -315,7 +303,6 @@ class Client:
 
 
 def _operation(change: h.Call) -> Operation:
-    """Return a change as an operation of a transaction."""
     match change:
         case h.Write(path, value) | h.Create(path, value):
             data = value.encode()
@@ -327,7 +314,7 @@ def _operation(change: h.Call) -> Operation:
 
 
 def _classify(error: RaftfsError | OSError, mutation: bool) -> Failure:
-    """Classify an error as the library's transport does."""
+    """Classify an error in the same way as the client library's transport."""
     if isinstance(error, RaftfsError):
         return Failure(
             error,

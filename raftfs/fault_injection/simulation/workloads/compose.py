@@ -1,7 +1,6 @@
-"""A simulated client that composes files from others, while these change all the time.
+"""A simulated client that composes files from source files that change concurrently.
 
-It records no history, as the content of a composed file depends on the moment. The judge compares each one with the
-content of its source at that revision.
+It records no history, because the result depends on timing. ``Oracle`` compares each result with its source.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ class ComposingClient(Client):
             await asyncio.sleep(self._rng.random() * 0.02)
 
     async def compose(self, source: str) -> None:
-        """Compose a file from all of ``source`` and a new value, in a request of its own or in a transaction."""
+        """Compose a file from the whole of ``source`` and a new value, either directly or in a transaction."""
         value = self._value()
         command = CommitFile(_TARGET, 0, metadata={COMPOSED_KEY: value})
         parts: list[Part] = [Slice(source), value.encode()]

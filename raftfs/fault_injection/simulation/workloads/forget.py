@@ -1,6 +1,6 @@
-"""Simulated clients that write versions of one file and delete some of them from history, mostly the present one.
+"""Simulated clients that write versions of one file and delete some from history, usually the current version.
 
-They record no history, as the result depends on the order of all these changes. The judge knows this order, and checks
+They record no history, because the result depends on the order of all changes. ``Oracle`` knows that order and checks
 each read against it.
 """
 
@@ -52,7 +52,7 @@ class ForgettingClient(Client):
             self._loop.seen["forgotten"] += 1
 
     async def _do(self, key: str, call: str, work: Work) -> Result | None:
-        """Send a change. Return None if it was refused, or if its outcome is unknown."""
+        """Send a change and record its outcome. Return None if it was rejected or its outcome is unknown."""
         result: Result | None = None
         try:
             result = await self._call(work, mutation=True, timeout_s=None)

@@ -1,8 +1,7 @@
-"""Simulated mounts that take turns: each locks a file, reads it, writes it and unlocks it, with the mount's own code
-for delegations.
+"""Simulated mounts that compete for a lock on one file, using the mount's real delegation code.
 
-No other client changes the file, so it must be as it was read when the write comes, unless the lease has ended: then
-the write has to be refused.
+Each locks, reads, writes and unlocks the file. No other client changes it, so the write must find the file as it was
+read, unless the lease has expired, in which case the write must be rejected.
 """
 
 from __future__ import annotations
@@ -32,7 +31,7 @@ _LEASE_MS: Final = 2000
 
 
 class _Lease(HeldLease):
-    """A lease whose holder never notices its end by its own clock, as on a machine that was suspended."""
+    """A lease whose holder never notices the expiry on its own clock, as on a machine that was suspended."""
 
     def __init__(self, name: str, token: int) -> None:
         super().__init__(name)
@@ -50,7 +49,7 @@ class LockingClient(Client):
             await asyncio.sleep(self._rng.random() * 0.1)
 
     async def _take_turns(self, lease: HeldLease) -> None:
-        """Lock and write until an error comes, after which a lock may be left to end with the lease."""
+        """Lock, write and unlock until an error occurs. An error may leave the lock held until the lease expires."""
         delegations = Delegations(self, lease, idle_s=self._rng.choice((0.05, 1.0)), shared_s=self._rng.random() * 0.3)
         try:
             while not self.stopped:
@@ -101,7 +100,7 @@ class LockingClient(Client):
 
     async def _propose(self, command: Command, lease: Claim | None = None, key: str | None = None) -> Result:
         async def propose(service: Service, write: WriteOptions) -> Result:
-            with under_lease(lease):  # only while the task is made: all others of a simulated node share one context
+            with under_lease(lease):  # only while creating the task: a simulated node's tasks share one context
                 writing = asyncio.create_task(service.proposer.write(command, write))
             return await writing
 

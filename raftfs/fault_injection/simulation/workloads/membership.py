@@ -1,10 +1,9 @@
-"""The simulated operator, who adds, removes and replaces members at random times drawn from the seed.
+"""A simulated operator that adds, removes and replaces members at random times.
 
-Half of the requests use the service (``Members``), the others go directly to the consensus, unless there are chunks,
-which only the service knows. Each goes to a node that is the leader or believes to be. The next request does not wait
-for the answer to the last one. The operator makes no mistakes that must lead to data loss: a disk is only lost if the
-other members are enough, and only one at a time. A member whose disk was lost first returns under its old name, as if
-the operator did not know of the loss.
+Half of the requests go to the service (``MembershipManager``) and half directly to the consensus layer, except in runs
+with chunks, which only the service knows about. Each request goes to a node that believes it is the leader, and does
+not wait for the previous response. The operator never causes unavoidable data loss: it wipes one disk at a time, and
+only if enough other members remain. A wiped member first returns under its old name, as if the loss were unnoticed.
 """
 
 from __future__ import annotations
@@ -40,8 +39,7 @@ def member(name: str) -> MemberConfig:
 
 
 class Operator:
-    """Changes the members of a simulated cluster. ``run`` does so until it is cancelled, and ``finish`` completes
-    changes that were begun. ``make`` creates a new machine. With ``only``, it only makes these kinds of changes."""
+    """Changes the membership until ``run`` is cancelled. ``only`` restricts the kinds of changes, by method name."""
 
     def __init__(
         self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random,
@@ -57,15 +55,15 @@ class Operator:
         self._period_s = rng.choice((0.1, 0.3))
         self._open: list[asyncio.Future[Any]] = []
         self.emptied: str | None = None
-        """The member that returned with an empty disk and has not been replaced yet."""
+        """The member that returned with an empty disk and has not yet been replaced."""
 
     async def formed(self) -> None:
-        """Wait until every node has data. When one node has data, a founder without data never votes."""
+        """Wait until every founder has data. Once one founder has data, a founder without data never votes."""
         if not await self._has_data(_SETTLE_S_MAX):
             raise Violation("liveness", f"no cluster was formed within {_SETTLE_S_MAX:g} s")
 
     async def _has_data(self, longest_s: float) -> bool:
-        """Wait until all founders have data. Return False after ``longest_s``."""
+        """Wait until all founders have data. Return False on timeout."""
         ends_s = self._loop.now_s + longest_s
         while not all(
             self._nodes[name].up and self._nodes[name].consensus._raft.configuration_index for name in self._founders
@@ -76,10 +74,10 @@ class Operator:
         return True
 
     async def form_at_last(self, judge: Judge) -> None:
-        """Form the cluster after the end of the faults, if it was not formed before.
+        """Form the cluster after the faults end, unless it has already formed.
 
-        A founder that crashed before it had heard that all others are empty never votes if one of them has data by
-        then. If this leaves no majority, nothing was ever written, and the operator starts again with empty disks.
+        A founder that crashed before it learned that all others are empty never votes if another founder has data by
+        then. If that leaves no majority, nothing was ever written, and the operator starts over with empty disks.
         """
         if self.settled() is not None or await self._has_data(_FORM_S) or judge.checker.applied:
             return
@@ -102,7 +100,8 @@ class Operator:
             self._rng.choices(self._kinds, self._weights)[0]()
 
     async def finish(self) -> Configuration:
-        """Wait until all members vote, without further faults, and return the configuration. Raises Violation."""
+        """Once the faults have ended, wait until all members vote and return the configuration, or raise
+        ``Violation``."""
         ends_s = self._loop.now_s + _SETTLE_S_MAX
         while self._loop.now_s < ends_s:
             await asyncio.sleep(0.3)
@@ -112,14 +111,11 @@ class Operator:
                 return settled
         raise Violation("liveness", f"not all members vote {_SETTLE_S_MAX:g} s after the faults had stopped")
 
-    # --- state of the cluster ------------------------------------------------------------------------------------
-
     def _leaders(self) -> list[Node]:
         return [node for node in self._nodes.values() if node.up and node.consensus.is_leader]
 
     def settled(self) -> Configuration | None:
-        """Return the configuration if it is certain: committed, with known data directories of all voters, and without
-        another change under way."""
+        """Return the configuration if it is committed, binds every voter to a data directory, and is not changing."""
         leader = max(self._leaders(), key=lambda node: node.consensus.term, default=None)
         if leader is None:
             return None
@@ -133,10 +129,8 @@ class Operator:
         self._open = [answer for answer in self._open if not answer.done()]
         return bool(self._open)
 
-    # --- changes of the members ----------------------------------------------------------------------------------
-
     def _ask(self, what: str, name: str, change: Callable[[Configuration], Configuration], work: Any) -> None:
-        """Send a change to a leader: either ``change`` to the consensus, or ``work`` to the service."""
+        """Send a change to a leader: either ``change`` to the consensus layer, or ``work`` to the service."""
         leaders = self._leaders()
         if not leaders:
             return
@@ -147,7 +141,7 @@ class Operator:
         self._open.append(leader.call(partial(_quietly, asked)))
 
     def _add(self) -> None:
-        """Add a new machine, or a removed one with an empty disk."""
+        """Add a new machine, or add a removed machine again with an empty disk."""
         settled = self.settled()
         if settled is None or len(settled.members) >= _MEMBERS_MAX or self._busy():
             return
@@ -188,14 +182,14 @@ class Operator:
         )  # fmt: skip
 
     def _end_removed(self) -> None:
-        """Stop a node that was removed."""
+        """Stop a node that has been removed from the cluster."""
         settled = self.settled()
         gone = [] if settled is None else sorted(set(self._nodes) - settled.ids)
         if gone and not self._busy():
             self._nodes[self._rng.choice(gone)].crash(power=False)
 
     def _empty(self) -> None:
-        """Replace the disk of a member by an empty one, and start it again under its old name."""
+        """Wipe a member's disk, and restart the member under its old name."""
         settled = self.settled()
         if settled is None or len(settled.voters) < 3 or self._busy():
             return
@@ -210,14 +204,14 @@ class Operator:
         self._nodes[name].start()
 
     def _empty_who_is_to_come(self, settled: Configuration) -> None:
-        """Empty the disk of new members that got data by a change which was lost later. They are refused until then."""
+        """Wipe new members that received data through a change that was later lost; they are rejected until wiped."""
         for record in settled.members:
             node = self._nodes[record.id]
             if not record.voter and not record.uuid and node.up and not node.consensus._has_no_data():
                 self._begin_empty(record.id, settled)
 
     def _mend(self) -> None:
-        """Replace or remove the member whose disk was lost."""
+        """Replace the member that lost its disk, or sometimes remove it."""
         name, settled = self.emptied, self.settled()
         if settled is None or self._busy():
             return
@@ -242,6 +236,6 @@ async def _change(service: Service, *, change: Callable[[Configuration], Configu
 
 
 async def _quietly(work: Callable[[Service], Coroutine[Any, Any, Any]], service: Service) -> None:
-    """Do a change and ignore its errors. The configuration shows whether it was applied."""
+    """Run a change and ignore its errors, because the configuration shows whether the change was applied."""
     with suppress(RaftfsError):
         await work(service)

@@ -1,7 +1,7 @@
-"""The simulated administrator of chunks, who says again and again which members hold which of them, and drains members.
+"""A simulated operator that repeatedly sets random placement tables and drains members.
 
-The tables are random: each slot gets ``copies`` members that do not leave. A member that leaves is removed when the
-others have its chunks, as the service finds out, if ``removes`` is True.
+Each slot is assigned to ``copies`` members that are not draining. With ``removes``, the operator also requests the
+removal of draining members, which the service allows once other members have their chunks.
 """
 
 from __future__ import annotations
@@ -26,8 +26,6 @@ _SETTLE_S_MAX: Final = 20.0
 
 
 class Placer:
-    """``run`` places chunks until it is cancelled, and ``finish`` gives them to the members that are left."""
-
     def __init__(
         self, loop: VirtualLoop, nodes: Mapping[str, Node], rng: random.Random, trace: Callable[..., None], *,
         removes: bool,
@@ -53,7 +51,7 @@ class Placer:
                 leader.call(partial(place, self._draw(members)))
 
     async def spare(self, lost: Callable[[], str | None]) -> None:
-        """Give others what a member holds whose disk was ``lost``, as it may only be replaced then. Runs until it is
+        """Keep reassigning the slots of any wiped member, which cannot be replaced before that. Runs until
         cancelled."""
         while True:
             await asyncio.sleep(self._period_s)
@@ -66,7 +64,7 @@ class Placer:
                     node.call(partial(place, self._draw(members, leaving=name)))
 
     def _draw(self, members: Collection[str], leaving: str | None = None) -> Placement:
-        """Return a random table, by which ``leaving`` or sometimes another member leaves; the number is set later."""
+        """Return a random, unnumbered table that drains ``leaving``, or sometimes a random member."""
         staying, copies = sorted(members), min(self._copies, len(members))
         gone = []
         if leaving is not None:
@@ -74,7 +72,7 @@ class Placer:
             gone.append(leaving)
         elif len(staying) > max(copies, 2) and self._rng.random() < 0.3:
             gone.append(staying.pop(self._rng.randrange(len(staying))))
-        # Few different rows, so that a member often loses or gains many slots at once.
+        # Use few distinct rows, so that a member often loses or gains many slots at once.
         rows = [self._rng.sample(staying, copies) for _ in range(self._rng.choice((1, 3, 10)))]
         slots = [self._rng.choice(rows) for _ in range(FOLDERS)]
         self._loop.seen["chunks: placed"] += 1
@@ -82,7 +80,7 @@ class Placer:
         return Placement(0, copies, slots, gone)
 
     async def finish(self, members: Collection[str]) -> None:
-        """Let all chunks be on members that are there. Raises Violation if no table is accepted."""
+        """Ensure that all slots are assigned to ``members``. Raise ``Violation`` if no table is accepted in time."""
         ends_s = self._loop.now_s + _SETTLE_S_MAX
         while self._loop.now_s < ends_s:
             for node in self._nodes.values():
@@ -97,13 +95,13 @@ class Placer:
 
 
 async def place(new: Placement, service: Service) -> None:
-    """Ask a node for a new table; the number is that of the next one. Errors are ignored, as the state shows."""
+    """Propose ``new`` as the next placement table. Errors are ignored, because the state shows the outcome."""
     present = service.reader.placement().number
     with suppress(RaftfsError):
         await service.proposer.propose(Place(present, new.copies, new.slots, new.leaving), timeout_s=_CALL_S)
 
 
 async def remove(name: str, service: Service) -> None:
-    """Ask a node to remove a member. Errors are ignored, as the configuration shows."""
+    """Request the removal of a member. Errors are ignored, because the configuration shows the outcome."""
     with suppress(RaftfsError):
         await service.members.remove(name, timeout_s=_CALL_S)

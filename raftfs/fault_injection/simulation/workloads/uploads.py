@@ -1,8 +1,7 @@
-"""A simulated client of large files, whose bytes are in chunks: it uploads, appends, composes, overwrites, copies,
-removes and reads them.
+"""A simulated client that uploads, appends to, composes, overwrites, copies, deletes and reads large, chunked files.
 
-Several of them share few contents, so that a chunk is often put again while it is about to be deleted. Reads have to
-return the right bytes or an error.
+The clients share a few contents, so a chunk is often put again just before it would be garbage-collected. Reads must
+return the correct bytes or an error.
 """
 
 from __future__ import annotations
@@ -21,10 +20,10 @@ from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import Append, CommitFile, Copy
 
-_BLOCKS: Final = ("33000.a", "33000.b", "34000.c", "40000.d", "70000.e")  # each is longer than INLINE_BYTES_MAX
-_LONG: Final = "1050000.f"  # long enough that a composed file refers to its chunk
-APPENDED_BYTES_MAX: Final = 3000  # of a block in the log
-_SHORT: Final = ("2500.g", "3000.h")  # appended, they become a chunk when a longer block follows
+_BLOCKS: Final = ("33000.a", "33000.b", "34000.c", "40000.d", "70000.e")  # each exceeds INLINE_BYTES_MAX
+_LONG: Final = "1050000.f"  # long enough for a composed file to reference its chunk
+APPENDED_BYTES_MAX: Final = 3000  # the largest block that is stored in the log
+_SHORT: Final = ("2500.g", "3000.h")  # once appended, these become a chunk when a longer block follows
 
 
 class UploadingClient(Client):
@@ -55,7 +54,6 @@ class UploadingClient(Client):
             await asyncio.sleep(self._rng.random() * pause_s)
 
     async def fetch(self, path: str, consistency: str) -> None:
-        """Read a file at any node."""
         self._preferred = self._rng.randrange(len(self._nodes))
         try:
             value, revision, _ = await self._call(self._reading(path, consistency), mutation=False, timeout_s=None)
@@ -104,7 +102,7 @@ class UploadingClient(Client):
         )  # fmt: skip
 
     async def _break_off(self, path: str, name: str) -> None:
-        """Upload bytes that do not match their checksum, so that their chunk is left behind."""
+        """Upload bytes that do not match their checksum, which leaves an orphaned chunk."""
         data = block(name)
         await self._do(
             f"break off {path}", name,
@@ -113,7 +111,7 @@ class UploadingClient(Client):
         )  # fmt: skip
 
     async def _do(self, what: str, name: str, change: Any) -> None:
-        """Make a change, and tell the judge what came of it. ``name``: that of the new block."""
+        """Send a change and record its outcome for the checker. ``name`` is the name of the new block."""
         key = f"{self._value()}/{name}"
         options = WriteOptions(key=key, timeout_s=self._time_limit_s())
 
