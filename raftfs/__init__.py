@@ -4,7 +4,8 @@
 server in your own asyncio program. ``LocalCluster`` starts a cluster of real processes on this machine, for tests and
 demos. Exceptions are in ``raftfs.errors``. The other names are types of arguments and results, such as ``Entry``.
 
-Each name is imported on first use, so ``import raftfs`` is fast and a client never loads server code.
+Each name is imported on first use, so ``import raftfs`` is fast and a client never loads server code. Start reading at
+``client.async_client`` or ``server.node``.
 """
 
 from __future__ import annotations
@@ -99,7 +100,6 @@ _NAMES = {
     "raftfs.testing": "LocalCluster",
     "raftfs.models.transactions": "OperationResult TransactionResult",
 }
-"""The public names, by the module that has them."""
 
 _HOMES = {name: module for module, names in _NAMES.items() for name in names.split()}
 __all__ = [*_HOMES, "errors"]

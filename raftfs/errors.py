@@ -41,7 +41,7 @@ class RaftfsError(Exception):
         return f"{self.detail}; {self.way_out}" if self.way_out else self.detail
 
     def __reduce__(self) -> tuple[object, ...]:
-        # OSError's own __reduce__ drops keyword arguments; errors must cross process pools whole.
+        # OSError.__reduce__ drops keyword arguments, but errors must pass through process pools intact.
         return (_rebuild, (type(self), self.detail, self.outcome, self.retry_after_s, self.way_out))
 
 
@@ -54,7 +54,7 @@ def _rebuild(
 
 
 BY_CODE: dict[str, type[RaftfsError]] = {RaftfsError.code: RaftfsError}
-"""Each stable problem ``code`` with its class. The classes below add themselves."""
+"""Maps each stable problem ``code`` to its error class. Subclasses register themselves."""
 
 
 class InvalidRequest(RaftfsError, ValueError, code="invalid_request", status=400):

@@ -1,7 +1,7 @@
-"""Paths in the store: which are allowed, and their normal form.
+"""Validation, normalization and manipulation of paths in the store.
 
-The normal form is absolute and without a trailing slash, such as ``/a/b``; the root is ``/``. A path that a client
-sends is never joined to a path of the local file system.
+A normalized path is absolute and has no trailing slash, such as ``/a/b``; the root is ``/``. A path that a client sends
+is never joined to a path of the local file system.
 """
 
 from __future__ import annotations
@@ -22,18 +22,16 @@ _USUAL: Final = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
 
 
 def is_usual(path: str, bytes_max: int = COMPONENT_BYTES_MAX) -> bool:
-    """Return True for most normal paths: those that are short, and have only characters that stay as they are in a
-    URL."""
+    """Return True if ``path`` is normalized, short and needs no URL escaping. This quick check covers most paths."""
     return len(path) <= bytes_max and _USUAL.fullmatch(path) is not None
 
 
 def normalize(
     path: StorePath, *, path_bytes_max: int = PATH_BYTES_MAX, component_bytes_max: int = COMPONENT_BYTES_MAX
 ) -> str:
-    """Return the normal form of a path.
+    """Return the normalized form of a path: add a missing leading slash, and remove one trailing slash.
 
-    A missing leading slash is added, and one trailing slash is removed. Raises InvalidPath that names the mistake: an
-    empty component, ``.`` or ``..``, a NUL character, text that is not UTF-8, or a length over a limit.
+    Raise InvalidPath for an empty component, ``.`` or ``..``, a NUL character, invalid UTF-8, or an excessive length.
     """
     path = str(path) if isinstance(path, PurePosixPath) else path
     if isinstance(path, str) and is_usual(path, min(path_bytes_max, component_bytes_max)):
@@ -71,40 +69,39 @@ def _check_component(component: str, path: str, bytes_max: int) -> None:
 
 
 def split(path: str) -> tuple[str, str]:
-    """Return the parent and the name of a normal path: ``/a/b`` gives ``("/a", "b")``, ``/a`` gives ``("/", "a")``."""
+    """Split a normalized path into parent and name: ``/a/b`` gives ``("/a", "b")``, ``/a`` gives ``("/", "a")``."""
     parent, _, name = path.rpartition("/")
     return parent or ROOT, name
 
 
 def components(path: str) -> list[str]:
-    """Return the components of a normal path; the root has none."""
+    """Return the components of a normalized path; the root has none."""
     return [] if path == ROOT else path[1:].split("/")
 
 
 def join(parent: str, name: str) -> str:
-    """Return the path of ``name`` inside the normal path ``parent``."""
     return f"/{name}" if parent == ROOT else f"{parent}/{name}"
 
 
 def below(path: str, ancestor: str) -> str:
-    """Return a normal path relative to its ``ancestor``: ``/a/b/c`` below ``/a`` is ``b/c``."""
+    """Return a normalized path relative to its ``ancestor``: ``/a/b/c`` relative to ``/a`` is ``b/c``."""
     return path.removeprefix(ancestor).lstrip("/")
 
 
 def is_inside(path: str, ancestor: str) -> bool:
-    """Return True if ``path`` is ``ancestor`` or lies below it (both normal)."""
+    """Return True if ``path`` is ``ancestor`` or one of its descendants. Both paths must be normalized."""
     return path == ancestor or ancestor == ROOT or path.startswith(ancestor + "/")
 
 
 def above(path: str) -> Iterator[str]:
-    """Yield the directories above a normal path, from the nearest one up."""
+    """Yield the ancestor directories of a normalized path, from its parent up to the root."""
     while path != ROOT:
         path = split(path)[0]
         yield path
 
 
 def with_note(path: str, note: str) -> str:
-    """Return the path for another version of a file: ``report (note).txt``. A name that gets too long is shortened."""
+    """Return the path for a conflicting copy of a file: ``report (suffix).txt``. Truncate a name that gets too long."""
     folder, slash, name = path.rpartition("/")
     stem, dot, ending = name.rpartition(".")
     rest = f" ({note}){dot}{ending}"

@@ -1,6 +1,6 @@
 """pytest fixtures for programs that use raftfs: a cluster of real processes, started when the first test needs it.
 
-pytest loads this module in every environment with raftfs, so it imports nothing else until a fixture is used.
+pytest loads this module wherever raftfs is installed, so it imports nothing else until a fixture is used.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Formats counts and decoding errors for messages. Imports nothing of raftfs, so that every part can use it."""
+"""Formatting of counts and decoding errors for messages. Imports nothing from raftfs, so every package can use it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def plural(count: int, noun: str, nouns: str | None = None) -> str:
 
 
 def decoding_problem(error: BaseException) -> str:
-    """Describe an error of msgspec without its notation, such as "Expected `int`, got `str` - at `$.x`"."""
+    """Describe a msgspec error in plain English instead of its notation ("Expected `int`, got `str` - at `$.x`")."""
     text, _, path = str(error).partition(" - at `")
     where = path.rstrip("`").rpartition("$")[2].lstrip(".")
     subject = f"the field {where}" if where else "the content"

@@ -57,7 +57,7 @@ ALIASES: Final = {
     "tokens": "net.tokens",
     "transactions": "models.transactions",
 }
-"""Former names and current names, below ``raftfs``. The alias of a package also applies to its modules."""
+"""Maps former module names to current ones, relative to ``raftfs``. A package's alias also covers its modules."""
 
 
 def current_name(name: str) -> str | None:

@@ -1,7 +1,6 @@
-"""Version numbers by which nodes of different releases know what they can do together; see ``docs/design/versions.md``.
+"""The version numbers by which nodes of different releases negotiate their features (``docs/design/versions.md``).
 
-A release raises each number by at most one and still supports the one before. So a cluster can be upgraded one member
-at a time.
+A release raises each number by at most one and still supports the previous value, which allows rolling upgrades.
 """
 
 from __future__ import annotations
@@ -12,13 +11,13 @@ FORMAT_VERSION: Final = 5
 """The newest format of the replicated data (commands, results and tables) that this release supports."""
 
 FORMAT_VERSION_MIN: Final = 1
-"""The oldest format that this release supports: that of the first release, so all existing data can be opened."""
+"""The oldest format that this release supports. It is the first release's format, so all existing data opens."""
 
 UNDECIDED: Final = 0
-"""The format of a database while its log has not chosen one yet: in a new cluster, and on a new member."""
+"""The format of a database until its log has selected one: in a new cluster, and on a new member."""
 
 PROTOCOL_VERSION: Final = 2
-"""The newest version of the messages between members that this release supports."""
+"""The newest version of the peer protocol (the messages between members) that this release supports."""
 
 PROTOCOL_VERSION_MIN: Final = max(1, PROTOCOL_VERSION - 1)
-"""The oldest version of these messages that this release supports."""
+"""The oldest version of the peer protocol that this release supports."""

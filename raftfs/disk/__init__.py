@@ -1,5 +1,5 @@
-"""Files on the local disk: durable writes, the room that is left, private files, text files and file attributes.
+"""Access to the local disk: durable writes, free space, private files, text files and file attributes.
 
-Paths and bytes come in; files that survive a power cut go out. Only ``fsync`` makes bytes durable, and it ends the
-process if that fails, as no later attempt could tell whether the bytes are there. Nothing here knows the store.
+Only ``fsync`` makes data durable, and it terminates the process if that fails, because a retry could not tell whether
+the data reached the disk. Nothing here depends on the store. Start reading at ``fsync``.
 """

@@ -1,8 +1,8 @@
 """Conversion between the attributes of a local file (mode, owner, times) and the metadata of a file in the store.
 
-Names and formats are those of s3fs and rclone, so that a file which is stored as an executable through the mount, S3 or
-the command line is an executable for all of them. The state machine uses this module (``server.state.attributes``), so
-a change in how modes and owners are parsed, or in what ``for_new_contents`` removes, needs a new data format.
+Keys and formats are those of s3fs and rclone, so the mount, S3 and the command line agree on which files are
+executable. The state machine uses this module (``server.state.files.attributes``), so any change to how modes and
+owners are parsed, or to what ``for_new_contents`` removes, needs a new data format.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ SYMLINK_TYPE: Final = "inode/symlink"
 
 TIMES: Final = frozenset({MTIME, ATIME, CTIME})
 OWNERSHIP: Final = (MODE, UID, GID)
-"""The attributes that stay with a file when it is overwritten."""
+"""The attributes that a file retains when it is overwritten."""
 
 EXECUTABLE_MODE: Final = stat.S_IFREG | 0o755
 EXECUTABLE: Final = "00100755"
-"""As the mode of a write: "make the file executable, but keep its other permissions". With its second leading zero, it
-differs from every mode that a client stores, and a cluster before format 5 still reads it as ``EXECUTABLE_MODE``."""
+"""A special mode for a write: "make the file executable, but keep its other permissions". The second leading zero
+distinguishes it from every mode that a client stores; a cluster before format 5 reads it as ``EXECUTABLE_MODE``."""
 
 S3_SUMS: Final = ("s3:sums", "s3:parts", "s3:partsums", "s3:upload")
 """Metadata keys that the S3 gateway derives from a file's contents."""
 _OF_CONTENTS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
-_PACKED: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value, such as "gid:0/mode:33188/mtime:1700000000"
+_PACKED: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value: "gid:0/mode:33188/mtime:1700000000"
 _PACKED_OF_CONTENTS: Final = ("mtime:", "ctime:", "md5:")
 _SET_ID: Final = stat.S_ISUID | stat.S_ISGID
 _RFC_3339: Final = re.compile(
@@ -55,8 +55,7 @@ _NOBODY: Final = 2**32 - 1
 
 
 class FileAttributes(NamedTuple):
-    """The attributes in a file's metadata; None where the metadata have none. ``mode`` includes the file type, as
-    ``st_mode`` does."""
+    """The POSIX attributes in a file's metadata, or None where missing. ``mode`` includes the file type."""
 
     mode: int | None = None
     uid: int | None = None
@@ -81,15 +80,13 @@ def read_attributes(metadata: Mapping[str, str]) -> FileAttributes:
 
 
 def modification_ms(metadata: Mapping[str, str], stored_ms: int) -> int:
-    """Return the modification time to show for a file: its preserved mtime, or ``stored_ms`` if it has none that is a
-    valid date."""
+    """Return the modification time to display: the preserved mtime if it is a valid date, otherwise ``stored_ms``."""
     time_ns = _read_mtime(metadata) if metadata else None
     return time_ns // 10**6 if time_ns is not None and time_ns // 10**6 in _SHOWN_MS else stored_ms
 
 
 def for_new_contents(metadata: Mapping[str, str]) -> dict[str, str]:
-    """Return the metadata that a file keeps when its bytes are changed in place: all but times, checksums and the
-    set-user-ID and set-group-ID bits."""
+    """Return the metadata that survives an in-place write: everything but times, checksums and setuid/setgid bits."""
     kept = {name: value for name, value in metadata.items() if name not in _OF_CONTENTS}
     for name in _PACKED:
         if name in kept:
@@ -104,8 +101,8 @@ def without_privileges(metadata: dict[str, str]) -> dict[str, str]:
 
 
 def executable_mode(metadata: Mapping[str, str]) -> dict[str, str]:
-    """Return the mode with which a file is executable by its owner, and by the others who can read it. A file that is
-    executable already keeps its mode."""
+    """Return the ``mode`` metadata that makes a file executable by its owner and by everyone who can read it. The mode
+    of a file that is already executable stays unchanged."""
     mode = parse_mode(metadata.get(MODE, ""))
     if mode is None:
         return {MODE: mode_text(EXECUTABLE_MODE)}
@@ -113,7 +110,7 @@ def executable_mode(metadata: Mapping[str, str]) -> dict[str, str]:
 
 
 def execution_changes(metadata: Mapping[str, str], *, executable: bool) -> dict[str, str | None]:
-    """Return the change of metadata for ``chmod +x`` or ``chmod -x``; empty if there is nothing to change."""
+    """Return the metadata changes for ``chmod +x`` or ``chmod -x``; empty if there is nothing to change."""
     if executable == is_executable(metadata):
         return {}
     if executable:
@@ -123,21 +120,20 @@ def execution_changes(metadata: Mapping[str, str], *, executable: bool) -> dict[
 
 
 def exact_changes(wanted: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str | None]:
-    """Return the change of metadata that undoes what a file inherits when it is written with the metadata ``wanted``.
-    ``present``: its metadata before or after that write. Empty if it inherits nothing."""
+    """Return the metadata changes that undo the mode and owner that a file inherits when it is overwritten with the
+    metadata ``desired``; empty if it inherits none. ``current`` is the file's metadata before or after that write."""
     if wanted.get(MODE) != EXECUTABLE and not any(name in present and name not in wanted for name in OWNERSHIP):
         return {}
-    return {name: wanted.get(name) for name in (*OWNERSHIP, CTIME)}  # any change removes a ctime that it does not set
+    return {name: wanted.get(name) for name in (*OWNERSHIP, CTIME)}  # a change removes the ctime unless it sets one
 
 
 def kept_of(mode: int) -> dict[str, str]:
-    """Return the metadata for the mode of a local file that is copied to the store: only executable files get any."""
+    """Return the metadata for uploading a local file with this mode. Only executable files get any."""
     return {MODE: EXECUTABLE} if mode & stat.S_IXUSR else {}
 
 
 def kept_of_file(found: os.stat_result) -> dict[str, str]:
-    """Like ``kept_of``, with the time of the last change. For synchronised trees, where the newer of two files may have
-    to be kept."""
+    """Like ``metadata_for_mode``, but include the mtime, which a sync may need to select the newer of two files."""
     return kept_of(found.st_mode) | {MTIME: time_text(found.st_mtime_ns)}
 
 
@@ -158,8 +154,7 @@ def time_text(time_ns: int) -> str:
 
 
 def parse_mode(text: str) -> int | None:
-    """Parse a mode: octal, as rclone writes it, or decimal, as s3fs does. As the mode always includes a file type, only
-    one of the two readings can be valid."""
+    """Parse an octal (rclone) or decimal (s3fs) mode. A mode includes the file type, so only one reading is valid."""
     number = _parse_number(text)
     if number is None:
         return None
@@ -173,13 +168,13 @@ def parse_mode(text: str) -> int | None:
 
 
 def _parse_number(text: str) -> int | None:
-    """Parse a number of 32 bits. The highest one stands for "no user" and counts as missing."""
+    """Parse a 32-bit number. The highest value means "no user" and counts as missing."""
     number = int(text) if text.isascii() and text.isdecimal() and len(text) <= 10 else _NOBODY
     return number if number < _NOBODY else None
 
 
 def _read_mtime(metadata: Mapping[str, str]) -> int | None:
-    """Return the mtime as raftfs, rclone and s3fs store it, or else as mc and s3cmd do."""
+    """Return the mtime from the key that raftfs, rclone and s3fs use, or else from the packed keys of mc and s3cmd."""
     if (found := _parse_time(metadata.get(MTIME, ""))) is not None:
         return found
     for name in _PACKED:
@@ -191,7 +186,6 @@ def _read_mtime(metadata: Mapping[str, str]) -> int | None:
 
 
 def _parse_date(text: str) -> int | None:
-    """Parse a time of RFC 3339 into nanoseconds since 1970."""
     if (match := _RFC_3339.fullmatch(text)) is None:
         return None
     fraction, sign, hours, minutes = match.groups("0")[6:]
@@ -201,7 +195,7 @@ def _parse_date(text: str) -> int | None:
 
 
 def _parse_time(text: str) -> int | None:
-    """Parse decimal seconds since 1970, or a time of RFC 3339, into nanoseconds."""
+    """Parse decimal seconds since 1970, or an RFC 3339 timestamp, into nanoseconds."""
     if "T" in text:
         return _parse_date(text)
     seconds, _, fraction = text.partition(".")

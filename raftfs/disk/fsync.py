@@ -1,10 +1,10 @@
 """The only module that makes data durable.
 
-After a failed fsync the kernel may have dropped the unwritten pages and marked them clean, so that a second fsync
-reports success although the data are lost ("Can Applications Recover from fsync Failures?", USENIX ATC 2020). raftfs
-therefore never repeats one: the process ends at once with exit code ``FSYNC_FAILED_EXIT``, and recovers from its log
-and the other members after a restart. It does the same when the disk fails a write. A full disk is no such failure: the
-write before the fsync raises an error, which can be handled.
+After a failed fsync, the kernel may have dropped the unwritten pages and marked them clean, so a second fsync reports
+success although the data is lost ("Can Applications Recover from fsync Failures?", USENIX ATC 2020). raftfs therefore
+never retries: the process exits immediately with ``FSYNC_FAILED_EXIT``, and after a restart it recovers from its log
+and the other members. A write that the disk fails is handled the same way. A full disk is not such a failure: the write
+before the fsync raises an error, which can be handled.
 """
 
 from __future__ import annotations
@@ -30,17 +30,16 @@ FSYNC_FAILED_EXIT: Final = 74  # sysexits.h EX_IOERR; the service manager must n
 
 
 DISK_FAILED: Final = frozenset((errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV))
-"""The errors of a write when the disk fails, or when the kernel has made the file system read-only after that."""
+"""The error numbers of a write to a failed disk, or to a file system that was remounted read-only after a failure."""
 
 TIMES_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""The upper bounds of the histogram's buckets in ``Times``."""
+"""The upper bounds of the buckets of ``LatencyHistogram``."""
 
 RECENT_SYNCS: Final = 100
 
 
 class Times:
-    """A histogram of how long this process waited for fsync. It stays empty until ``clock`` is set. All methods can be
-    called from any thread."""
+    """A thread-safe histogram of this process's fsync latencies. It records nothing until ``clock`` is set."""
 
     def __init__(self) -> None:
         self.clock: Callable[[], float] | None = None
@@ -51,7 +50,7 @@ class Times:
 
     @contextmanager
     def measured(self) -> Iterator[None]:
-        """Count the time that the ``with`` block takes, also if it raises an error."""
+        """Record the duration of the ``with`` block, even if the block raises an error."""
         if (clock := self.clock) is None:
             yield
             return
@@ -66,13 +65,12 @@ class Times:
                 self._recent_s.append(took_s)
 
     def read(self) -> tuple[list[int], float]:
-        """Return the number of syncs in each bucket of TIMES_S, then those that took longer, and the sum of all
-        times."""
+        """Return the count of each latency bucket, followed by the overflow count, and the sum of all latencies."""
         with self._lock:
             return list(self._counts), self._sum_s
 
     def median_s(self) -> float | None:
-        """Return the median of the last RECENT_SYNCS times; None if there are none."""
+        """Return the median of the last ``RECENT_SYNCS`` latencies, or None if there are none."""
         with self._lock:
             return median(self._recent_s) if self._recent_s else None
 
@@ -81,12 +79,12 @@ times = Times()
 
 
 class Kernel:
-    """The system calls of this module. The simulator replaces them by a disk of its own with ``simulated``."""
+    """The system calls that this module makes. The simulator substitutes its own disk through ``simulated``."""
 
     def sync_data(self, fd: int, path: Path) -> None:
         with times.measured():
             if sys.platform == "darwin":
-                fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # its fsync leaves the bytes in the disk's own memory
+                fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # on macOS, fsync leaves the data in the drive's cache
             else:
                 os.fdatasync(fd)
 
@@ -107,7 +105,7 @@ _kernel = Kernel()
 
 @contextmanager
 def simulated(kernel: Kernel) -> Iterator[None]:
-    """Use another ``Kernel`` in the whole process until the ``with`` block ends."""
+    """Use another ``Kernel`` throughout the process for the duration of the ``with`` block."""
     global _kernel
     original, _kernel = _kernel, kernel
     try:
@@ -117,7 +115,7 @@ def simulated(kernel: Kernel) -> Iterator[None]:
 
 
 def sync_data(fd: int, name: str | Path) -> None:
-    """Make the content of an open file durable (fdatasync). Ends the process if that fails."""
+    """Make the content of an open file durable (fdatasync). Terminate the process if that fails."""
     try:
         _kernel.sync_data(fd, Path(name))
     except OSError as error:
@@ -125,7 +123,7 @@ def sync_data(fd: int, name: str | Path) -> None:
 
 
 def sync_directory(path: Path) -> None:
-    """Make the names in a directory durable. Ends the process if that fails."""
+    """Make the entries of a directory durable. Terminate the process if that fails."""
     fd = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
     try:
         _kernel.sync_directory(fd, path)
@@ -136,8 +134,7 @@ def sync_directory(path: Path) -> None:
 
 
 def write_all(fd: int, data: bytes | bytearray | memoryview, offset: int = 0) -> None:
-    """Write all of ``data`` at ``offset``, as one system call may write less. The data are not durable yet. Raises
-    OSError, for example for a full disk."""
+    """Write all of ``data`` at ``offset``, continuing after short writes, without syncing it. May raise OSError."""
     view = memoryview(data)
     while view:
         written = os.pwrite(fd, view, offset)
@@ -146,8 +143,7 @@ def write_all(fd: int, data: bytes | bytearray | memoryview, offset: int = 0) ->
 
 @contextmanager
 def writing(name: str | Path) -> Iterator[None]:
-    """For ``with`` blocks that write data which this process must not lose. Ends the process if the disk fails; other
-    errors, such as a full disk, are raised."""
+    """Terminate the process if the disk fails a write in the block. Other errors, such as a full disk, propagate."""
     try:
         yield
     except OSError as error:
@@ -158,8 +154,7 @@ def writing(name: str | Path) -> Iterator[None]:
 
 @contextmanager
 def reading(name: str | Path, offset: int) -> Iterator[None]:
-    """For ``with`` blocks that read durable data. Raises CorruptData if the disk cannot read them, as for damaged
-    bytes."""
+    """Raise CorruptData if a read of durable data in the ``with`` block fails with an I/O error."""
     try:
         yield
     except OSError as error:
@@ -171,7 +166,7 @@ def reading(name: str | Path, offset: int) -> Iterator[None]:
 def write_durably(path: Path, data: bytes) -> None:
     """Replace a small file atomically and durably: temporary file, fsync, rename, fsync of the directory.
 
-    Raises OSError if the data cannot be written, for example for a full disk. The old file is unchanged then.
+    Raise OSError, leaving the old file unchanged, if the data cannot be written, for example on a full disk.
     """
     temporary = path.with_name(path.name + ".new")
     with writing(temporary):
@@ -186,10 +181,10 @@ def write_durably(path: Path, data: bytes) -> None:
 
 
 def make_directory(path: Path, mode: int = 0o700) -> None:
-    """Create a directory and its missing parents durably. Raises OSError.
+    """Create a directory and its missing parents durably. May raise OSError.
 
-    The name of a directory is only durable when its parent is synced, no matter what was synced inside. An existing
-    directory is synced too, as the process that created it may have crashed before it did so.
+    A directory's name is durable only once its parent is synced, whatever was synced inside it. The parent of an
+    existing directory is synced too, because the process that created the directory may have crashed before syncing.
     """
     missing = [folder for folder in (path, *path.parents) if not folder.exists()]
     for folder in reversed(missing):
@@ -200,8 +195,7 @@ def make_directory(path: Path, mode: int = 0o700) -> None:
 
 
 def failed(name: str | Path, error: Exception, what: str = "fsync of") -> NoReturn:
-    """End the process because the disk did not keep ``name``. Also for libraries that call fsync themselves, such as
-    SQLite."""
+    """Terminate the process because the disk failed to store ``name``. Also used for errors of SQLite's own fsync."""
     message = (
         f"raftfs: {what} {name} failed: {error}. Stopping now, because written data may not have reached the disk.\n"
     )

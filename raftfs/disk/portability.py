@@ -1,8 +1,7 @@
-"""Functions that differ between operating systems. Clients run on Linux, macOS and Windows, servers on Linux and, for
-development, on macOS.
+"""Platform-specific file functions. Clients run on Linux, macOS and Windows; servers run on Linux and, for development,
+on macOS.
 
-These functions and all other code compare ``sys.platform`` with a word, as mypy understands that: ``make test`` checks
-the types for each system.
+All code compares ``sys.platform`` with a literal, which mypy understands: ``make test`` type-checks each platform.
 """
 
 from __future__ import annotations
@@ -18,8 +17,7 @@ _at_place: Final = threading.Lock()
 
 
 def state_folder() -> Path:
-    """Return the directory in which programs of this user remember something until their next run. Raises RuntimeError
-    if there is no home directory."""
+    """Return the user's directory for state that persists between runs. Raise RuntimeError without a home directory."""
     if found := os.environ.get("XDG_STATE_HOME"):
         return Path(found)
     if sys.platform == "win32":
@@ -28,14 +26,13 @@ def state_folder() -> Path:
 
 
 def open_to_read(path: str | os.PathLike[str]) -> int:
-    """Open a local file and return its descriptor. Raises OSError."""
     if sys.platform == "win32":
-        return os.open(path, os.O_RDONLY | os.O_BINARY)  # otherwise, it would change the ends of lines
+        return os.open(path, os.O_RDONLY | os.O_BINARY)  # without O_BINARY, Windows translates line endings
     return os.open(path, os.O_RDONLY)
 
 
 def read_at(file: int, size: int, start: int) -> bytes:
-    """Return up to ``size`` bytes of an open file from ``start`` on, from any thread. Raises OSError."""
+    """Read up to ``size`` bytes of an open file at offset ``start``. Thread-safe. May raise OSError."""
     if sys.platform == "win32":
         with _at_place:
             os.lseek(file, start, os.SEEK_SET)
@@ -44,20 +41,20 @@ def read_at(file: int, size: int, start: int) -> bytes:
 
 
 def set_mode(file: int, mode: int) -> None:
-    """Set the mode of an open file, if the system and the file system have modes."""
+    """Set the mode of an open file, if the platform and the file system support modes."""
     if sys.platform != "win32":
         with suppress(OSError):
             os.fchmod(file, mode)
 
 
 def forget_pages(file: int, start: int = 0, size: int = 0) -> None:
-    """Let the kernel write these bytes of an open file to the disk and drop them from its memory, so that the next read
-    comes from the disk. ``size`` 0 means up to the end. Does nothing on macOS, which has no such call."""
+    """Ask the kernel to write back a byte range of an open file and drop it from the page cache, so that the next read
+    comes from the disk. A ``size`` of 0 extends to the end of the file. A no-op on macOS, which has no such call."""
     if sys.platform == "linux":
         os.posix_fadvise(file, start, size, os.POSIX_FADV_DONTNEED)
 
 
 def read_ahead(file: int) -> None:
-    """Let the kernel begin to read an open file into its memory, without waiting for it. Does nothing on macOS."""
+    """Ask the kernel to prefetch an open file into the page cache, without waiting. Does nothing on macOS."""
     if sys.platform == "linux":
         os.posix_fadvise(file, 0, 0, os.POSIX_FADV_WILLNEED)

@@ -1,7 +1,6 @@
-"""Opens files in which raftfs keeps users' data or file names on the local disk. Only their owner can read them,
-whatever the umask.
+"""Local files that hold users' data or file names, and are readable only by their owner, whatever the umask.
 
-Some file systems have no permissions. Failing to set them is therefore no error.
+Some file systems have no permissions, so a failure to set them is ignored.
 """
 
 from __future__ import annotations
@@ -18,7 +17,7 @@ _MODE: Final = 0o600
 
 
 def open_private(path: Path, mode: Literal["ab", "wb", "xb", "w+b"]) -> BinaryIO:
-    """Like ``open``, but the file gets mode 0600, also if it exists already. Raises OSError."""
+    """Like ``open``, but set the file's mode to 0600, even if the file already exists. May raise OSError."""
 
     def opener(name: str, flags: int) -> int:
         descriptor = os.open(name, flags, _MODE)
@@ -29,8 +28,8 @@ def open_private(path: Path, mode: Literal["ab", "wb", "xb", "w+b"]) -> BinaryIO
 
 
 def close_to_others(path: Path) -> None:
-    """Remove the permissions for all users that an earlier release gave to a file. Those of its group stay, as an
-    administrator may have chosen them."""
+    """Remove the permissions for "others" that an earlier release gave to a file. The group's permissions stay, because
+    an administrator may have chosen them."""
     with suppress(OSError):
         mode = stat.S_IMODE(path.stat().st_mode)
         if mode & 0o007:

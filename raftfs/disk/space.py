@@ -1,12 +1,12 @@
-"""The free space on a node's disk, and the reserve that the node keeps for a full disk.
+"""The free space on a node's disk, and the reserve that keeps the node running when the disk is full.
 
-Files of the store may take all space but the reserve. On a full disk, the log and the state grow on the reserve, so
-that deletions, elections and changes of the members still work. The reserve is a real file, because other programs may
-fill the disk, too. The node shortens it piece by piece when log or state find no space, and enlarges it again when
-there is some. The reserve also has empty files, which are removed when the file system runs out of inodes.
+Stored files may use all space except the reserve. On a full disk, the log and the state grow into the reserve, so that
+deletions, elections and membership changes still work. The reserve is a real file, because other programs may fill the
+disk too. The node shrinks the file piece by piece when the log or the state runs out of space, and grows it again when
+space is available. The reserve also includes empty files, which are removed when the file system runs out of inodes.
 
-A disk counts as full when the file system reports too little free space, and also when it refuses a write for lack of
-space although it reports enough, as with a quota.
+A disk counts as full when the file system reports too little free space, and also when it rejects a write for lack of
+space despite reporting enough, as happens with a quota.
 """
 
 from __future__ import annotations
@@ -45,22 +45,22 @@ def no_room(error: OSError) -> bool:
 
 
 class Volume:
-    """The file system functions that ``Space`` uses. The simulator replaces them."""
+    """The file system operations that ``Space`` uses. The simulator substitutes its own."""
 
     def measure(self, folder: Path) -> tuple[int, int]:
         """Return the bytes that this process can still write in ``folder``, and the total size, as ``df`` counts them.
-        Space that is reserved for root or lies beyond a quota is left out of the total; with it, a disk would seem full
-        while most of the usable space is free."""
+        The total excludes space that is reserved for root or lies beyond a quota; otherwise a disk would seem full
+        while most of its usable space is free."""
         usage = shutil.disk_usage(folder)
         return usage.free, usage.used + usage.free
 
     def files(self, folder: Path) -> tuple[int, int] | None:
-        """Return how many more files the disk of ``folder`` can hold, and how many in all; None if it has no limit."""
+        """Return the numbers of free and total inodes on the disk of ``folder``, or None if it has no inode limit."""
         found = os.statvfs(folder)
         return (found.f_favail, found.f_files) if found.f_files else None
 
     def accepts(self, path: Path, size: int) -> bool:
-        """Return True if a file of ``size`` bytes can be written at ``path``. The file is removed again."""
+        """Return True if a probe file of ``size`` bytes can be written at ``path``. The file is removed afterward."""
         try:
             with path.open("wb") as file:
                 _allocate(file.fileno(), 0, size)
@@ -73,7 +73,7 @@ class Volume:
             path.unlink(missing_ok=True)
 
     def reserved(self, path: Path) -> int:
-        """Return the bytes that a file occupies on the disk; 0 if it does not exist or is a hole."""
+        """Return the bytes that a file occupies on the disk; 0 if the file is missing or sparse."""
         try:
             found = path.stat()
             return found.st_size if _is_allocated(found.st_blocks, found.st_size) or _is_written(path) else 0
@@ -81,8 +81,7 @@ class Volume:
             return 0
 
     def reserve(self, path: Path, size: int) -> None:
-        """Make a file occupy ``size`` bytes of the disk. To make it smaller, it may have to be removed. Raises OSError
-        if there is not enough space."""
+        """Make a file occupy ``size`` bytes of the disk; shrinking may remove it. Raise OSError if space runs out."""
         had = self.reserved(path)
         if size < had:
             return _shorten(path, size)
@@ -114,7 +113,7 @@ def _remove_spare_file(folder: Path) -> bool:
 
 
 def _shorten(path: Path, size: int) -> None:
-    """Shorten a file, or remove it if the disk is too full for that."""
+    """Truncate a file, or remove it if the disk is too full for that."""
     try:
         os.truncate(path, size)
     except OSError as error:
@@ -124,13 +123,11 @@ def _shorten(path: Path, size: int) -> None:
 
 
 def _is_allocated(blocks: int, size: int) -> bool:
-    """Return True if ``blocks``, as ``stat`` counts them, are enough for ``size`` bytes, so that the file is not a
-    hole."""
+    """Return True if ``blocks`` (``st_blocks``) are enough for ``size`` bytes, which means the file is not sparse."""
     return blocks * 512 >= size // 2
 
 
 def _allocate(fd: int, begin: int, end: int) -> None:
-    """Allocate disk space for the bytes of a file from ``begin`` to ``end``."""
     if sys.platform == "linux":
         before = os.fstat(fd).st_blocks
         os.posix_fallocate(fd, begin, end - begin)
@@ -152,26 +149,24 @@ def _is_written(path: Path) -> bool:
 
 
 class Space:
-    """The free space of the disk with the data directory ``folder``.
+    """Tracks the free space and the reserve on the disk that holds a node's data directory.
 
-    ``reserve_bytes`` is the size of the reserve; None: in proportion to the disk. Nothing is written before the first
-    ``measure``. The methods block while the file system does, and can be called from any thread.
+    ``reserve_bytes`` defaults to a proportion of the disk. Nothing is written before the first call of ``measure``. The
+    methods are thread-safe, and block while the file system does.
     """
 
     def __init__(self, folder: Path, reserve_bytes: int | None = None, volume: Volume | None = None) -> None:
         self._folder, self._file = folder, folder / _NAME
         self._volume = volume or Volume()
         self._lock = threading.Lock()
-        self._under_way = 0  # bytes of writes that have begun, but may not yet count as used space
+        self._under_way = 0  # of writes that have started, but may not count as used space yet
         self.full = False
-        """True while new data are refused."""
+        """True while new data is rejected."""
         self._logged_full = False  # the last value of ``full`` that was logged
         self.exhausted = False
-        """True while log or state find no space although the whole reserve has been released."""
-        self._refused: Path | None = (
-            None  # a directory in which a write failed for lack of space although there seemed to be enough
-        )
-        self._files: tuple[int, int] | None = None  # how many files can still be created, and their maximum number
+        """True while the log or the state is out of space although the whole reserve has been released."""
+        self._refused: Path | None = None  # where a write ran out of space unexpectedly
+        self._files: tuple[int, int] | None = None  # the numbers of free and total inodes
         total_bytes = self._volume.measure(folder)[1]
         proportion = min(total_bytes * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
         self.reserve_bytes = proportion if reserve_bytes is None else reserve_bytes
@@ -189,14 +184,14 @@ class Space:
         self._files = self._volume.files(self._folder)
         if left < limits.CHUNK_BYTES or self._lacks_files or self._refused is not None:
             self.full = True
-        elif left >= enough_bytes:  # not earlier, or the value would change with each chunk
+        elif left >= enough_bytes:  # hysteresis: otherwise the value would flip with each chunk
             self.full = False
         if self.free_bytes >= limits.RESERVE_PIECE_BYTES and (self._files is None or self._files[0]):
             self.exhausted = False
 
     @property
     def _lacks_files(self) -> bool:
-        """True if chunks must not use the remaining inodes, as log and state need new files, too."""
+        """True if chunks must not use the remaining inodes, because the log and the state need new files too."""
         if self._files is None:
             return False
         left, total = self._files
@@ -204,7 +199,7 @@ class Space:
 
     @property
     def is_reserve_low(self) -> bool:
-        """True if the disk is full and less than half of the reserve is left, which is needed for deletions."""
+        """True if the disk is full and less than half of the reserve, which deletions need, is left."""
         # Under a quota, the file system reports free space that cannot be used.
         left_bytes = self.free_bytes if self._refused is None else self._reserved_bytes
         has_no_inodes = self._files is not None and not self._files[0]
@@ -212,11 +207,11 @@ class Space:
 
     @property
     def is_reserve_critical(self) -> bool:
-        """True if only the last part of the reserve is left, which is needed for pruning history."""
+        """True if only the last part of the reserve is left, which is saved for pruning history."""
         return self.full and self.free_bytes < min(self.reserve_bytes // 4, limits.RESERVE_CRITICAL_BYTES_MAX)
 
     def measure(self) -> None:
-        """Measure the free space again, and enlarge the reserve as far as there is space."""
+        """Measure the free space again, and grow the reserve as far as space allows."""
         with self._lock:
             if self._refused is not None and self._volume.accepts(self._refused / _TRIAL_NAME, limits.CHUNK_BYTES):
                 self._refused = None
@@ -236,20 +231,18 @@ class Space:
             pass
 
     def note_freed(self) -> None:
-        """Note that space was freed for chunks that wait for it. They are accepted as soon as one fits, as a small disk
-        may never reach ROOM_BYTES_MIN."""
+        """Record that space was freed for waiting chunks. They are accepted as soon as one fits, because a small disk
+        may never reach ``FREE_SPACE_BYTES_MIN``."""
         with self._lock:
             self._measure(limits.CHUNK_BYTES)
 
     def refuse(self, folder: Path) -> None:
-        """Note that a write in ``folder`` failed for lack of space. The disk counts as full until a new file can be
-        written there."""
+        """Record that a write in ``directory`` ran out of space. The disk counts as full until a probe succeeds."""
         with self._lock:
             self._refused, self.full = folder, True
 
     def _grow_reserve(self) -> bool:
-        """Enlarge the reserve by one piece, so that no write has to wait long for the lock. Return False if it cannot
-        grow."""
+        """Grow the reserve by one piece only, so that writes never wait long for the lock. Return True if it grew."""
         with self._lock:
             size = min(self._reserved_bytes + limits.RESERVE_PIECE_BYTES, self.reserve_bytes)
             if self.full or size <= self._reserved_bytes:
@@ -263,8 +256,7 @@ class Space:
             return True
 
     def release(self) -> bool:
-        """Release a piece of the reserve, because log or state found no space. Return False if nothing is left of
-        it."""
+        """Release a piece of the reserve for the log or the state. Return False if the reserve is exhausted."""
         with self._lock:
             self.full = True
             files = self._volume.files(self._folder)
@@ -283,8 +275,8 @@ class Space:
             return True
 
     def with_reserve(self, write: Callable[[], T]) -> T:
-        """Return the result of ``write``. Whenever it fails for lack of space, release a piece of the reserve and call
-        it again. Raises its error when nothing is left of the reserve."""
+        """Call ``write`` and return its result. Whenever it runs out of space, release a piece of the reserve and
+        retry. Raise its error once the reserve is exhausted."""
         while True:
             try:
                 return write()
@@ -294,8 +286,7 @@ class Space:
 
     @contextmanager
     def taking(self, size: int) -> Iterator[None]:
-        """For ``with`` blocks that write ``size`` bytes of new data. Raises StorageFull if they would take space from
-        the reserve."""
+        """Account for ``size`` new bytes that the block writes. Raise StorageFull if they would use the reserve."""
         with self._lock:
             self._measure()
             self.full = self.full or self.free_bytes - self._under_way - size < self.reserve_bytes
@@ -309,7 +300,7 @@ class Space:
                 self._under_way -= size
 
     def describe(self) -> str:
-        """Return the state of the disk, and what to do if it is full, in words for users."""
+        """Return a message for users about the disk's free space, with advice if the disk is full."""
         free = f"{_mib(self.free_bytes)} of {_mib(self.total_bytes)} free in {self._folder}"
         free += f", with a reserve of {_mib(self.reserve_bytes)}"
         if not self.full:

@@ -1,5 +1,5 @@
-"""Reads text that people have written, as editors, shells and spreadsheets save it: in UTF-8, UTF-16 or UTF-32, with or
-without a byte order mark. All such files, and such text on standard input, are read with this module."""
+"""Decoding of text as editors, shells and spreadsheets save it: UTF-8, UTF-16 or UTF-32, with or without a byte order
+mark (BOM). All user-written files, and such text on standard input, are read through this module."""
 
 from __future__ import annotations
 
@@ -12,26 +12,24 @@ _MARKS: Final = {
     BOM_UTF32_LE: "utf-32", BOM_UTF32_BE: "utf-32", BOM_UTF16_LE: "utf-16", BOM_UTF16_BE: "utf-16",
     BOM_UTF8: "utf-8-sig",
 }  # fmt: skip
-"""Byte order marks with their encodings, the longest first, as that of UTF-32 begins with that of UTF-16."""
+"""The longest BOMs come first, because the BOM of UTF-32 starts with the BOM of UTF-16."""
 
 _ZEROS: Final = {"0111": "utf-32-le", "1110": "utf-32-be", "0101": "utf-16-le", "1010": "utf-16-be"}
-"""Which of the first four bytes are 0 ("1" here), with the encoding of such a text. For text without a mark that begins
-with two ASCII characters."""
+"""For text without a BOM that starts with two ASCII characters. A "1" marks a zero among the first four bytes."""
 
 
 class NotText(ValueError):
-    """The data are not text in a known encoding. The message names the cause and what to do."""
+    """The data is not text in a known encoding. The message names the cause and the remedy."""
 
 
 def encoding_of(beginning: bytes) -> str:
-    """Return the encoding of a text that has these first bytes."""
     marked = next((name for mark, name in _MARKS.items() if beginning.startswith(mark)), None)
     zeros = "".join("01"[byte == 0] for byte in beginning[:4])
     return marked or _ZEROS.get(zeros, "utf-8")
 
 
 def decode(data: bytes) -> str:
-    """Return the text without its byte order mark, and with the line ends of Unix. Raises NotText."""
+    """Return the text without its BOM and with Unix line endings. May raise ``NotTextError``."""
     encoding = encoding_of(data)
     try:
         text = data.decode(encoding)
@@ -54,13 +52,12 @@ def decode(data: bytes) -> str:
 
 
 def read(path: Path) -> str:
-    """Return the text of a file. Raises OSError and NotText."""
+    """Return the text of a file. May raise OSError and ``NotTextError``."""
     return decode(path.read_bytes())
 
 
 def recode(stream: TextIO) -> None:
-    """Set the encoding of standard input by its first bytes; waits for them. Nothing may have been read from it
-    before."""
+    """Wait for the first bytes of standard input and set its encoding from them. Call this before any read."""
     if isinstance(stream, io.TextIOWrapper) and isinstance(stream.buffer, io.BufferedReader):
         # The input may contain names of local files, which need not be valid text.
         stream.reconfigure(encoding=encoding_of(stream.buffer.peek(4)), errors="surrogateescape")

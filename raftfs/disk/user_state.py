@@ -1,4 +1,4 @@
-"""Small files in which a program of this user remembers something until its next run."""
+"""Small per-user state files that persist between runs of a command."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from raftfs.errors import ConfigError, Conflict
 
 @contextmanager
 def remembering(kind: str, *identity: str) -> Iterator[Path]:
-    """Give the path of the file for ``identity`` in the folder ``kind``. The file is missing before the first run. Only
-    one process can have it; Conflict for others. Raises ConfigError if this machine cannot keep it."""
+    """Lock the state file for ``identity`` in the directory ``kind``, and yield its path, which is missing before the
+    first run. Raise Conflict if another process holds the lock, and ConfigError if this machine cannot save state."""
     if sys.platform == "win32":
         raise ConfigError(
             "cannot save state for the next run: this feature requires POSIX file locks, "

@@ -1,4 +1,4 @@
-"""The JSON objects of the HTTP API.
+"""The JSON objects of the HTTP API, as pydantic models. Start reading at ``Entry``.
 
 Field names never change, but later releases may add fields. Sizes are in bytes, and times (``_ms``) are in milliseconds
 since the Unix epoch. The server and the client use the same classes, so a malformed response is detected as soon as it
@@ -33,7 +33,7 @@ class _Answer(BaseModel):
 
 
 class _Request(BaseModel):
-    """The base of objects that a client sends. Unknown fields are refused as mistakes."""
+    """The base of objects that a client sends. Unknown fields are rejected."""
 
     model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
 
@@ -56,13 +56,11 @@ class Entry(_Answer):
     modified_ms: int
     content_type: str | None = None
     metadata: dict[str, str] = Field(default_factory=dict)
-    inode: int | None = None  # missing in answers of older servers
+    inode: int | None = None  # missing in responses of older servers
     contents_revision: int = 0
 
     def model_post_init(self, context: object, /) -> None:
-        if (
-            not self.contents_revision
-        ):  # missing in answers of older servers, where each change counts as one of the content
+        if not self.contents_revision:  # missing from older servers, where every change counts as a content change
             self.contents_revision = self.revision
 
     @property

@@ -1,4 +1,4 @@
-"""Builds pydantic models from values and requests, and describes mistakes in words for users."""
+"""Builds pydantic models from values and request bodies, and turns validation errors into messages for users."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ _KINDS: Final = {
     "string": "a string", "bytes": "a string", "path": "a path", "list": "a list", "tuple": "a list", "set": "a list",
     "dict": "an object (in TOML, a table)", "model": "an object (in TOML, a table)", "none": "null",
 }  # fmt: skip
-"""The expected kind of value, by the first word of the type of a pydantic error, such as ``int_parsing``."""
+"""Describes the expected value, keyed by the first word of a pydantic error type such as ``int_parsing``."""
 _BOUNDS: Final = {"gt": "greater than", "ge": "at least", "lt": "less than", "le": "at most"}
 _PATTERNS: Final = {
     "^[0-9a-f]{64}$": "a SHA-256 digest (64 lowercase hexadecimal digits)",
     "^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$": "1 to 63 letters, digits, '.', '_' or '-', starting with a letter or digit",
 }
 _SECRET: Final = re.compile(r"token|secret|password|sha256")  # values of such keys must not reach a log
-_SHOWN_MAX: Final = 60  # characters of a value
+_SHOWN_MAX: Final = 60  # characters of a value that a message shows
 
 
 def made(model: Callable[P, Model], *args: P.args, **values: P.kwargs) -> Model:
-    """Return a model with these values. Raises InvalidRequest."""
+    """Construct a model from these values. Raise InvalidRequest if they are invalid."""
     try:
         return model(*args, **values)
     except ValidationError as error:
@@ -40,7 +40,7 @@ def made(model: Callable[P, Model], *args: P.args, **values: P.kwargs) -> Model:
 
 
 def parsed(model: type[Model], data: bytes) -> Model:
-    """Return a model from the JSON body of a request, which may begin with a byte order mark. Raises InvalidRequest."""
+    """Parse a JSON request body, which may start with a byte order mark. Raise InvalidRequest if it is invalid."""
     try:
         return model.model_validate_json(data.removeprefix(codecs.BOM_UTF8), strict=True)
     except ValidationError as error:
@@ -48,12 +48,12 @@ def parsed(model: type[Model], data: bytes) -> Model:
 
 
 def wrong_fields(error: ValidationError, model: type[BaseModel]) -> str:
-    """Return the first wrong fields, each with the reason. ``model`` is the class that refused the values."""
+    """Describe the first five invalid fields, each with the reason. ``model`` is the class that rejected the values."""
     return "; ".join(": ".join(_describe_error(one, model)) for one in error.errors()[:5])
 
 
 def _describe_error(one: ErrorDetails, model: type[BaseModel]) -> list[str]:
-    """Return the name of the field, unless the whole value is wrong, and the reason."""
+    """Return the field's name (omitted if the whole value is invalid) and the reason."""
     where = ".".join(map(str, one["loc"]))
     if one["type"] == "extra_forbidden":
         return [where, "unknown field" + _suggest_field(str(one["loc"][-1]), _model_at(model, one["loc"][:-1]))]
@@ -61,7 +61,7 @@ def _describe_error(one: ErrorDetails, model: type[BaseModel]) -> list[str]:
 
 
 def reason(one: ErrorDetails) -> str:
-    """Return what is allowed and what was given, in words that do not depend on pydantic."""
+    """Describe the allowed values and the given one, in wording that does not depend on pydantic."""
     kind, context = one["type"], one.get("ctx", {})
     match kind:
         case "value_error" | "assertion_error":  # raised by a validator of raftfs
@@ -88,7 +88,7 @@ def reason(one: ErrorDetails) -> str:
 
 
 def _allowed(kind: str, context: dict[str, Any]) -> str:
-    """Return the values that a field accepts, for the type and the context of a pydantic error."""
+    """Describe the values that a field accepts, given the type and the context of a pydantic error."""
     for name, words in _BOUNDS.items():
         if name in context:
             return f"{words} {str(context[name]).removesuffix('.0')}"
@@ -108,7 +108,7 @@ def _allowed(kind: str, context: dict[str, Any]) -> str:
 
 
 def _shown(value: object) -> str:
-    """Return a value for a message: short, and without the content of containers, which may include secrets."""
+    """Format a value for a message. Truncate long values and omit the items of containers, which may hold secrets."""
     if value is None or isinstance(value, bool):
         return {None: "null", True: "true", False: "false"}[value]
     if isinstance(value, (str, bytes)):
@@ -121,10 +121,10 @@ def _shown(value: object) -> str:
 
 
 def _suggest_field(name: str, model: type[BaseModel] | None) -> str:
-    """Return a hint to the field that was probably meant, or else to all fields of ``model``."""
+    """Return a hint that names the field that was probably meant, or else all fields of ``model``."""
     if model is None or model is BaseModel:
         return ""
-    from difflib import get_close_matches  # imported only when there is a mistake
+    from difflib import get_close_matches  # imported only after a validation error
 
     known = [field.alias or name for name, field in model.model_fields.items()]
     near = get_close_matches(name.lower(), known, n=1)
@@ -132,7 +132,7 @@ def _suggest_field(name: str, model: type[BaseModel] | None) -> str:
 
 
 def _model_at(model: type[BaseModel], where: tuple[int | str, ...]) -> type[BaseModel] | None:
-    """Return the model of the field at ``where`` inside of ``model``; None if the field can have several models."""
+    """Return the model of the field at ``location`` inside ``model``, or None if the field can have several models."""
     for name in where:
         if isinstance(name, str):
             field = model.model_fields.get(name)
@@ -144,7 +144,6 @@ def _model_at(model: type[BaseModel], where: tuple[int | str, ...]) -> type[Base
 
 
 def _models_in(annotation: Any) -> list[type[BaseModel]]:
-    """Return all models in a type annotation."""
     if isinstance(annotation, type) and issubclass(annotation, BaseModel):
         return [annotation]
     return [model for each in get_args(annotation) for model in _models_in(each)]
