@@ -1,4 +1,4 @@
-"""How Sphinx builds the documentation: `make docs`."""
+"""The Sphinx configuration for `make docs`."""
 
 import sys
 from pathlib import Path
@@ -18,7 +18,7 @@ myst_enable_extensions = ["colon_fence", "deflist"]
 myst_heading_anchors = 4
 suppress_warnings = ["myst.strikethrough"]
 exclude_patterns = ["_build"]
-smartquotes_action = "qe"  # not dashes, which would spoil --options
+smartquotes_action = "qe"  # no smart dashes, which would garble --options
 nitpicky = True
 
 html_theme = "furo"

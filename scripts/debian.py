@@ -1,7 +1,7 @@
-"""Build the Debian package, for the Makefile: ``dist/raftfs_VERSION_ARCHITECTURE.deb``.
+"""Build the Debian package ``dist/raftfs_VERSION_ARCHITECTURE.deb``. The Makefile runs this script.
 
-It has a virtual environment of Debian's own Python, with raftfs and all that it needs. Its services are those of the
-playbooks, made from the same templates (``deploy/roles/``). What dpkg reads is in ``deploy/debian/``.
+The package contains a virtual environment for Debian's own Python, with raftfs and its dependencies. Its systemd units
+are rendered from the playbooks' templates (``deploy/roles/``). The control files for dpkg are in ``deploy/debian/``.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ COMPLETIONS: Final = {
 
 
 def build(tree: Path) -> Path:
-    """Return the package. ``tree``: an empty folder for its files."""
+    """Build the package in the empty directory ``tree``, and return the path of the .deb file."""
     home = tree / "usr/lib/raftfs"
     _install(home, tree)
     (tree / "usr/bin").mkdir()
@@ -74,7 +74,7 @@ def build(tree: Path) -> Path:
 
 
 def _install(home: Path, tree: Path) -> None:
-    """Make the virtual environment, and let nothing in it name the folder in which it was made."""
+    """Create the virtual environment, and remove all references to the build directory from it."""
     _run(PYTHON, "-m", "venv", "--without-pip", str(home))
     pip = [sys.executable, "-m", "pip", "-qq", "--disable-pip-version-check", "--python", str(home / "bin/python3")]
     _run(*pip, "install", "--no-compile", str(ROOT))
@@ -138,8 +138,7 @@ def _completion(shell: str) -> str:
 
 
 def unit(service: str) -> str:
-    """Return the systemd unit of a service, as the role writes it for a machine whose certificates are named in its
-    configuration."""
+    """Return a service's systemd unit, as the role renders it when the configuration file names the certificates."""
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(ROLE / "templates"),
         undefined=jinja2.StrictUndefined,
@@ -155,7 +154,7 @@ def unit(service: str) -> str:
         "raftfs_cluster_id": "in /etc/raftfs",
         "raftfs_command": "/usr/bin/raftfs",
         "raftfs_firewall": False,
-        "raftfs_insecure": True,  # no certificates for systemd to hand over
+        "raftfs_insecure": True,  # systemd has no certificates to pass to the service
         "raftfs_me": {"id": "%H"},
     }
     return environment.get_template(f"raftfs-{service}.service.j2").render(variables)

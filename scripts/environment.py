@@ -1,16 +1,13 @@
-"""Make the virtual environment .venv, or leave it alone if it is still right: for the Makefile.
+"""Create the virtual environment .venv (or the directory RAFTFS_VENV) unless it is up to date. Run by the Makefile:
 
     python3 scripts/environment.py [GROUP ...]
 
-RAFTFS_VENV names another folder than .venv.
+raftfs is installed in editable mode, together with each dependency GROUP of pyproject.toml; groups that are requested
+later are added. A virtual environment hard-codes its own path, so it breaks when the clone is moved. A stamp file
+records all inputs (path, interpreter, pyproject.toml), and the environment is recreated if they differ. The stamp is
+written last, so an interrupted installation is not mistaken for a complete one.
 
-raftfs is installed into it, linked to this work tree, with what each GROUP of dependencies in pyproject.toml names. A
-group that is asked for later is added. A virtual environment hard-codes its own path, so it breaks when the clone is
-moved. A stamp in the folder holds everything it was made from (path, interpreter, pyproject.toml); if that differs, the
-folder is removed and made anew. The stamp is written last, so an interrupted installation is not taken for a finished
-one.
-
-Nothing newer than Python 3.6 is used here, so that an old ``python3`` gets a sentence and not a syntax error.
+This script uses nothing newer than Python 3.6, so that an old ``python3`` reports a clear error, not a syntax error.
 """
 
 import hashlib
@@ -25,14 +22,14 @@ ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 NAME = os.environ.get("RAFTFS_VENV", ".venv")
 FOLDER = os.path.join(ROOT, NAME)
 STAMP = os.path.join(FOLDER, "made-from")
-AXE = "axe-core@4.14.1"  # checks the accessibility of the dashboard in a test; not a part of it
-AWS = "awscli>=1.46,<2"  # requires another docutils than Sphinx, but only uses it for its help
+AXE = "axe-core@4.14.1"  # used only by the accessibility tests of the dashboard
+AWS = "awscli>=1.46,<2"  # its docutils requirement conflicts with Sphinx, but only its help uses it
 
 
 def main():
     _check_interpreter()
     _make()
-    # Where PYTHONDONTWRITEBYTECODE is set, each start of a command or a node would compile all that it imports.
+    # Otherwise, with PYTHONDONTWRITEBYTECODE set, every start of a command or node would compile all its imports.
     _run(os.path.join(FOLDER, "bin", "python"), "-m", "compileall", "-q", "raftfs", "cli")
 
 
@@ -83,10 +80,10 @@ def _read(path):
 
 
 def _install(groups):
-    """With uv, which takes a quarter of pip's time; with pip where there is no uv, or where only pip is told where the
-    packages come from."""
+    """Install with uv, which takes a quarter of pip's time. Fall back to pip if uv is unavailable, or if the package
+    index is configured only for pip."""
     python = os.path.join(FOLDER, "bin", "python")
-    # Two times --quiet: only errors are shown, not the warnings of pip about package indexes and versions.
+    # --quiet twice shows only errors, not pip's warnings about package indexes and versions.
     pip = [python, "-m", "pip", "install", "--quiet", "--quiet", "--disable-pip-version-check"]
     what = ["--editable", ".", *groups]
     uv = [python, "-m", "uv", "pip", "install", "--quiet", "--compile-bytecode", "--python", python]

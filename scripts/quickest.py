@@ -1,7 +1,7 @@
-"""Make an environment with the quickest Python of this machine, and print its folder: for ``make bench``.
+"""Create an environment with the fastest Python on this machine, and print its directory. Used by ``make bench``.
 
-If the Python that runs this is the quickest, that is .venv, as for all else. Some builds of Python are much slower than
-those that most people have, and figures from them would be misleading.
+If the Python that runs this script is the fastest, the environment is the usual .venv. Some Python builds are much
+slower than the common ones, and would give misleading results.
 """
 
 import glob
@@ -18,8 +18,8 @@ PLACES = [
     "~/.pyenv/versions/*/bin",
     "~/.local/share/uv/python/*/bin",
 ]
-SAME = 1.05  # two measurements of one Python differ by less
-# Only a Python that can make environments counts. What is on the PATH may be a script that starts one elsewhere.
+SAME = 1.05  # two measurements of the same Python differ by less
+# Only a Python that can create environments counts. A program on the PATH may be a wrapper for one elsewhere.
 MEASURE = """
 import ensurepip, os, runpy, sys, venv
 print(os.path.realpath(sys.executable))
@@ -42,7 +42,7 @@ def main():
 
 
 def pythons():
-    """Return the paths of Pythons on the PATH and in usual places."""
+    """Return the paths of the Python interpreters on the PATH and in the usual locations."""
     folders = os.environ.get("PATH", "").split(os.pathsep)
     for place in PLACES:
         folders += glob.glob(os.path.expanduser(place))
@@ -51,7 +51,7 @@ def pythons():
 
 
 def measure(python):
-    """Return the path of the program that runs, and how long it takes for a turn of a loop; None if it does not fit."""
+    """Return an interpreter's real path and its nanoseconds per loop iteration, or None if it is unusable."""
     command = [python, "-c", MEASURE, os.path.join(ROOT, "bench", "loop.py")]
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     if done.returncode:

@@ -1,4 +1,4 @@
-"""Shared by all tests: in which stage each one runs (docs/design/testing.md), and a place for what clients keep."""
+"""Setup for all tests: assigns each test to a stage (docs/design/testing.md), and isolates the clients' state files."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ CLUSTER_FOLDERS += tuple(
     HERE / "system" / name for name in ("corruption", "faults", "install", "operations", "upgrades")
 )
 
-# The same examples in every run: one that nobody has seen may find something old on a day when something else is to be
-# judged. `--hypothesis-profile search` draws others.
-settings.register_profile("fixed", derandomize=True, deadline=None)  # a busy machine is slow, and not wrong
+# Use the same examples in every run: a new example could expose an old bug while an unrelated change is being tested.
+# `--hypothesis-profile search` generates new ones.
+settings.register_profile("fixed", derandomize=True, deadline=None)  # a busy machine is slow, which is not a failure
 settings.register_profile("search", derandomize=False, deadline=None)
 settings.load_profile("fixed")
 
-# nohup, and shells for what runs in the background, have these ignored, and all processes would inherit that.
+# nohup and background jobs of shells ignore these signals, and every child process would inherit that.
 signal.signal(signal.SIGHUP, signal.SIG_DFL)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 signal.signal(signal.SIGQUIT, signal.SIG_DFL)
@@ -29,16 +29,14 @@ signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
 @pytest.fixture(autouse=True, scope="session")
 def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
-    """Clients in tests remember their uploads in another place than the user's own clients."""
+    """Keep the upload records of clients under test apart from those of the user's own clients."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         yield
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(
-        key=lambda item: item.path.name != "system/smoke/test_end_to_end.py"
-    )  # it takes longest, so it begins first
+    items.sort(key=lambda item: item.path.name != "system/smoke/test_end_to_end.py")  # the slowest test starts first
     for item in items:
         if any(folder in item.path.parents for folder in CLUSTER_FOLDERS):
             item.add_marker(pytest.mark.cluster)

@@ -1,8 +1,7 @@
-"""The parts of the documentation that are made from the source and from measurements, so that they are complete and
-true.
+"""Generates parts of the documentation from the source and from measurements, to keep them complete and accurate.
 
-A page has each of them between two comments, ``<!-- made by ...: NAME -->`` and ``<!-- end of NAME -->``. ``python -m
-docs.references`` writes them anew, and a test compares them with the source.
+Each part lies between the comments ``<!-- made by ...: NAME -->`` and ``<!-- end of NAME -->`` of its page. ``python -m
+docs.references`` regenerates the parts, and a test checks that they are up to date. Start reading at ``PARTS``.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z ]+) -->\n).*?(<!-- end o
 
 
 def pages() -> Iterator[tuple[Path, str, str]]:
-    """Yield (path, text, text with its parts made anew) of each page that has any."""
+    """Yield (path, current text, regenerated text) for each page that has generated parts."""
     for path in sorted(DOCS.rglob("*.md")):
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):

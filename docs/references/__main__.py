@@ -1,4 +1,4 @@
-"""Write the parts of the documentation that are made from the source: ``.venv/bin/python -m docs.references``."""
+"""Regenerate the generated parts of the documentation: ``.venv/bin/python -m docs.references``."""
 
 from docs.references import pages
 

@@ -22,5 +22,5 @@ def alerts() -> str:
 
 
 def _words(rule: dict[str, dict[str, str]], name: str) -> str:
-    """Return an annotation, with dots where Prometheus inserts a name or a number."""
+    """Return an annotation of a rule, with an ellipsis where Prometheus inserts a name or a number."""
     return text(re.sub(r"\{\{.*?\}\}", "…", rule["annotations"].get(name, "")))

@@ -28,7 +28,7 @@ def _sections(group: Any, above: str, level: str) -> Iterator[str]:
 
 
 def _section(command: Any, name: str, level: str, *, hidden: str) -> str:
-    """Return what is known of a command, without the options under the heading ``hidden``."""
+    """Return the section for a command, without the options under the heading ``hidden``."""
     shown = [part for part in help_text.parts(command) if part.heading != hidden]
     arguments = [part for part in shown if part.heading == help_text.ARGUMENTS]
     commands = {f"{name} {word}": inner for word, inner in getattr(command, "commands", {}).items() if not inner.hidden}

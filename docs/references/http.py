@@ -11,11 +11,10 @@ from raftfs.errors import BY_CODE, RaftfsError
 from raftfs.server.api.openapi import document
 
 CLIENT_ONLY = frozenset({"bad_answer", "not_trusted", "config_error", "cluster_error"})
-"""Codes of errors that no server answers with."""
 
 
 def routes() -> str:
-    """Return a table with a line for each route. HEAD, which goes with every GET, is left out."""
+    """Return a table with a row for each route. HEAD is omitted, because every GET route supports it."""
     rows = [
         (link(f"{method} {path}"), text(operation["summary"]), ", ".join(f"`{name}`" for name in _queries(operation)))
         for path, method, operation in _operations()
@@ -48,7 +47,7 @@ def operations() -> str:
 
 
 def models() -> str:
-    """Return a section for each object of JSON."""
+    """Return a section for each JSON object."""
     schemas = document()["components"]["schemas"]
     return join(*(join(f"### `{name}`", _model(schema)) for name, schema in sorted(schemas.items())))
 
@@ -90,7 +89,7 @@ def _required(parameter: dict[str, Any]) -> str:
 
 
 def _contents(part: dict[str, Any]) -> str:
-    """Return the media types with their models; those that share one stand together."""
+    """Return the media types of a request or response body, grouped by their model."""
     by_model: dict[str, list[str]] = {}
     for media_type, content in part.get("content", {}).items():
         by_model.setdefault(schema_text(content.get("schema", {})), []).append(f"`{media_type}`")

@@ -71,7 +71,6 @@ SECTIONS = {
 
 
 def limits() -> str:
-    """Return a table for each section."""
     return join(*(_section(title, rows) for title, rows in SECTIONS.items()))
 
 
@@ -81,7 +80,7 @@ def _section(title: str, rows: dict[str, str]) -> str:
 
 
 def readable(name: str, value: Any) -> str:
-    """Return a limit's value with the unit that its name says: 4194304 of CHUNK_BYTES is 4 MiB."""
+    """Format a limit's value in the unit that its name contains: 4194304 for CHUNK_BYTES is "4 MiB"."""
     words = name.split("_")
     if not isinstance(value, int | float):
         return str(value)

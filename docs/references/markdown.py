@@ -1,4 +1,4 @@
-"""Markdown that a code host and Sphinx show alike."""
+"""Helpers that generate Markdown which renders the same on a code host and in Sphinx."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import re
 from collections.abc import Iterable, Sequence
 
 _CODE = re.compile(r"(`[^`]*`)")
-_OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")  # as code, since some hosts make a dash of two hyphens
+_OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")  # set as code: some hosts turn two hyphens into a dash
 _SPECIAL = re.compile(r"[*<\[\]$~\\]|(?<!\w)_|_(?!\w)")
 
 
 def text(words: str) -> str:
-    """Return plain words, in which backticks make code, with escapes for all else that Markdown would change."""
+    """Escape plain text for Markdown. Text in backticks stays code."""
     parts = _CODE.split(words.replace("``", "`"))
     return "".join(
         part if part.startswith("`") else _OPTION.sub(r"`\g<0>`", _SPECIAL.sub(r"\\\g<0>", part)) for part in parts
@@ -19,13 +19,13 @@ def text(words: str) -> str:
 
 
 def docstring(words: str) -> str:
-    """Return a docstring, with its lists and its indented examples."""
+    """Convert a docstring to Markdown, preserving its lists and indented examples."""
     paragraphs = words.split("\n\n")
     return "\n\n".join(part if part.startswith("    ") else text(part).replace("::", ":") for part in paragraphs)
 
 
 def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Return a table. Cells are Markdown; without rows, there is no table."""
+    """Return a table whose cells are Markdown, or an empty string if there are no rows."""
     lines = [_row(cell.replace("|", r"\|") for cell in row) for row in rows]
     return "\n".join([_row(heads), _row(["---"] * len(heads)), *lines]) if lines else ""
 
@@ -35,7 +35,7 @@ def _row(cells: Iterable[str]) -> str:
 
 
 def join(*blocks: str) -> str:
-    """Return blocks of text with an empty line between them; empty ones are left out."""
+    """Join the non-empty blocks of text with blank lines."""
     return "\n\n".join(block for block in blocks if block)
 
 

@@ -19,12 +19,12 @@ from raftfs.errors import BY_CODE, RaftfsError
 from raftfs.server.api.openapi import document
 
 CONSTRUCTORS = {"Node": "Node(config: NodeConfig)", "NodeConfig": "NodeConfig(**keys)"}
-"""Shown instead of signatures that only the type checker understands."""
+"""Shown instead of constructor signatures that only the type checker understands."""
 WIDTH = 100
 
 
 def errors() -> str:
-    """Return a table of what each error means, and what else catches it."""
+    """Return a table of the errors, with their base classes and descriptions."""
     rows = [
         (f"`{error.__name__}`", _bases(error), f"`{error.code}`", str(error.status), meaning(error))
         for error in sorted(BY_CODE.values(), key=lambda error: error.__name__)
@@ -33,7 +33,7 @@ def errors() -> str:
 
 
 def _bases(error: type[RaftfsError]) -> str:
-    """Return the classes that catch it, the nearest first, without those that catch everything."""
+    """Return the base classes of an error, nearest first, without ``Exception`` and ``BaseException``."""
     known = [base for base in error.__mro__[1:] if issubclass(base, Exception) and base is not Exception]
     return ", ".join(f"`{base.__name__}`" for base in known)
 
@@ -60,7 +60,6 @@ def objects() -> str:
 
 
 def aliases() -> str:
-    """Return a table of the names of ``raftfs`` that stand for other types."""
     found = [(name, getattr(raftfs, name)) for name in sorted(raftfs.__all__)]
     return table(("type", "alias of"), [(f"`{name}`", f"`{_type(kind)}`") for name, kind in found if get_args(kind)])
 
@@ -84,7 +83,7 @@ def _part(shown: Any, name: str, level: str) -> str:
 
 
 def _async_client() -> str:
-    """Return what differs from ``Client``."""
+    """Return the methods in which ``AsyncClient`` differs from ``Client``."""
     known = {name: _call(call, name) for name, call in _calls(raftfs.Client)}
     calls = {name: _call(call, name) for name, call in _calls(raftfs.AsyncClient)}
     return join(
@@ -99,7 +98,7 @@ def _async_client() -> str:
 
 
 def _head(shown: type) -> str:
-    """Return what stands above the methods of a class."""
+    """Return a class's docstring and its table of attributes."""
     rows = [(f"`{name}`", f"`{kind}`" if kind else "", text(words)) for name, kind, words in attributes(shown)]
     return join(docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "description"), rows))
 
@@ -110,14 +109,14 @@ def _constructor(shown: type) -> str:
 
 
 def _calls(shown: type) -> Iterator[tuple[str, Callable[..., Any]]]:
-    """Yield the public methods that have a docstring and are written in raftfs."""
+    """Yield the public methods that have a docstring and are defined in raftfs."""
     for name, call in inspect.getmembers(shown, callable):
         if not name.startswith("_") and call.__doc__ and (getattr(call, "__module__", None) or "").startswith("raftfs"):
             yield name, call
 
 
 def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
-    """Yield (name, type, meaning) of the fields and properties, and of the documented attributes of instances."""
+    """Yield (name, type, description) for a class's fields, properties and documented instance attributes."""
     for base in shown.__mro__:
         if not base.__module__.startswith("raftfs"):
             continue
@@ -136,7 +135,7 @@ def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
 
 
 def _string(node: ast.stmt | None) -> str:
-    """Return the text of a docstring, else nothing."""
+    """Return the text of a statement that is a docstring, or else an empty string."""
     value = node.value if isinstance(node, ast.Expr) else None
     return inspect.cleandoc(value.value) if isinstance(value, ast.Constant) and isinstance(value.value, str) else ""
 
@@ -146,7 +145,7 @@ def _is_field(node: ast.AnnAssign | ast.Assign) -> bool:
 
 
 def _call(call: Callable[..., Any], name: str) -> str:
-    """Return signature and docstring, with links to the models that the signature names."""
+    """Return a callable's signature and docstring, with links to the models that the signature mentions."""
     signature = _signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
     models = [
@@ -160,7 +159,7 @@ def _call(call: Callable[..., Any], name: str) -> str:
 
 
 def _signature(call: Callable[..., Any], name: str) -> str:
-    """Return a signature as in a source file, with an argument a line if it is long."""
+    """Format a signature as in source code, with one parameter per line if it is long."""
     try:
         signature = inspect.signature(call, eval_str=True)
     except NameError:  # a name that only the type checker imports
@@ -192,7 +191,7 @@ def _argument(each: inspect.Parameter) -> str:
 
 
 def _type(kind: Any) -> str:
-    """Return a type as in a source file, the same in every version of Python."""
+    """Format a type as in source code, identically on every Python version."""
     if isinstance(kind, str):
         return kind
     if isinstance(kind, list):

@@ -17,7 +17,7 @@ from raftfs.settings import Table
 
 
 def settings(kind: type[Table]) -> str:
-    """Return a table of the keys, then a section for each table of TOML among them."""
+    """Return a table of the keys, followed by a section for each nested TOML table."""
     schema = model(kind).model_json_schema()
     sections = (
         join(f"### `{head}`", text(inspect.getdoc(inner) or ""), _keys(schema["$defs"][inner.__name__], inner))
@@ -38,7 +38,7 @@ def _keys(schema: dict[str, Any], kind: type[Table]) -> str:
 
 
 def _tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[Table]]]:
-    """Yield (head as in a file, class) of the keys whose values are tables."""
+    """Yield (TOML header, class) for each key whose value is a table."""
     for name, field in schema["properties"].items():
         if made_of := _model(field):
             yield f"[[{name}]]" if field.get("type") == "array" else f"[{name}]", getattr(raftfs.settings, made_of)
@@ -54,7 +54,7 @@ def _model(field: dict[str, Any]) -> str | None:
 def _value(field: dict[str, Any]) -> str:
     if _model(field):
         return "array of tables" if field.get("type") == "array" else "table"
-    if re.fullmatch(r"\^\([\w|]+\)\$", field.get("pattern", "")):  # a choice of words, which the meaning names
+    if re.fullmatch(r"\^\([\w|]+\)\$", field.get("pattern", "")):  # a choice of words, which the description lists
         return "string"
     return schema_text(field).removesuffix(" or null")
 

@@ -1,4 +1,4 @@
-"""Headless Chromium, driven by selenium, as the tests of the dashboard look at it."""
+"""Headless Chromium, driven by Selenium, for the dashboard tests."""
 
 from __future__ import annotations
 
@@ -29,14 +29,14 @@ _FLAGS = (
 
 @contextmanager
 def chromium(folder: Path) -> Iterator[Browser]:
-    """One with an empty profile; downloads go to ``folder / "downloads"``. Skips, or fails under RAFTFS_TEST_ALL=1,
-    where Chromium is not installed."""
+    """Start a browser with an empty profile, which downloads to ``folder / "downloads"``. If Chromium is not installed,
+    skip the test, or fail it under RAFTFS_TEST_ALL=1."""
     program, driver = shutil.which("chromium"), shutil.which("chromedriver")
     if program is None or driver is None:
         not_shown("the dashboard in a browser (Debian's packages chromium and chromium-driver are not here)")
     options = ChromeOptions()
     options.binary_location = program
-    root = ("--no-sandbox",) if os.geteuid() == 0 else ()  # it does not start as root otherwise
+    root = ("--no-sandbox",) if os.geteuid() == 0 else ()  # required to run as root
     for flag in (*_FLAGS, *root, f"--user-data-dir={folder / 'profile'}"):
         options.add_argument(flag)
     options.set_capability("goog:loggingPrefs", {"browser": "ALL"})
@@ -49,7 +49,7 @@ def chromium(folder: Path) -> Iterator[Browser]:
 
 
 class Browser:
-    """One page. What is looked for is waited for: the page goes on by itself."""
+    """One browser tab. Lookups wait for their element, because the page updates asynchronously."""
 
     def __init__(self, chrome: Chrome, downloads: Path) -> None:
         self.chrome = chrome
@@ -62,12 +62,12 @@ class Browser:
         return self.chrome.find_elements(By.CSS_SELECTOR, css)
 
     def texts(self, css: str) -> list[str]:
-        """Of all elements, in one step: the page may draw itself anew between two."""
+        """Return the texts of all matching elements in one call, because the page may be redrawn between two calls."""
         found: list[str] = self.run(f"return [...document.querySelectorAll({css!r})].map(one => one.innerText.trim())")
         return found
 
     def wait(self, what: str, check: Callable[[], Any]) -> Any:
-        """The first true value of ``check``, which may look at what the page or the browser is just replacing."""
+        """Return the first truthy result of ``check``. Retry if an element or file disappears while it runs."""
 
         def steady() -> Any:
             try:
@@ -78,7 +78,7 @@ class Browser:
         return wait_until(what, steady)
 
     def one(self, css: str, text: str = "") -> WebElement:
-        """The first visible element with this text in it."""
+        """Wait for the first visible element that contains ``text``, and return it."""
         found = self.wait(
             f"{css} with {text!r}", lambda: [e for e in self.all(css) if e.is_displayed() and text in e.text]
         )
@@ -92,8 +92,7 @@ class Browser:
         self.wait(f"a click on {css} with {text!r}", lambda: self.one(css, text).click() or True)
 
     def press(self, *keys: str) -> None:
-        """Keys as a keyboard sends them: to the page, which knows where its focus is. Control, Shift and Alt stay down
-        until the end."""
+        """Send key presses to the focused element. Control, Shift and Alt stay down until the end."""
         actions, held = ActionChains(self.chrome), []
         for key in "".join(keys):
             actions.key_down(key)
@@ -106,7 +105,7 @@ class Browser:
         actions.perform()
 
     def hold(self, key: str, code: int, repeats: int) -> None:
-        """Go on holding a key that is down, as the keyboard tells it; then let it go."""
+        """Send the auto-repeat events of a key that is held down, then release the key."""
         about = {"key": key, "code": key, "windowsVirtualKeyCode": code}
         text = {"text": "\r"} if key == "Enter" else {}
         for _ in range(repeats):
@@ -114,7 +113,7 @@ class Browser:
         self.tell("Input.dispatchKeyEvent", type="keyUp", **about)
 
     def focused(self) -> str:
-        """Label or text of what has the focus."""
+        """Return the label or the text of the focused element."""
         element = self.chrome.switch_to.active_element
         return element.get_attribute("aria-label") or element.text
 
@@ -122,11 +121,11 @@ class Browser:
         return self.chrome.execute_script(script)  # type: ignore[no-untyped-call]
 
     def tell(self, command: str, **arguments: Any) -> Any:
-        """A command of the DevTools protocol."""
+        """Send a command of the Chrome DevTools Protocol."""
         return self.chrome.execute_cdp_cmd(command, arguments)  # type: ignore[no-untyped-call]
 
     def drop(self, css: str, *paths: Path) -> None:
-        """Drag files from outside and let them go over an element, as the system would."""
+        """Drag files from outside the browser and drop them on an element, as the desktop would."""
         place = self.one(css).rect
         x, y = place["x"] + place["width"] / 2, place["y"] + min(place["height"], 200) / 2
         data = {"items": [], "files": [str(path) for path in paths], "dragOperationsMask": 1}
@@ -134,8 +133,8 @@ class Browser:
             self.tell("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
 
     def downloaded(self) -> bytes:
-        """The next download, when it is whole; it is removed. Chromium has ideas of its own about names, and keeps one
-        free with an empty file until it has the bytes."""
+        """Wait for the next complete download, remove the file and return its content. Chromium chooses the name
+        itself, and reserves it with an empty file until the data has arrived."""
 
         def whole() -> list[Path]:
             found = [path for path in self._downloads.glob("[!.]*") if path.suffix not in (".crdownload", ".tmp")]
@@ -147,7 +146,7 @@ class Browser:
         return data
 
     def look(self, *, dark: bool = False, phone: bool = False) -> None:
-        """As which device the page is shown."""
+        """Emulate a color scheme, and either a phone or a desktop screen."""
         self.tell("Emulation.setScrollbarsHidden", hidden=True)
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
         self.tell("Emulation.setEmulatedMedia", features=[scheme])
@@ -162,6 +161,7 @@ class Browser:
         path.write_bytes(base64.b64decode(self.tell("Page.captureScreenshot", format="png")["data"]))
 
     def complaints(self) -> list[str]:
-        """What scripts and the security policy had to say. Answers with an error status are the page's business."""
+        """Return the console messages of scripts and the security policy, without HTTP errors: the page handles
+        them."""
         log = self.chrome.get_log("browser")  # type: ignore[no-untyped-call]
         return [entry["message"] for entry in log if entry["source"] not in ("network", "recommendation")]

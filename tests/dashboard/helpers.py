@@ -1,4 +1,4 @@
-"""What the tests of the dashboard have in common: a browser, a cluster that asks who calls, and the way in."""
+"""Shared by the dashboard tests: a browser, a cluster with access control, and helpers to sign in and use the page."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def client(cluster: LocalCluster) -> Iterator[Client]:
 
 
 def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: str = "") -> None:
-    """Open a view or a directory, with the cluster's token, or another one, if it is asked for."""
+    """Open a view or a directory. If the page asks for a token, enter ``token`` or else the cluster's own."""
     browser.open(f"{cluster.url}/#{address}")
     browser.run("location.reload()")
     assert cluster.token is not None
@@ -51,7 +51,7 @@ def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: s
 
 
 def wait_for_events(browser: Browser) -> None:
-    """Until then, the page reads a list anew after a change."""
+    """Wait until the page receives change events. Until then, it reloads the listing after each change."""
     browser.wait("events", lambda: browser.run("return import('./ui/events.js').then(events => events.isLive())"))
 
 
@@ -60,23 +60,23 @@ def choose_folder(browser: Browser, path: Path) -> None:
 
 
 def choose(browser: Browser, *paths: Path) -> None:
-    """Choose files in the dialog that the button opens."""
+    """Choose files in the file picker of the upload button."""
     browser.chrome.find_element("id", "picked").send_keys("\n".join(map(str, paths)))
 
 
 def row(name: str) -> str:
-    """Selects the row of a file by what its buttons are called."""
+    """Return the CSS selector of a file's row, based on the label of its checkbox."""
     return f'{ROW}:has([aria-label="Select {name}"])'
 
 
 def act(browser: Browser, name: str, action: str) -> None:
-    """Select a file or directory, and do something with it."""
+    """Select a file or directory, and click the button ``action``."""
     browser.click(f"{ROW} .name", name)
     browser.click("#selection button", action)
 
 
 def show_details(browser: Browser, name: str) -> None:
-    """Open the panel for a file of the list."""
+    """Open the details panel for a file in the list."""
     browser.click(f"{row(name)} .size")
     if not browser.all("#panel:not([hidden])"):
         browser.click("#about")
@@ -84,13 +84,13 @@ def show_details(browser: Browser, name: str) -> None:
 
 
 def requests(browser: Browser, target: str) -> int:
-    """How many the page has made since it was opened."""
+    """Return the number of requests whose URL contains ``target`` since the page was loaded."""
     found: list[str] = browser.run("return performance.getEntriesByType('resource').map(entry => entry.name)")
     return sum(target in name for name in found)
 
 
 def violations(browser: Browser) -> Any:
-    """What axe-core finds on the page."""
+    """Return the accessibility violations that axe-core finds on the page."""
     if not AXE.exists():
         not_shown("that axe-core finds nothing on the dashboard (npm was not there when .venv was made)")
     return browser.run(

@@ -1,4 +1,4 @@
-"""A cluster at work, for the pictures of the documentation."""
+"""Sample files and traffic for the screenshots in the documentation."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ WORK_S = 130
 
 @contextmanager
 def at_work(client: Client) -> Iterator[None]:
-    """Other files stand in the place of all that was there, and people have worked with them for a while, and go on."""
+    """Replace all files with sample files, run simulated users for a while, and keep them running during the block."""
     for entry in list(client.list("/")):
         client.remove(entry.path, recursive=True)
     for path, size in FILES.items():
@@ -55,7 +55,7 @@ def at_work(client: Client) -> Iterator[None]:
 
 
 def _work(client: Client, number: int, over: Event) -> None:
-    """Now more, now less, as people do."""
+    """Read and write files at a varying rate."""
     choice = random.Random(number)
     while not over.is_set():
         busy = choice.uniform(0.005, 0.08)
@@ -68,7 +68,7 @@ def _work(client: Client, number: int, over: Event) -> None:
 
 
 def landscape(number: int, width: int = 960, height: int = 640) -> bytes:
-    """A JPEG of hills under a sun, in the colours of its number."""
+    """Return a JPEG of hills under a sun. ``number`` seeds the shapes and colors."""
     choice = random.Random(number)
     hue = choice.random()
 

@@ -1,4 +1,4 @@
-"""Tokens, S3 keys, links, snapshots and quotas in the dashboard, and what a user with fewer rights sees of it."""
+"""Tokens, S3 keys, share links, snapshots and quotas in the dashboard, also as seen with restricted permissions."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ TOO_WIDE = "return document.querySelector('.view:not([hidden])').scrollWidth - d
 
 
 def let_in(browser: Browser, name: str, kind: str, role: str, path: str) -> str:
-    """Make a token or key on the page of tokens. Returns its secret."""
+    """Create a token or an S3 key on the Tokens page, and return its secret."""
     browser.click("main button.main", "New")
     browser.press(name)
     assert violations(browser) == []
@@ -235,4 +235,4 @@ def test_both_sites_show_the_lag(browser: Browser, cluster: LocalCluster, client
                 assert names in browser.one("#sites li", "9 MiB").text
                 assert not browser.all("#following:not([hidden])")
             finally:
-                replicator.terminate()  # so it gives up its hold on the revision
+                replicator.terminate()  # SIGTERM lets it release its hold on the revision

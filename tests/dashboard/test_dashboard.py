@@ -1,6 +1,6 @@
-"""The dashboard as people use it: a real cluster that asks for a token, and headless Chromium.
+"""The dashboard end to end: a real cluster that requires a token, and headless Chromium.
 
-With RAFTFS_TEST_PICTURES=1 the last test writes the pictures of the documentation.
+With RAFTFS_TEST_PICTURES=1, the test of themes and screen sizes writes the screenshots of the documentation.
 """
 
 from __future__ import annotations
@@ -48,13 +48,13 @@ def test_nobody_gets_in_without_a_token(browser: Browser, cluster: LocalCluster)
 
 
 def going(browser: Browser) -> list[str]:
-    """What the question names that stands in the way of a restoration."""
+    """Return the paths that the confirmation dialog lists as conflicts of a restore."""
     browser.one(".going")
     return browser.texts(".going li")
 
 
 def test_a_file_through_its_life(browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path) -> None:
-    """Under a name that is markup: uploaded, replaced, downloaded, restored, renamed, deleted and undeleted."""
+    """The file is uploaded, replaced, downloaded, restored, renamed, deleted and undeleted."""
     log_in(browser, cluster)
     source = tmp_path / EVIL
     source.write_text("first")
@@ -225,7 +225,7 @@ def test_restoring_a_directory_takes_nothing_away_unasked(
 def test_the_leader_is_killed_while_a_file_goes_up(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
-    """The page names the missing member and the new leader, and the file arrives whole."""
+    """The page shows the missing member and the new leader, and the file arrives intact."""
     log_in(browser, cluster)
     content = random.randbytes(48 * MIB)
     (tmp_path / "film.mkv").write_bytes(content)
@@ -275,5 +275,5 @@ def test_it_is_readable_in_dark_and_light_and_on_a_phone(
 
 
 def test_nothing_complained(browser: Browser) -> None:
-    """Of all that was done before: no script failed, and nothing met the security policy."""
+    """In the preceding tests, no script failed and nothing violated the content security policy."""
     assert browser.complaints() == []

@@ -1,4 +1,4 @@
-"""Text files that are edited in the dashboard: nothing but the edited text changes, and nobody's change is lost."""
+"""Editing text files in the dashboard: only the edited text changes, and no concurrent change is lost."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FIELD = "#viewer textarea"
 
 
 def edit(browser: Browser, name: str) -> None:
-    """Open a file of the list to edit it. The cursor is at its beginning."""
+    """Open a file from the list in the editor, with the cursor at the start."""
     browser.click(NAME, name)
     browser.click("#viewer button", "Edit")
     browser.one(FIELD)
@@ -28,7 +28,7 @@ def saved(client: Client, path: str, data: bytes) -> None:
 
 
 def test_all_else_stays_as_it_was(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """Encoding, byte order mark, line ends, a missing last one, content type and metadata."""
+    """Encoding, byte order mark, line endings, a missing final newline, content type and metadata are preserved."""
     texts = {
         "dos.txt": (b"\xef\xbb\xbfone\r\ntwo", b"\xef\xbb\xbf+one\r\ntwo"),
         "mixed.txt": (b"one\ntwo\r\nthree\rfour\n", b"+one\ntwo\r\nthree\rfour\n"),

@@ -1,4 +1,4 @@
-"""The dashboard with what other programs have stored (tables, times and modes), and when its requests fail."""
+"""The dashboard with data from other programs (tables, times and modes), and with requests that fail."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def call(browser: Browser, module: str, function: str, *arguments: object) -> ob
 
 @contextmanager
 def failing(browser: Browser, pattern: str) -> Iterator[None]:
-    """Let the browser's requests that match fail, as those of a proxy do that rejects them."""
+    """Make the page's requests that match ``pattern`` fail, as if a proxy rejected them."""
     browser.run(
         "const real = window.realFetch = window.fetch;"
         f"window.fetch = (target, options) => String(target).includes({json.dumps(pattern)})"
@@ -133,7 +133,7 @@ def test_no_count_of_files_under_an_error(browser: Browser, cluster: LocalCluste
     wait_for_events(browser)
     browser.run("location.hash = '#/missing'")
     shows_only_the_error()
-    browser.click("[data-column=size] button")  # draws the list again
+    browser.click("[data-column=size] button")  # redraws the list
     shows_only_the_error()
     client.mkdir("/missing")
     browser.one("#files-note", "This folder is empty")

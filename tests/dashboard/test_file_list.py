@@ -1,4 +1,4 @@
-"""The list of files in the dashboard: long ones, finding, selecting several, links, odd names, and the keyboard."""
+"""The dashboard's file list: large directories, search, multiple selection, links, unusual names, and the keyboard."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ NAME = f"{ROW} .name a"
 
 
 def names(browser: Browser) -> list[str]:
-    """Of the rows that are drawn, from the top."""
+    """Return the names in the rendered rows, from top to bottom."""
     found: list[str] = browser.run(
         f"return [...document.querySelectorAll('{NAME} > bdi')].map(each => each.textContent)"
     )
@@ -41,7 +41,7 @@ def names(browser: Browser) -> list[str]:
 
 
 def fill(cluster: LocalCluster, directory: str, number: int) -> None:
-    """Make empty files ``file 0`` and so on."""
+    """Create ``number`` empty files, named ``file 0`` and so on."""
     assert cluster.token is not None
     headers = {"Authorization": f"Bearer {cluster.token.read_text().strip()}", "Content-Type": "application/json"}
     for start in range(0, number, 1000):
@@ -54,7 +54,7 @@ def fill(cluster: LocalCluster, directory: str, number: int) -> None:
 
 
 def test_a_long_directory(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """Only what is seen is drawn, and what others do changes rows without reading the list anew."""
+    """Only the visible rows are rendered, and changes by other clients update rows without reloading the listing."""
     fill(cluster, "/long", LONG)
     log_in(browser, cluster, "/long")
     browser.one("#files-note", f"{LONG:,} items")
@@ -124,7 +124,7 @@ def test_finding_below_a_directory(browser: Browser, cluster: LocalCluster, clie
 
 
 def test_several_at_once(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """Downloaded, moved by a dialog and by dragging, and deleted: each is one transaction with one undo."""
+    """Download, move (by dialog and by dragging) and delete. Each change is one transaction with one undo."""
 
     def there(directory: str = "/several") -> list[str]:
         return [entry.name for entry in client.list(directory)]
@@ -275,7 +275,7 @@ def test_the_address_changes_under_a_dialog(browser: Browser, cluster: LocalClus
 
 
 def test_the_keyboard_begins_in_the_list(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """Without a Tab through the head of the page, and without taking the keyboard before a key is pressed."""
+    """The user need not tab through the page header, and the list does not take the focus before a key is pressed."""
     for name in ("apple", "avocado", "banana", "cherry"):
         client.write(f"/begin/{name}", b"x", parents=True)
     for keys, found in ((Keys.ARROW_DOWN, "apple"), (Keys.END, "cherry"), ("a", "apple"), ("ba", "banana")):

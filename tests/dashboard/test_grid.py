@@ -1,4 +1,4 @@
-"""The files as a grid with thumbnails."""
+"""The grid view of the file list, with thumbnails."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def columns(browser: Browser) -> int:
 
 
 def middle_colour(browser: Browser, name: str) -> list[int]:
-    """Of the thumbnail of a picture, as it is drawn."""
+    """Return the RGB color of an image's rendered thumbnail, or an empty list if there is none yet."""
     found: list[int] = browser.run(
         f"const row = [...document.querySelectorAll('{ROW}')].find(one => one.innerText.includes('{name}'));"
         "const canvas = row?.querySelector('canvas'); if (!canvas) return [];"
@@ -155,7 +155,7 @@ def test_the_grid_from_the_keyboard_and_with_the_pointer(
 
 
 def test_the_picture_of_the_documentation(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """It is only written with RAFTFS_TEST_PICTURES=1."""
+    """The screenshot is written only with RAFTFS_TEST_PICTURES=1."""
     if os.environ.get("RAFTFS_TEST_PICTURES") != "1":
         return
     client.mkdir("/holiday/prints", parents=True)

@@ -1,4 +1,4 @@
-"""What was deleted, and how it was, in the dashboard."""
+"""The dashboard's Trash and History views, and undo."""
 
 from __future__ import annotations
 
@@ -18,7 +18,6 @@ DELETED = ".deleted li"
 
 
 def names(browser: Browser) -> list[str]:
-    """Of the deleted entries, from the top."""
     return browser.texts(f"{DELETED} div > :first-child")
 
 
@@ -62,7 +61,7 @@ def test_all_that_was_deleted_is_there_and_comes_back(browser: Browser, cluster:
 
 
 def test_undo_goes_back_step_by_step(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    """The second Ctrl+Z undoes the step before, not the first undo."""
+    """The second Ctrl+Z undoes the preceding step, not the first undo."""
     for name in ("a", "b"):
         client.write(f"/steps/{name}", b"x", parents=True)
     log_in(browser, cluster, "/steps")
@@ -82,7 +81,7 @@ def test_undo_goes_back_step_by_step(browser: Browser, cluster: LocalCluster, cl
 def test_a_directory_as_it_was(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     client.write("/was/plan.txt", b"first", parents=True)
     client.write("/was/letters/a.txt", b"a letter", parents=True)
-    time.sleep(1.1)  # the page asks for a second
+    time.sleep(1.1)  # the page's time field has a resolution of one second
     then = time.strftime("%Y-%m-%dT%H:%M:%S")
     time.sleep(1.1)
     client.write("/was/plan.txt", b"second")

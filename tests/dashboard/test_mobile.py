@@ -1,4 +1,4 @@
-"""The dashboard on a phone: each view is reached from the head of the page, and fits."""
+"""The dashboard on a phone: each view is reachable from the page header, and fits the screen."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_what_is_open_fits(phone: Browser, cluster: LocalCluster, client: Client
 
 
 def test_back_closes_the_details(phone: Browser, cluster: LocalCluster, client: Client) -> None:
-    """On a phone they cover the list, like a dialog."""
+    """On a phone, the panel covers the list like a dialog."""
 
     def back_to(end: str) -> None:
         phone.chrome.back()

@@ -1,4 +1,4 @@
-"""What the dashboard shows of what is in files."""
+"""Previews of file contents in the dashboard."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ OWNED = "parent.document.title = document.title = 'owned'"
 
 
 def picture() -> bytes:
-    """A PNG of 3 by 2 pixels."""
+    """Return a PNG of 3 by 2 pixels."""
 
     def chunk(kind: bytes, data: bytes) -> bytes:
         return struct.pack(">I", len(data)) + kind + data + struct.pack(">I", zlib.crc32(kind + data))
@@ -38,7 +38,7 @@ def sound(seconds: int) -> bytes:
 
 
 def details(browser: Browser, name: str, shown: str) -> None:
-    """Open the details of a file, and wait for what is to be shown of it."""
+    """Open the details of a file, and wait for the preview element ``shown``."""
     show_details(browser, name)
     browser.one(f"#panel .preview {shown}")
 

@@ -1,4 +1,4 @@
-"""Links to shared paths in a browser, as a person without a token uses them."""
+"""Share links in a browser, as used by a visitor without a token."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def files(client: Client) -> None:
 
 
 def look_at(browser: Browser, name: str) -> None:
-    """Check the page as on a desk and on a phone, and keep pictures of it where RAFTFS_PICTURES says."""
+    """Check the page at desktop and phone sizes. Save screenshots in the directory RAFTFS_PICTURES, if it is set."""
     for phone in (False, True):
         for dark in (False, True):
             browser.look(dark=dark, phone=phone)

@@ -1,4 +1,4 @@
-"""Uploads from the dashboard: many at once, what is there already, and what was interrupted."""
+"""Uploads from the dashboard: batches, existing files, and interruptions."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ MIB = 1024 * 1024
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """250 small files with odd names, empty ones among them, and one that goes alone."""
+    """A directory of 250 small files with unusual names, some of them empty, and one file too large for a batch."""
     folder = tmp_path / "papers"
     (folder / "old").mkdir(parents=True)
     for number in range(250):
@@ -33,7 +33,7 @@ def folder(tmp_path: Path) -> Path:
 
 
 def send_at(browser: Browser, bytes_per_s: int) -> None:
-    """How quickly the browser may send; -1: as it can."""
+    """Limit the browser's upload rate; -1 removes the limit."""
     browser.tell("Network.enable")
     browser.tell(
         "Network.emulateNetworkConditions",
@@ -111,7 +111,7 @@ def test_a_folder_is_chosen(browser: Browser, cluster: LocalCluster, client: Cli
 
 
 def test_empty_folders_are_dropped(browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path) -> None:
-    """Into the directory that was open then, even if the user goes on while the browser reads them."""
+    """They go into the directory that was open at the drop, even if the user navigates away in the meantime."""
     (tmp_path / "plan" / "2026 <b>" / "later").mkdir(parents=True)
     (tmp_path / "plan" / "now.txt").write_text("x")
     client.mkdir("/dropped")

@@ -1,4 +1,4 @@
-"""Files over the whole window, one after the other: pictures, sound, Markdown, tables and text."""
+"""The full-window file viewer: navigation between files, images, audio, Markdown, tables and text."""
 
 from __future__ import annotations
 
@@ -111,7 +111,7 @@ def test_pictures(browser: Browser, cluster: LocalCluster, client: Client) -> No
 
 
 def swipe(browser: Browser, to: int) -> None:
-    """Move a finger from the middle of the window."""
+    """Swipe horizontally by ``to`` pixels from the middle of the window."""
     browser.tell("Input.dispatchTouchEvent", type="touchStart", touchPoints=[{"x": 200, "y": 400}])
     browser.tell("Input.dispatchTouchEvent", type="touchMove", touchPoints=[{"x": 200 + to, "y": 405}])
     browser.tell("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
@@ -215,7 +215,7 @@ def test_markdown(browser: Browser, cluster: LocalCluster, client: Client) -> No
 
 
 def test_no_text_keeps_the_browser_busy(browser: Browser, cluster: LocalCluster) -> None:
-    """Half a megabyte each. A parser that looks for the same thing again and again would need minutes."""
+    """Each input has half a megabyte. A parser with quadratic running time would need minutes."""
     log_in(browser, cluster)
     hard = {
         "markdown": [

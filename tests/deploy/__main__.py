@@ -1,6 +1,6 @@
-"""``python -m tests.deploy``: the deploy test (docs/design/fault-injection.md). Needs root, and Debian's packages.
+"""``python -m tests.deploy``: the deploy test (docs/design/fault-injection.md). Requires root and Debian packages.
 
-Exit codes: 0 passed; 1 failed; 2 it cannot run here.
+Exit codes: 0 passed; 1 failed; 2 cannot run on this machine.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ def _run(given: argparse.Namespace, folder: Path) -> Report:
     say(f"seed {seed}; making wheels, and machines")
     with ThreadPoolExecutor(1) as beside:
         making = beside.submit(wheels.make, folder / "wheels")
-        tree()  # where it is not there yet, this is mostly waiting for a mirror
+        tree()  # if the base system is not cached yet, this mostly waits for a mirror
     made = making.result()
     fleet = Fleet(ALL)
     try:
@@ -96,7 +96,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _stop(number: int, frame: object) -> None:
-    """End as Ctrl-C does: everything is cleaned up on the way."""
+    """Handle SIGTERM like Ctrl-C, so that all cleanup runs."""
     raise KeyboardInterrupt
 
 

@@ -1,4 +1,4 @@
-"""Machines and networks for single tests."""
+"""Machines and networks for individual tests."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.deploy.machines import FRONTENDS, NODES
 
 @pytest.fixture
 def fleet():
-    """Three nodes' machines and a frontend's, all off."""
+    """The machines of three nodes and one frontend, all powered off."""
     remove_leftovers()
     fleet = Fleet([*NODES, *FRONTENDS])
     yield fleet

@@ -34,7 +34,7 @@ _UP_S_MAX: Final = 1200.0
 _CANNOT_RUN: Final = 2
 
 Groups = Mapping[str, Mapping[str, Mapping[str, Any]]]
-"""The groups of an inventory, with their hosts and the variables of each."""
+"""The groups of an inventory, with their hosts and each host's variables."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -47,12 +47,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def inventory(groups: Groups, ssh_config: Path, variables: Mapping[str, Any]) -> str:
-    """An Ansible inventory (YAML, of which JSON is a part). ``variables`` are those of all hosts."""
+    """Return an Ansible inventory in JSON, which is valid YAML. ``variables`` apply to all hosts."""
     common = {
         "ansible_user": ADMINISTRATOR,
         "ansible_become": True,
         "ansible_ssh_common_args": f"-F {ssh_config}",
-        # Kept connections know nothing of networks: those of another run lead to another run's machines.
+        # Persistent SSH connections ignore network namespaces: another run's would lead to that run's machines.
         "ansible_control_path_dir": str(ssh_config.parent / "kept"),
         "ansible_python_interpreter": interpreter.PROGRAM,
     }
@@ -61,8 +61,7 @@ def inventory(groups: Groups, ssh_config: Path, variables: Mapping[str, Any]) ->
 
 
 class _Run(msgspec.Struct):
-    """What later commands have to know of a run that is up. ``inside``: what to write before a command, so that it runs
-    where the administrator sits."""
+    """The details of an active run that later commands need. The prefix ``inside`` runs a command in the hub."""
 
     folder: str
     pid: int
@@ -76,7 +75,7 @@ class _Run(msgspec.Struct):
 
 
 class _Orders(socketserver.UnixStreamServer):
-    """Takes the orders of later commands: ``boot NAME``, ``cut NAME``."""
+    """Accepts the requests of later commands: ``boot NAME`` and ``cut NAME``."""
 
     fleet: Fleet
 
@@ -111,7 +110,7 @@ def _up(given: argparse.Namespace) -> int:
 
 
 def _keep(fleet: Fleet, names: Sequence[str]) -> None:
-    """Boot machines, and carry out orders until this is interrupted."""
+    """Boot machines, and serve control requests until interrupted."""
     fleet.boot(names)
     with _Orders(str(fleet.folder / "orders"), _Order) as orders:
         orders.fleet = fleet
@@ -178,7 +177,7 @@ def _clean(given: argparse.Namespace) -> None:
 
 
 def _runs(name: str | None) -> list[_Run]:
-    """Those that are up; ``name`` None: all."""
+    """Return the active run called ``name``, or all active runs if ``name`` is None."""
     paths = [path for path in sorted(TOOL.root.glob("*/run.json")) if is_alive(path.parent.name, TOOL)]
     return [msgspec.json.decode(path.read_bytes(), type=_Run) for path in paths if name in (None, path.parent.name)]
 

@@ -1,5 +1,5 @@
-"""Ansible refuses a condition that is a list, a number or a string, and only on the run that comes to it. So each one
-in the playbooks has the form of a boolean: a comparison, a test, ``not``, ``| bool``, or several of these."""
+"""Ansible rejects a condition that is a list, a number or a string, but only in a run that reaches it. So every
+condition in the playbooks must look boolean: a comparison, a test, ``not``, ``| bool``, or a combination."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BOOLEAN_NAMES = {"ansible_check_mode"}
 
 
 def _boolean_filters() -> set[str]:
-    """``bool``, and those of the playbooks' own filters that return one."""
+    """Return ``bool`` and the playbooks' own filters that return a boolean."""
     spec = importlib.util.spec_from_file_location("deploy_filters", DEPLOY / "filter_plugins" / "raftfs.py")
     assert spec is not None
     assert spec.loader is not None
@@ -55,7 +55,7 @@ def condition_is_boolean(condition: object) -> bool:
     if not isinstance(condition, str):
         return isinstance(condition, bool)
     known = Environment()
-    for name in re.findall(r"\|\s*([\w.]+)", condition):  # Jinja refuses to parse what it does not know
+    for name in re.findall(r"\|\s*([\w.]+)", condition):  # Jinja cannot parse unknown filters and tests
         known.filters.setdefault(name, str)
     for name in re.findall(r"\bis (?:not )?([\w.]+)", condition):
         known.tests.setdefault(name, bool)
@@ -66,7 +66,7 @@ def condition_is_boolean(condition: object) -> bool:
 
 
 def conditions(part: Any) -> Iterator[object]:
-    """All that stand in a part of a playbook."""
+    """Yield all conditions in a part of a playbook."""
     if isinstance(part, list):
         for each in part:
             yield from conditions(each)

@@ -1,4 +1,4 @@
-"""The container files as far as they can be looked at without an engine: what they name is there and fits together."""
+"""Static checks of the container files, without an engine: everything that they refer to exists and is consistent."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ NODES = ["n1", "n2", "n3"]
 
 
 def mounts(service: str) -> dict[str, str]:
-    """Target and source of what is mounted read-only."""
+    """Return a service's read-only mounts, as a map from target to source."""
     volumes = [volume.split(":") for volume in COMPOSE["services"][service]["volumes"]]
     return {parts[1]: parts[0] for parts in volumes if parts[-1] == "ro"}
 

@@ -1,5 +1,4 @@
-"""The example configurations are what this version understands, and agree with each other; and each variable of the
-playbooks is described."""
+"""The example configurations are valid and consistent with each other, and every playbook variable is documented."""
 
 from __future__ import annotations
 

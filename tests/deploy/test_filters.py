@@ -1,4 +1,4 @@
-"""The Python of the playbooks: an inventory's mistakes are seen, and a cluster at rest is told from one that is not."""
+"""The playbooks' filter plugins: validation of inventories, and interpretation of the cluster's status."""
 
 from __future__ import annotations
 
@@ -167,7 +167,7 @@ WANTED = ["mount", "--foreground", "-o", "ro", "https://a:7401,https://b:7401,ht
     ],
 )
 def test_a_mount_stays_while_it_shows_what_it_should(changed: dict[int, str], serves: bool) -> None:
-    """It may lack a new member, but not so many that a quorum can be without one that it knows."""
+    """A mount may lack a new member, as long as every quorum includes a member that it knows."""
     process = ["/opt/raftfs/releases/0.1.0/bin/python3", "/opt/raftfs/current/bin/raftfs", *WANTED]
     for place, word in changed.items():
         process[place] = word

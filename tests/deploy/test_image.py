@@ -1,4 +1,4 @@
-"""The container image and the services of ``compose.yaml``, without a container engine (``image.py``)."""
+"""The container image and the services of ``compose.yaml``, run without a container engine (``harness.image``)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ START_S_MAX = 120.0
 
 
 def test_the_services_of_compose_keep_a_file(fleet, tmp_path):
-    """By the commands of ``docs/operations/containers.md``."""
+    """Uses the commands of ``docs/operations/containers.md``."""
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "wheel", "--wheel-dir", tmp_path / "wheels", ROOT, "hatchling"], check=True)
     image = build(fleet, tmp_path / "wheels")
@@ -51,7 +51,7 @@ def test_the_services_of_compose_keep_a_file(fleet, tmp_path):
 
 
 def run(folder, command, *inside):
-    """Run a shell command on the host, or inside a network, and return its output."""
+    """Run a shell command on the host, or in a network namespace, and return its output."""
     environment = os.environ | {"PATH": PATH}
     words = [*inside, "sh", "-c", command]
     return subprocess.run(words, cwd=folder, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout

@@ -1,5 +1,5 @@
-"""What Ansible itself passes over, and then says that all went well, is refused by every playbook from any folder: an
-inventory that cannot be read, and names that no playbook knows. No machine is asked."""
+"""Every playbook, run from any directory, rejects the errors that Ansible itself would silently ignore: an unreadable
+inventory, and names that no playbook knows. No machine is contacted."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ GOOD = "all: {children: {raftfs_nodes: {hosts: {n1: {ansible_host: 192.0.2.1}}}}
 
 
 def start(folder: Path, playbook: str, *options: str) -> subprocess.Popen[str]:
-    """From another folder, without a configuration of Ansible."""
+    """Start a playbook from another directory, without an Ansible configuration."""
     beside = Path(sys.executable).parent
     program = shutil.which("ansible-playbook", path=f"{beside}:{os.environ['PATH']}")
     if program is None:

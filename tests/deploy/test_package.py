@@ -1,5 +1,4 @@
-"""The Debian package on three machines that boot: a cluster as docs/getting-started/install.md makes it, upgraded and
-removed."""
+"""The Debian package on three machines: install a cluster as in docs/getting-started/install.md, upgrade, remove."""
 
 from __future__ import annotations
 
@@ -85,7 +84,7 @@ def test_a_cluster_from_the_package(fleet, tmp_path):
 
 
 def test_beside_the_playbooks(fleet, tmp_path):
-    """On a machine that the playbooks manage, the package changes nothing, and they find nothing to do."""
+    """On a machine that the playbooks manage, the package changes nothing, and the playbooks find nothing to do."""
     first, newer = package.build(tmp_path)
     fleet.boot(["n1"])
     machine = fleet.machines["n1"]
@@ -119,7 +118,7 @@ def check_restart_policy(machine, built):
 
 
 def configure(machines):
-    """Do what docs/getting-started/install.md says, up to the start of the services."""
+    """Follow docs/getting-started/install.md, up to the start of the services."""
     names = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": FRONTEND}
     issue = [f"raftfs certs issue certs {name} --host {machines[at].address}" for name, at in names.items()]
     machines["n1"].run("\n".join(["set -e", "cd /srv", "raftfs certs ca certs", *issue]))

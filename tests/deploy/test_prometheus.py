@@ -1,8 +1,8 @@
-"""The alert rules and the Grafana dashboard name metrics that a running node really has, and each rule fires on what it
-is for, and only then.
+"""The alert rules and the Grafana dashboard use only metrics that a running node exports, and each rule fires on its
+own condition and no other.
 
-The second half needs promtool (Debian's package prometheus). Without it those tests are skipped and say so;
-RAFTFS_TEST_ALL=1 makes them fail instead.
+The second half needs promtool (Debian's package prometheus). Without it, those tests are skipped with a message, or
+fail under RAFTFS_TEST_ALL=1.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ SHOWN = [target["expr"] for panel in PANELS for target in panel["targets"]]
 
 
 def samples(url: str, ca: Path) -> set[str]:
-    """Names of all that a server exposes with a value."""
+    """Return the names of all metrics that a server exports with a value."""
     with urllib.request.urlopen(f"{url}/metrics", timeout=30, context=ssl.create_default_context(cafile=ca)) as answer:
         lines = answer.read().decode().splitlines()
     return {re.split(r"[{ ]", line)[0] for line in lines if not line.startswith("#")}
@@ -63,7 +63,7 @@ async def test_every_metric_that_rules_and_dashboard_name_is_one_of_a_node(tmp_p
     async with Node(config), AsyncClient(config.me.url, ca=tmp_path / "ca.crt") as client, asyncio.timeout(60):
         await report_lag(client, "c", "d", Lag(seconds=1, revisions=1, bytes=1))
         while missing := named - await asyncio.to_thread(samples, config.me.url, tmp_path / "ca.crt"):
-            print(f"not there yet: {missing}")  # some are known only when the node has looked, or was asked
+            print(f"not there yet: {missing}")  # some metrics appear only after a periodic check or a request
             await asyncio.sleep(0.1)
 
 
@@ -149,12 +149,12 @@ HEALTHY = {
     'raftfs_follow_failed_files{instance="1",source="c",target="d"}': "0",
     'raftfs_follow_diverged{instance="1",source="c",target="d"}': "0",
     'raftfs_follow_report_age_seconds{instance="1",source="c",target="d"}': "4",
-    'raftfs_follow_report_age_seconds{instance="2",source="c",target="d"}': "900",  # one node alone has an old report
+    'raftfs_follow_report_age_seconds{instance="2",source="c",target="d"}': "900",  # only one node has an old report
     'node_systemd_unit_state{instance="b",name="raftfs-backup.service",state="failed"}': "0",
     'node_systemd_unit_state{instance="b",name="other.service",state="failed"}': "1",
     'node_systemd_timer_last_trigger_seconds{instance="b",name="raftfs-backup.timer"}': "0",
 }  # fmt: skip
-"""Series of a cluster with which nothing is wrong (without their label ``cluster``)."""
+"""The series of a healthy cluster, without their ``cluster`` label."""
 
 WRONG = {
     "RaftfsNoLeader": {'raftfs_raft_is_leader{instance="1"}': "0"},
@@ -199,15 +199,15 @@ WRONG = {
     },
     "RaftfsUpgradeUnfinished": {'raftfs_member_format_version_max{instance="1",member="n2"}': "2"},
 }
-"""For each alert, the series that differ when it has to fire."""
+"""For each alert, the changed series that must make it fire."""
 
 BESIDE = {"RaftfsNoNodeAnswers": {"RaftfsNodeDown"}, "RaftfsDiskFull": {"RaftfsDiskNearlyFull"}}
-"""What fires for the same reason."""
+"""Additional alerts that fire for the same cause."""
 
 
 def firing(folder: Path, cases: dict[str, dict[str, str]]) -> dict[str, set[str]]:
-    """Of each case, the alerts that fire after some hours of its series, as promtool judges."""
-    # promtool says what does not fit: so it is told that none fires, and says which ones do
+    """Return, for each case, the alerts that fire after a few hours of its series, according to promtool."""
+    # promtool reports only mismatches, so expect no alerts: it then lists those that fire.
     expected = [{"eval_time": "150m", "alertname": alert, "exp_alerts": []} for alert in EXPRESSIONS]
     tests = [
         {"name": name, "interval": "1m", "input_series": inputs(series), "alert_rule_test": expected}

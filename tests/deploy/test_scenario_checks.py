@@ -1,4 +1,4 @@
-"""The parts of the trial that say whether all is well are given something that is not."""
+"""The checkers of the deploy test detect planted violations."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.deploy.scenario.traffic import longest_gap
 
 
 def notes(*operations: tuple[h.Call, str | None, int | None]) -> Notes:
-    """One after the other, each with its result and revision."""
+    """Return a history in which the operations run one after another, each with its result and revision."""
     found = Notes()
     for number, (call, result, revision) in enumerate(operations):
         end = h.NEVER if result is None else number + 0.5

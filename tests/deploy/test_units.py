@@ -1,4 +1,4 @@
-"""The units of the Debian package: the playbooks' templates can be filled in without Ansible."""
+"""The systemd units of the Debian package: the playbooks' templates can be rendered without Ansible."""
 
 from __future__ import annotations
 

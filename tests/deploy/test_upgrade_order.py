@@ -1,4 +1,4 @@
-"""The order of a rolling upgrade, read from what the playbook said: other orders are found."""
+"""The check of the restart order of a rolling upgrade, which parses the playbook's output, detects wrong orders."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ MEMBERS = ("n1", "n2", "n3")
 
 
 def said(*steps: tuple[str, str]) -> Recap:
-    """What ansible-playbook prints of tasks, each with the host that it changed."""
+    """Return the output that ansible-playbook prints for these tasks, each given with the host that it changed."""
     tasks = [f"TASK [raftfs : {task}] ********\n--- before\n+++ after\nchanged: [{host}]\n" for task, host in steps]
     return Recap(
         0,

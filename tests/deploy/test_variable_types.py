@@ -1,7 +1,7 @@
-"""An inventory in INI and ``-e name=value`` give strings. ``"false"`` is off then, too, and ``"0"`` is no limit.
+"""INI inventories and ``-e name=value`` yield strings. ``"false"`` must still mean off, and ``"0"`` no limit.
 
-The second half needs ansible-playbook, which `make test-cluster` installs. Without it those tests are skipped and say
-so; RAFTFS_TEST_ALL=1 makes them fail instead.
+The second half needs ansible-playbook, which `make test-cluster` installs. Without it, those tests are skipped with a
+message, or fail under RAFTFS_TEST_ALL=1.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ SWITCHES = sorted(name for name, option in OPTIONS.items() if option["type"] == 
 
 
 def plain_uses(text: str) -> list[str]:
-    """Lines in which a switch is used as it came, and not as ``| bool``."""
+    """Return the lines that use a boolean variable without the ``| bool`` filter."""
     names = "|".join(SWITCHES)
     # `name: value` sets it, and `name=value` is a message
     plain = re.compile(rf"\b(?:{names})\b(?!: |=| (?:\| default\(false\) )?\| bool\b)")
@@ -78,7 +78,7 @@ TEMPLATES = [
 
 
 def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, Any]]) -> str:
-    """What ansible-playbook says of tasks, for hosts that are all this machine, with the variables of the roles."""
+    """Run tasks with the roles' variables on hosts that are all this machine, and return ansible-playbook's output."""
     beside = Path(sys.executable).parent
     program = shutil.which("ansible-playbook", path=f"{beside}:{os.environ['PATH']}")
     if program is None:
@@ -123,7 +123,7 @@ OTHER = {"raftfs_other_urls": ["https://192.0.2.9:7401"], "raftfs_other_ca": "/a
 
 @pytest.fixture(scope="module")
 def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
-    """What the templates become where all switches are a word, or really on or off; by that word."""
+    """The rendered templates, keyed by the value of all boolean variables: a string, or a real "on" or "off"."""
     folder = tmp_path_factory.mktemp("play")
     words = {f"word-{word}": word for word in OFF + ON} | {"off": False, "on": True}
     hosts = {

@@ -1,4 +1,4 @@
-"""The releases that the deploy test makes from this code: their edits still fit it."""
+"""The source edits from which the deploy test derives its releases still apply to this code."""
 
 from __future__ import annotations
 

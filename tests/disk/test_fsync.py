@@ -1,4 +1,4 @@
-"""Directories that are made to last, and the end of a process whose fsync failed."""
+"""Durable creation of directories, and process termination after a failed fsync."""
 
 from __future__ import annotations
 
@@ -36,7 +36,8 @@ def test_every_new_directory_has_its_name_synced(tmp_path: Path) -> None:
 
 
 async def test_a_node_makes_its_data_directory_to_last(tmp_path: Path) -> None:
-    """It was made and never synced: a power cut could take it away with everything that was synced in it."""
+    """If the directory's name were not synced, a power failure could remove it with everything that was synced in
+    it."""
     seen: list[tuple[str, Path]] = []
     http, peer = free_ports(2)
     members = [MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")]
@@ -61,7 +62,7 @@ def test_a_failed_fsync_ends_the_process_with_its_own_code() -> None:
 
 
 class Ended(BaseException):
-    """What stands for the end of the process."""
+    """Stands in for the termination of the process."""
 
 
 class EndingKernel(fsync.Kernel):

@@ -1,4 +1,4 @@
-"""How long syncs take is counted, by a clock that is brought."""
+"""The histogram of fsync latencies, measured with an injected clock."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def test_each_sync_is_counted_in_its_class_also_one_that_fails() -> None:
     with times.measured():
         pass
     counts, sum_s = times.read()
-    assert counts[0] == 1  # a bound belongs to its class
+    assert counts[0] == 1  # a bucket includes its upper bound
     assert counts[TIMES_S.index(0.005)] == 1
     assert counts[-1] == 1
     assert sum(counts) == 3

@@ -1,4 +1,4 @@
-"""The reserve on a node's disk: held while there is room, given back when there is none."""
+"""The reserve on a node's disk: allocated while there is free space, and released when there is none."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_new_bytes_leave_the_reserve_alone_and_the_log_lives_on_it(tmp_path: Pat
     while space.release():
         gifts += 1
         assert volume.free_bytes > 0
-        volume.free_bytes = 0  # the log took it, or somebody else did
+        volume.free_bytes = 0  # the log or another program used the space
         space.measure()
         assert space.full
     assert gifts == 100 * MIB // RESERVE_PIECE_BYTES
@@ -67,8 +67,8 @@ def test_chunks_that_are_being_written_count(tmp_path: Path) -> None:
 
 @pytest.fixture
 def small_disk(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Path]:
-    """ext4, as it gives freed blocks away only after its journal was written. The parameter: how many percents of it
-    it keeps for root."""
+    """A small ext4 file system, because ext4 reuses freed blocks only after committing its journal. The parameter is
+    the percentage that is reserved for root."""
     image, folder = tmp_path / "image", tmp_path / "disk"
     image.write_bytes(b"")
     os.truncate(image, 64 * MIB)
@@ -117,7 +117,7 @@ def test_what_is_given_back_can_be_written_at_once(disk: str, gifts_there: int, 
 
 
 def test_a_reserve_that_was_never_there_is_none(hollow: Path) -> None:
-    """An earlier release left it, or a program that copies holes as such."""
+    """An earlier release may have left such a file, or a copy program that preserves holes."""
     (hollow / "reserve").touch()
     os.truncate(hollow / "reserve", 20 * MIB)
     space = Space(hollow, 20 * MIB)
@@ -141,7 +141,7 @@ def test_a_disk_without_inodes_is_full_and_the_log_gets_the_last_ones(small_disk
     others = small_disk / "others"
     others.mkdir()
     made = 0
-    while True:  # as another program does
+    while True:  # another program uses up the inodes
         try:
             (others / str(made)).touch()
         except OSError:
@@ -168,9 +168,7 @@ def test_a_disk_that_refuses_against_its_figures_is_full_until_it_takes_a_file(t
     limit = resource.getrlimit(resource.RLIMIT_FSIZE)
     store = ChunkStore(tmp_path / "chunks", space=space)
     data = random.randbytes(MIB)
-    resource.setrlimit(
-        resource.RLIMIT_FSIZE, (MIB // 2, limit[1])
-    )  # no figure of the disk shows it, as with some quotas
+    resource.setrlimit(resource.RLIMIT_FSIZE, (MIB // 2, limit[1]))  # invisible to df, like some quotas
     try:
         with pytest.raises(StorageFull, match="no space left for"):
             store.put(hash_chunk(data), data)

@@ -1,4 +1,4 @@
-"""Text as people save it: whatever program has written it, its readers find the same, or the cause is named."""
+"""User-written text is read identically in every encoding, or the error names the cause."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""Runs the examples of a Markdown document, in order, and compares what they print with what the document shows.
+"""Runs the examples of a Markdown document in order, and compares their output with the document.
 
-- A ``console`` block: lines that begin with ``$ `` are commands (``> `` continues one), the lines under a command
-  are what it prints, all of it; ``...`` stands for anything, within a line or, alone on a line, for any lines.
-- A ``sh`` block is a script that must succeed; what it prints is not compared.
-- A ``python`` block must end without an exception; blocks share their names, as if they stood in one file.
-- A command must exit with 0. One that shall fail says so: ``$ raftfs cat /gone || echo "exit code $?"``.
-- ``<!-- not run: reason -->`` on the line before a block leaves it out.
+- In a ``console`` block, lines that start with ``$ `` are commands (``> `` continues one), and the lines under a
+  command are its complete output. ``...`` matches anything within a line or, alone on a line, any number of lines.
+- A ``sh`` block is a script that must succeed; its output is not compared.
+- A ``python`` block must not raise an exception. All blocks share one namespace, as if they were in one file.
+- A command must exit with 0. An expected failure is explicit: ``$ raftfs cat /gone || echo "exit code $?"``.
+- ``<!-- not run: reason -->`` on the line before a block skips the block.
 
-Commands run in one bash with a fresh home and working directory, and with ports of their own: where the document
-says 7400 to 7419, a free block is used, and what comes out is translated back before it is compared.
+Commands run in one bash, with a fresh home and working directory. The documented ports 7400 to 7419 are mapped to a
+free range, and mapped back in the output before it is compared.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class DocumentationLies(AssertionError):
 
 @dataclass(frozen=True)
 class Block:
-    """A fenced block. ``line`` is that of its first line of text, from 1. ``not_run``: why it is left out."""
+    """A fenced code block. ``line`` is the 1-based number of its first line; ``skip_reason`` says why it is not run."""
 
     language: str
     line: int
@@ -62,7 +62,7 @@ class Step:
 
 
 def blocks(text: str) -> list[Block]:
-    """All fenced blocks of a Markdown text."""
+    """Return all fenced code blocks of a Markdown text."""
     found = []
     lines = iter(enumerate(text.splitlines(), start=1))
     before = ""
@@ -82,7 +82,7 @@ def blocks(text: str) -> list[Block]:
 
 
 def steps(block: Block) -> list[Step]:
-    """The commands of a console block, each with what the document shows under it."""
+    """Return the commands of a console block, each with its expected output."""
     found: list[tuple[int, list[str], list[str]]] = []
     for number, line in enumerate(block.text.splitlines(), start=block.line):
         if line.startswith("$ "):
@@ -97,9 +97,9 @@ def steps(block: Block) -> list[Step]:
 
 
 def is_as_shown(shown: str, printed: str) -> bool:
-    """Whether ``printed`` fits ``shown``, in which ``...`` stands for anything.
+    """Return True if ``actual`` matches ``expected``, in which ``...`` is a wildcard.
 
-    Widths of columns differ from run to run, so several spaces count as one, and none at the end of a line.
+    Column widths vary between runs, so consecutive spaces count as one, and trailing spaces are ignored.
     """
     pattern = []
     for line in _tidy(shown):
@@ -115,7 +115,7 @@ def _tidy(text: str) -> list[str]:
 
 
 class Conversation:
-    """A process that is given one task after the other, and says after each a mark and an exit code."""
+    """A subprocess that executes one task at a time, and prints a delimiter and an exit code after each."""
 
     def __init__(self, command: list[str], folder: Path, environment: dict[str, str]) -> None:
         self._process = subprocess.Popen(
@@ -123,7 +123,7 @@ class Conversation:
         )
 
     def ask(self, line: str, mark: str, what: str) -> tuple[str, int]:
-        """Output (standard output and error as they come) and exit code."""
+        """Send a task, and return its interleaved standard output and error, and its exit code."""
         assert self._process.stdin is not None
         self._process.stdin.write(line.encode() + b"\n")
         self._process.stdin.flush()
@@ -154,7 +154,7 @@ class Conversation:
 
 
 class Shell:
-    """One bash that remembers its variables and its folder from command to command."""
+    """A bash process that retains its variables and working directory between commands."""
 
     def __init__(self, folder: Path, environment: dict[str, str]) -> None:
         self._script = folder / ".command"
@@ -164,13 +164,13 @@ class Shell:
     def run(self, command: str) -> tuple[str, int]:
         self._script.write_text(command + "\n", encoding="utf-8")
         mark = f"end-{time.monotonic_ns()}"
-        # From a file, so that a command that reads its standard input does not eat the next command.
+        # Source a file, so that a command that reads standard input does not consume the next command.
         line = f". '{self._script}' </dev/null; printf '\\n{mark} %d\\n' $?"
         return self._bash.ask(line, mark, command)
 
 
 class Python:
-    """One interpreter in which the blocks of a document share their names."""
+    """A Python interpreter in which the blocks of a document share one namespace."""
 
     def __init__(self, folder: Path, environment: dict[str, str]) -> None:
         command = [sys.executable, "-W", "error", "-c", _PYTHON_DRIVER]
@@ -222,8 +222,8 @@ class Examples:
         self._closing.callback(self.stop_clusters)
 
     def run(self, text: str, name: str) -> None:
-        """Run all blocks of a document. Raises DocumentationLies naming the line that is not true."""
-        # A page may unset it, after which the command uses the default port: here another one.
+        """Run all blocks of a document. Raise ``ExampleFailed`` with the line of the first example that fails."""
+        # A page may unset the variable, and commands would then use the default port instead of the mapped one.
         self._shell.run(f"export RAFTFS_ENDPOINTS=${{RAFTFS_ENDPOINTS:-{self._environment['RAFTFS_ENDPOINTS']}}}")
         for block in blocks(text):
             if block.not_run is not None:
@@ -248,7 +248,7 @@ class Examples:
         if self._python is None:
             self._python = Python(self.folder, self._environment)
             self._closing.callback(self._python.close)
-        # Empty lines before the block make the line numbers of a traceback those of the document.
+        # Leading blank lines make the line numbers of a traceback match the document.
         source = "\n" * (block.line - 1) + self._to_real_ports(block.text)
         output, code = self._python.run(source, name)
         if code != 0:
@@ -271,14 +271,14 @@ class Examples:
 
 
 def _translate(text: str, old: int, new: int) -> str:
-    """``text`` with the ports of one block replaced by those of another."""
+    """Return ``text`` with the port range that starts at ``old`` mapped to the range that starts at ``new``."""
     ports = {str(old + offset): str(new + offset) for offset in range(len(DOCUMENTED_PORTS))}
     return re.sub(r"(?<![\w.])\d{4,5}(?![\w.]*\d)", lambda found: ports.get(found[0], found[0]), text)
 
 
 @pytest.fixture
 def examples(tmp_path: Path) -> Iterator[Callable[..., Examples]]:
-    """Makes an ``Examples``; all are closed at the end of the test."""
+    """A factory of ``ExampleRunner`` objects, which are all closed at the end of the test."""
     with ExitStack() as stack:
 
         def make() -> Examples:
@@ -302,7 +302,7 @@ def unmount_below(folder: Path) -> None:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Iterator[Path]:
-    """Nothing stays mounted below it."""
+    """A temporary directory in which everything is unmounted after the test."""
     require_mounts()
     yield tmp_path
     unmount_below(tmp_path)

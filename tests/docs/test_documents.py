@@ -1,5 +1,4 @@
-"""Every example of the documentation does what the page shows, against real clusters, when a reader goes from page to
-page in one folder."""
+"""All examples of the manual work against real clusters, when the pages are followed in order in one directory."""
 
 from __future__ import annotations
 
@@ -52,7 +51,7 @@ OLD_STORE = """raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach |
 aws s3 mb s3://reports
 for month in q3 q4; do echo month,sum | aws s3 cp - s3://reports/2026/$month.csv; done
 export MINIO=$AWS_ENDPOINT_URL; unset AWS_ENDPOINT_URL"""
-"""A second cluster's S3 endpoint, in the place of MinIO."""
+"""The S3 gateway of a second cluster stands in for MinIO."""
 
 
 def require_copiers() -> None:
@@ -70,7 +69,7 @@ NEEDS = {
 
 @pytest.fixture(scope="module")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Examples]:
-    """One folder and one terminal for all pages."""
+    """One directory and one shell for all pages."""
     with closing(Examples(tmp_path_factory.mktemp("reader"))) as made:
         yield made
 
@@ -87,7 +86,7 @@ def test_page_after_the_pages_before_it(name: str, reader: Examples) -> None:
             reader.command("raftfs dev down --dir minio", "...", "in the place of MinIO")
     except DocumentationLies:
         unmount_below(reader.folder)
-        reader.stop_clusters()  # so that the next page has its ports
+        reader.stop_clusters()  # free the ports for the next page
         raise
 
 
@@ -107,7 +106,7 @@ def test_python_of_every_page_can_be_saved_as_a_file() -> None:
     found = [(page, block) for page in pages for block in blocks(page.read_text(encoding="utf-8"))]
     examples = [(page, block) for page, block in found if block.language == "python"]
     assert len({page for page, _ in examples}) > 5
-    for page, block in examples:  # those that are not run, too
+    for page, block in examples:  # including the examples that are not run
         compile("\n" * (block.line - 1) + block.text, str(page), "exec")
 
 

@@ -1,4 +1,4 @@
-"""The line of /etc/fstab and the unit that docs/how-to/mount.md shows."""
+"""The /etc/fstab line and the systemd unit that docs/how-to/mount.md shows."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.cluster
 
 PAGE = ROOT / "docs" / "how-to" / "mount.md"
 
-# In a mount namespace of its own, so that this machine's fstab and programs stay as they are.
+# Runs in its own mount namespace, so that this machine's fstab and programs stay unchanged.
 MOUNT_AS_AT_BOOT = """set -eu
 mount --bind "$PROGRAMS" /usr/local/bin
 mount --bind fstab /etc/fstab

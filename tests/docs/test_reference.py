@@ -1,5 +1,4 @@
-"""The reference is current and complete, and each claim of the threat model and of the mount names a test that is
-there."""
+"""The reference is up to date and complete, and each claim about security and the mount names an existing test."""
 
 from __future__ import annotations
 
@@ -24,7 +23,7 @@ from tests.support.repository import ROOT
 
 
 def undescribed(kind: type[object]) -> set[str]:
-    """Keys that docs/reference/configuration.md could not explain."""
+    """Return the keys without a docstring, which docs/reference/configuration.md could not describe."""
     return {name for name, _, words in attributes(kind) if not words}
 
 
@@ -32,7 +31,7 @@ def test_each_key_of_a_configuration_says_what_it_means() -> None:
     kinds = [kind for kind in vars(settings).values() if isinstance(kind, type) and issubclass(kind, Table)]
     assert {NodeSettings, FrontendSettings, RaftTimes} < set(kinds)
     assert {kind.__name__: keys for kind in kinds if (keys := undescribed(kind))} == {}
-    assert "address" in undescribed(Peer)  # which has comments instead
+    assert "address" in undescribed(Peer)  # it has comments instead of docstrings
 
 
 def test_parts_made_from_the_source_are_current() -> None:
@@ -55,26 +54,26 @@ def test_limits_have_the_unit_that_their_name_says() -> None:
 
 
 def unnamed(text: str) -> set[str]:
-    """The public names of raftfs that the Python reference leaves out."""
+    """Return the public names of raftfs that the Python reference omits."""
     return {name for name in raftfs.__all__ if not re.search(rf"^(##+|\|) \[?`{name}`", text, flags=re.MULTILINE)}
 
 
 def test_each_public_name_is_in_the_python_reference() -> None:
     text = (ROOT / "docs" / "reference" / "python.md").read_text(encoding="utf-8")
-    assert unnamed(text) == {"errors"}  # a table of their own
+    assert unnamed(text) == {"errors"}  # errors have their own table
     assert unnamed(text.replace("## `Node`", "## `Nodes`")) == {"errors", "Node"}
 
 
 NOT_FOR_ANNOTATIONS = {
-    Body, SeekableBody,  # what calls make of the data that they get
+    Body, SeekableBody,  # internal wrappers of the data that is passed to calls
     Configured,  # the base of both clients
     AsyncLease, Opening,  # only for `async with`
-    BinaryMode, TextMode,  # those of Python's open
+    BinaryMode, TextMode,  # the modes of Python's open
 }  # fmt: skip
 
 
 def named_in(annotation: Any) -> Iterator[Any]:
-    """The classes of raftfs in an annotation, and the choices between words."""
+    """Yield the raftfs classes and the ``Literal`` types in an annotation."""
     kind = get_origin(annotation) or annotation
     if kind is Literal:
         yield annotation
@@ -86,7 +85,7 @@ def named_in(annotation: Any) -> Iterator[Any]:
 
 
 def types_of_calls(client: type) -> Iterator[Any]:
-    """Programs can import the types of all arguments and results of calls, and of the fields of results."""
+    """Yield the types of the arguments and results of a client's public methods."""
     for name, call in inspect.getmembers(client, callable):
         if name.startswith("_") or not hasattr(raftfs.Client, name):
             continue
@@ -106,7 +105,7 @@ def with_fields(found: Iterable[Any]) -> set[Any]:
 
 
 def not_offered(names: Iterable[str]) -> set[Any]:
-    """Types in the signatures of both clients that `raftfs` does not have under these names."""
+    """Return the types in both clients' signatures, and in their fields, that are not among these exported names."""
     offered = [getattr(raftfs, name) for name in names]
     found = with_fields(chain(types_of_calls(raftfs.Client), types_of_calls(raftfs.AsyncClient)))
     return {kind for kind in found if kind not in offered}

@@ -1,4 +1,4 @@
-"""The runner of the documentation's examples sees a lie when there is one."""
+"""The runner of the documentation's examples accepts correct examples and detects wrong ones."""
 
 from __future__ import annotations
 

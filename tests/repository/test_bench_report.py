@@ -1,4 +1,4 @@
-"""What ``python -m bench`` keeps and draws. That raftfs is fast is no test's business."""
+"""The results and plots that ``python -m bench`` saves. No test asserts how fast raftfs is."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.repository import ROOT
 
 @pytest.fixture
 def bench(monkeypatch: pytest.MonkeyPatch) -> Any:
-    """The modules, which lie beside the tests and in no package."""
+    """The benchmark modules, which are next to the tests and not installed."""
     monkeypatch.syspath_prepend(ROOT)
     from bench import bounds, figures, plots, report
 

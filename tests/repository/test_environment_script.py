@@ -1,5 +1,4 @@
-"""The message of ``make`` for a Python that cannot run raftfs. (That it works:
-tests/system/install/test_make_run.py.)"""
+"""The error of ``make`` for an unsuitable Python. tests/system/install/test_make_run.py covers a suitable one."""
 
 from __future__ import annotations
 

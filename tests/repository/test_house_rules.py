@@ -1,7 +1,7 @@
-"""The house rules that a machine can check, each proved on a planted violation.
+"""The project's coding rules that can be checked automatically, each verified with a planted violation.
 
-A rule is a function from a parsed source file to complaints. The first test runs every rule over the work tree; the
-second feeds each rule a violation that it must see and the lawful neighbour that it must let pass.
+A rule is a function that yields the violations in a parsed source file. The first test runs every rule over the work
+tree. The others give each rule a violation that it must detect, and a similar valid example that it must accept.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ PACKAGE_STORY_CHARACTERS_MIN = 200
 
 @dataclass
 class Source:
-    """One Python file. ``name`` is its path from the root of the work tree."""
+    """One Python file. ``name`` is its path relative to the root of the work tree."""
 
     name: str
     text: str
@@ -48,7 +48,7 @@ Rule = Callable[[Source], Iterator[str]]
 
 
 def one_module_owns_fsync(source: Source) -> Iterator[str]:
-    """After a failed fsync the process must end; only raftfs/disk/fsync.py knows how."""
+    """The process must exit after a failed fsync, and only raftfs/disk/fsync.py implements that."""
     if not source.is_in(*PRODUCT) or source.name == "raftfs/disk/fsync.py":
         return
     for node in source.nodes:
@@ -61,7 +61,7 @@ def one_module_owns_fsync(source: Source) -> Iterator[str]:
 
 
 def nothing_is_pickled(source: Source) -> Iterator[str]:
-    """Reading a pickle runs the code in it, so there may be none on disk or network."""
+    """Loading a pickle executes code, so no pickle may be stored on disk or sent over the network."""
     if not source.is_in(*PRODUCT):
         return
     for node in source.nodes:
@@ -71,14 +71,14 @@ def nothing_is_pickled(source: Source) -> Iterator[str]:
 
 
 def sql_names_what_it_repeats(source: Source) -> Iterator[str]:
-    """Python 3.12.0 to 3.12.3 warn of numbered placeholders, which ends a node where warnings are errors."""
+    """Python 3.12.0 to 3.12.3 warn about numbered SQL placeholders, which stops a node if warnings are errors."""
     for node in source.nodes if source.is_in("raftfs") else ():
         if isinstance(node, ast.Constant) and isinstance(node.value, str) and re.search(r"\?[0-9]", node.value):
             yield f"{source.name}:{node.lineno}: a numbered placeholder; take ? or :name"
 
 
 def own_code_is_not_patched(source: Source) -> Iterator[str]:
-    """A test that replaces parts of our code tests something else; pass a fake in instead."""
+    """A test that patches our own code no longer tests that code; inject a fake instead."""
     if not source.is_in("tests", "bench"):
         return
     own = _names_from_own_packages(source.nodes)
@@ -102,7 +102,7 @@ def functions_fit_a_screen(source: Source) -> Iterator[str]:
 
 
 def packages_tell_their_story(source: Source) -> Iterator[str]:
-    """What comes in, what goes out, what may never happen here: a paragraph in each package's ``__init__``."""
+    """Each package's ``__init__`` has a paragraph on what the package owns and what must never happen in it."""
     if not source.is_in(*PRODUCT) or not source.name.endswith("/__init__.py"):
         return
     story = ast.get_docstring(source.tree) or ""
@@ -111,7 +111,7 @@ def packages_tell_their_story(source: Source) -> Iterator[str]:
 
 
 def limits_name_their_unit(source: Source) -> Iterator[str]:
-    """``_MAX``, ``_MIN`` and ``_DEFAULT`` aside, a limit's name holds a unit (BYTES, MS, S) or the plural it counts."""
+    """A limit's name contains a unit (BYTES, MS, S) or the plural of the things that it counts."""
     if source.name != "raftfs/limits.py":
         return
     for node in source.tree.body:
@@ -136,7 +136,7 @@ READ_ONLY = {
     "reader",
 }
 READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}
-"""Modules of ``raftfs/server/state`` that no command runs through."""
+"""Modules of ``raftfs/server/state`` that are not involved in applying commands."""
 
 DECIDES_NOTHING = {
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
@@ -145,10 +145,10 @@ DECIDES_NOTHING = {
         "STATE_ENTRY_CALM_BYTES", "STATE_WAL_CALM_BYTES", "STATE_WAL_BYTES", "STATE_HASH_ENTRIES", "STATE_HASHES_MAX",
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
     },
-    "storage/time_index": {"_MINUTE_MS"},  # always as long
+    "storage/time_index": {"_MINUTE_MS"},  # never changes
     "storage/name_prefetch": {"_NAMES_AT_ONCE", "_NAMES_FEW", "_NAMES_MIN"},
     "storage/batch_insert": {"_ROWS_AT_ONCE"},
-    "storage/namespace": {"PRUNED_INODE"},  # a number that stands in the tables, like ROOT_INODE
+    "storage/namespace": {"PRUNED_INODE"},  # a reserved value in the tables, like ROOT_INODE
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
     "storage/packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
@@ -167,12 +167,12 @@ DECIDES_NOTHING = {
     "storage/timelines": {"_ID_BYTES", "_ENDED"},  # the layout of its table
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip
-"""Of the others, module to the limits and constants that only its reads, its caches and its file need."""
+"""For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""
 
 
 def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
-    """A number or a pattern that decides what the state machine answers belongs to a format (``state/rules.py``): nodes
-    of two releases with two values would come to two states."""
+    """A number or pattern that affects the state machine's results must belong to a data format (``state/rules.py``).
+    Otherwise, nodes of two releases with different values would diverge."""
     module = source.name.removesuffix(".py").removeprefix(STATE_MACHINE)
     if not source.name.startswith(STATE_MACHINE) or module in ("rules", *READ_ONLY):
         return
@@ -187,7 +187,7 @@ def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
             target = statement.targets[0] if isinstance(statement, ast.Assign) else statement.target
             found.append((statement.lineno, ast.unparse(target)))
     for line, name in found:
-        is_format = name.endswith("_SINCE")  # the number of the format that added something
+        is_format = name.endswith("_SINCE")  # the format that introduced a feature
         if not is_format and name not in DECIDES_NOTHING.get(module, ()):
             yield f"{source.name}:{line}: {name} is asked of Meta.rules, or decides nothing and is listed here"
 
@@ -215,7 +215,7 @@ RULES: tuple[Rule, ...] = (
 
 
 def _root(node: ast.expr) -> str | None:
-    """``a`` of ``a.b.c``."""
+    """Return ``a`` for the expression ``a.b.c``."""
     while isinstance(node, ast.Attribute):
         node = node.value
     return node.id if isinstance(node, ast.Name) else None

@@ -1,7 +1,6 @@
-"""Each import contract of pyproject.toml is broken by the import that it is there to forbid, and by no lawful one.
+"""Each import contract in pyproject.toml rejects the imports that it should forbid, and accepts the allowed ones.
 
-The contracts are run over a skeleton of the package that holds planted imports; over the work tree, ``make test`` runs
-them.
+The contracts run over a skeleton of the package with planted imports; ``make test`` runs them over the work tree.
 """
 
 from __future__ import annotations
@@ -79,7 +78,7 @@ def lint_imports(folder: Path, *arguments: str) -> tuple[int, str]:
 
 
 def plant(folder: Path, imports: list[tuple[str, str]]) -> list[str]:
-    """Write each import into its file, of which each ``x.py`` is another one; the names of the modules."""
+    """Write each import into its file, using a new file for each ``x.py``. Return the names of the modules."""
     modules = []
     for number, (name, line) in enumerate(imports):
         path = Path(name.replace("x.py", f"x{number}.py"))

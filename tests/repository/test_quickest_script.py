@@ -1,4 +1,4 @@
-"""``make bench`` takes the quickest Python, and the usual environment if that is the one at hand."""
+"""``make bench`` uses the fastest Python, and the usual environment if the current Python is the fastest."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SCRIPT = ROOT / "scripts" / "quickest.py"
 
 @pytest.mark.parametrize(("turn_ns", "folder"), [(0.1, ".venv-bench"), (1e9, ".venv")])
 def test_another_python_is_taken_only_if_it_is_quicker(turn_ns: float, folder: str, tmp_path: Path) -> None:
-    """``other`` stands for another Python. It says how quick it is, or which environment it was asked to make."""
+    """``other`` is a fake Python that prints its speed, or the environment that it was asked to create."""
     (tmp_path / "scripts").mkdir()
     (tmp_path / "bench").mkdir()
     (tmp_path / "scripts" / SCRIPT.name).write_bytes(SCRIPT.read_bytes())

@@ -1,6 +1,6 @@
-"""The tree of files that every machine begins with: a small Debian as an administrator gets it, before raftfs.
+"""The root file system that every machine starts from: a minimal Debian without raftfs.
 
-It is made once, by debootstrap, and kept under a name that says what is in it. A machine lays an overlay over it.
+debootstrap builds it once, and it is cached under a hash of its recipe. Each machine mounts an overlay on top of it.
 """
 
 from __future__ import annotations
@@ -52,19 +52,19 @@ rm -f /var/cache/apt/archives/*.deb /var/cache/apt/*.bin
 
 
 def python() -> tuple[int, int]:
-    """The version of the machines' Python. Raises CannotRun if the suite is none that this knows."""
+    """Return the version of the machines' Python. Raise CannotRun for an unknown Debian suite."""
     if SUITE not in _PYTHONS:
         raise CannotRun(f"RAFTFS_TEST_DEBIAN is {SUITE!r}: set it to one of {', '.join(_PYTHONS)}")
     return _PYTHONS[SUITE]
 
 
 def tree() -> Path:
-    """Where the tree is; it is made if it is not there. Needs root, and Debian's packages. Raises CannotRun."""
+    """Return the path of the root file system, building it if necessary. Requires root. May raise CannotRun."""
     content = repr((SUITE, PACKAGES, _PREPARE))
     wanted = CACHE / f"{SUITE}-{hashlib.sha256(content.encode()).hexdigest()[:12]}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be making it
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be building it
         if not wanted.exists():
             _make(wanted)
     return wanted
@@ -88,7 +88,7 @@ def _make(wanted: Path) -> None:
 
 
 def _mirror() -> list[str]:
-    """From where this machine gets the suite itself, if it does; else it is debootstrap's own choice."""
+    """Return the mirror that this host uses for the suite, if any; otherwise debootstrap chooses one."""
     try:
         lines = call("apt-get", "indextargets", "--format", "$(CODENAME) $(SITE)").splitlines()
     except CannotRun:

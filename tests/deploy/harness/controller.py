@@ -1,4 +1,4 @@
-"""Where the administrator sits: runs the playbooks of ``deploy/`` as a person would, and keeps what they said."""
+"""The Ansible control node: runs the playbooks of ``deploy/`` as an administrator would, and saves their output."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ _CHANGED: Final = re.compile(r"^changed: \[([^\] ]+)", re.MULTILINE)
 
 
 class PlaybookFailed(Exception):
-    """A playbook ended otherwise than it should have."""
+    """A playbook failed when it should have succeeded, or the reverse."""
 
 
 @dataclass(frozen=True)
 class Recap:
-    """What a playbook came to. ``touched``: machines on which something is reported as changed."""
+    """The exit code and the output of a playbook run."""
 
     code: int
     said: str
@@ -46,13 +46,13 @@ class Recap:
         return {name: count for name, count in self.changed.items() if count}
 
     def did(self, task: str) -> list[str]:
-        """The hosts on which this task changed something, in the order in which it did."""
+        """Return the hosts on which ``task`` changed something, in order."""
         parts = re.split(r"^(?:PLAY|TASK) \[", self.said, flags=re.MULTILINE)
         return [host for part in parts if part.startswith(f"{task}] ") for host in _CHANGED.findall(part)]
 
 
 class Controller:
-    """``folder`` gets an inventory and the output of every run."""
+    """Runs playbooks against a fleet, and stores the inventory and the output of every run in ``folder``."""
 
     def __init__(self, fleet: Fleet, folder: Path) -> None:
         self._fleet, self._folder = fleet, folder
@@ -63,8 +63,8 @@ class Controller:
         self, playbook: str, groups: Groups, variables: Mapping[str, Any], *options: str,
         extra: Mapping[str, Any], refused: bool,
     ) -> Recap:  # fmt: skip
-        """Run a playbook with an inventory of these groups. ``variables`` are those of all hosts, ``extra`` stand above
-        all others. Raises PlaybookFailed if it fails, or, with ``refused``, if it does not."""
+        """Run a playbook with an inventory of these groups. ``variables`` apply to all hosts, and ``extra`` overrides
+        all other variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
         where = self._folder / f"{self._count + 1:02}.inventory.yml"
         where.write_text(inventory(groups, self._fleet.ssh_config, variables))
         return await self.play_with(where, playbook, *options, extra=extra, refused=refused)
@@ -72,7 +72,7 @@ class Controller:
     async def play_with(
         self, where: Path, playbook: str, *options: str, extra: Mapping[str, Any], refused: bool = False
     ) -> Recap:
-        """The same with an inventory that is there. The way to its machines is in the environment."""
+        """Like ``play``, with an existing inventory. The SSH settings for its machines come from the environment."""
         self._count += 1
         name = f"{self._count:02}-{playbook.removesuffix('.yml')}"
         program = str(Path(sys.executable).with_name("ansible-playbook"))
@@ -89,7 +89,7 @@ class Controller:
         return Recap(code, said)
 
     async def _run(self, command: Sequence[str], log: Path) -> int | None:
-        """The exit code; None if it had to be ended. Whatever ends this ends the program as well."""
+        """Return the command's exit code, or None if it timed out. The process is killed on timeout or cancellation."""
         with log.open("wb") as out:
             process = await asyncio.create_subprocess_exec(
                 *self._fleet.inside,

@@ -1,9 +1,9 @@
-"""Machines that boot: each a systemd with sshd, in a container with a network of its own, on a disk of its own.
+"""Bootable test machines: systemd-nspawn containers that run systemd and sshd, each with its own network and disk.
 
-They are systemd-nspawn containers. A machine's files are an overlay over the common tree, its data lies on a mount of
-its own, and its network is a namespace that is joined to the others by a bridge in one more, the hub, from which it is
-administered. Nothing of it is seen from outside. ``cut`` is what happens when the power goes: the cable is pulled, so
-that nobody is told anything, and all that runs ends at once.
+A machine's root is an overlay over the shared base system, and its data is on a separate mount. Its network namespace
+is bridged to the others in one more namespace, the hub, from which the machines are administered. None of this is
+visible from outside. ``cut_power`` simulates a power failure: the network is disconnected first, so that no peer is
+notified, and then all processes are killed at once.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ PROGRAMS: Final = {
 ADDRESSES: Final = {"n1": 11, "n2": 12, "n3": 13, "f1": 21, "n4": 14, "n5": 15, "n6": 16, "r1": 31, "r2": 32, "r3": 33,
                     "l1": 41, "l2": 42, "l3": 43, "l4": 44, "l5": 45, "l6": 46,
                     "s1": 51, "s2": 52, "s3": 53}  # fmt: skip
-"""The last numbers of their addresses. The first four are those of ``deploy/inventories/example-3``."""
+"""The last octet of each machine's address. The first four match ``deploy/inventories/example-3``."""
 _SUBNET: Final = "192.0.2"
 DATA: Final = "/var/lib/raftfs"
-"""Where each machine has a disk of its own."""
+"""The mount point of each machine's data disk."""
 _BOOT_S_MAX: Final = 120.0
 _END_S_MAX: Final = 60.0
 _POLL_S: Final = 0.2
@@ -49,7 +49,7 @@ _LOG_LINES: Final = 200
 
 
 def check_machine() -> None:
-    """Raises CannotRun, saying what is missing and how to get it."""
+    """Raise CannotRun if this host lacks a requirement. The message says how to install it."""
     if os.geteuid() != 0:
         raise CannotRun("machines that boot need root")
     if not Path("/dev/fuse").exists():
@@ -59,8 +59,8 @@ def check_machine() -> None:
 
 
 def nspawn(name: str, root: Path, *options: str) -> list[str]:
-    """Return the command for a container with these files. ``options`` of systemd-nspawn, and what to run."""
-    # A shell that moves into the container's cgroups before it becomes nspawn: what is inside sees them as its own.
+    """Return the command that starts a container on ``root``. ``options``: nspawn options, then the command to run."""
+    # A shell joins the container's cgroups before it executes nspawn, so that the container sees them as its own.
     moves = "".join(f"echo $$ > {group}/cgroup.procs && " for group in _make_cgroups(name))
     command = [
         "env",
@@ -82,7 +82,7 @@ def nspawn(name: str, root: Path, *options: str) -> list[str]:
 
 
 def remove_leftovers() -> list[str]:
-    """Remove what runs that died have left behind. Returns their names."""
+    """Remove the leftovers of runs that crashed, and return the names of those runs."""
     gone = clean_up(tool=TOOL)
     for run in gone:
         _remove_cgroups(run)
@@ -90,7 +90,7 @@ def remove_leftovers() -> list[str]:
 
 
 class Machine:
-    """One of a fleet. It is off until ``boot``."""
+    """One machine of a fleet. It is powered off until ``boot`` is called."""
 
     def __init__(self, name: str, fleet: Fleet) -> None:
         self.name, self.address = name, f"{_SUBNET}.{ADDRESSES[name]}"
@@ -104,7 +104,7 @@ class Machine:
         return self._nspawn is not None and self._nspawn.poll() is None
 
     def boot(self) -> None:
-        """Switch it on; ``Fleet.wait`` says when it is up. The first time, its disk is laid out."""
+        """Power the machine on without waiting for it (see ``Fleet.wait_until_up``). The first boot provisions it."""
         if self.is_on:
             return
         parts = {part: self.folder / part for part in ("upper", "work", "root", "data")}
@@ -115,13 +115,13 @@ class Machine:
         call("mount", "-t", "overlay", "-o", layers, f"{TOOL.prefix}-disk", str(self.root))
         if is_new:
             self._lay_out()
-        # The namespace outlives the machine; what the machine set in it does not.
+        # The namespace outlives the machine, but the machine's firewall rules must not.
         call(*self._fleet.network.inside(self.name), "nft", "flush", "ruleset")
         self._fleet.network.plug(self.name, into=True)
         self._nspawn = self._start()
 
     def cut(self) -> None:
-        """The power goes, and with it the network."""
+        """Simulate a power failure, which also disconnects the network."""
         assert self._nspawn is not None
         self._fleet.network.plug(self.name, into=False)
         for pid in (*_children(self._nspawn.pid), self._nspawn.pid):
@@ -130,7 +130,7 @@ class Machine:
         self._end()
 
     def shut_down(self) -> None:
-        """Let it end in order, or cut it if it does not."""
+        """Shut down cleanly, or cut the power if that times out."""
         if self._nspawn is None:
             return
         self._nspawn.terminate()  # nspawn asks the system inside to power off
@@ -142,7 +142,7 @@ class Machine:
             self._end()
 
     def run(self, command: str, *, check: bool = True, timeout_s: float = 120.0) -> subprocess.CompletedProcess[str]:
-        """Run a shell command on the machine as root, over ssh. Raises subprocess.CalledProcessError."""
+        """Run a shell command on the machine as root, over SSH. May raise subprocess.CalledProcessError."""
         remote = f"sudo -n sh -c {_quote(command)}"
         return subprocess.run(
             [*self._fleet.ssh(self.name), remote],
@@ -154,7 +154,7 @@ class Machine:
         )
 
     def answers(self) -> bool:
-        """Whether one can log in, and the system is up."""
+        """Return True if SSH login works and the system has finished booting."""
         try:
             said = self.run("systemctl is-system-running", check=False, timeout_s=10).stdout.strip()
         except subprocess.TimeoutExpired:
@@ -162,7 +162,7 @@ class Machine:
         return said in ("running", "degraded")
 
     def journal(self) -> str:
-        """The last lines of its log, also of a machine that is off."""
+        """Return the last lines of the machine's journal, even if the machine is off."""
         folder = self.folder / "upper/var/log/journal"
         where = ("--directory", str(folder), "--no-pager", f"--lines={_LOG_LINES}")
         return call("journalctl", *where, check=False) if folder.exists() else ""
@@ -172,7 +172,7 @@ class Machine:
         options = [
             "--boot",
             f"--hostname={self.name}",
-            "--capability=CAP_NET_ADMIN",  # its firewall is its own
+            "--capability=CAP_NET_ADMIN",  # for the machine's own firewall
             f"--network-namespace-path=/run/netns/{fleet.network.namespace(self.name)}",
             f"--bind={self.folder / 'data'}:{DATA}",
             "--bind=/dev/fuse",
@@ -193,7 +193,7 @@ class Machine:
         call("umount", "--lazy", str(self.root))
 
     def _lay_out(self) -> None:
-        """What an installer leaves on the disk: names, host keys, and the administrator's key; and Ansible's Python."""
+        """Write what an installer would: host names, host keys and the administrator's key. Add Ansible's Python."""
         etc, home = self.root / "etc", self.root / "home" / ADMINISTRATOR / ".ssh"
         (etc / "hostname").write_text(f"{self.name}\n")
         (etc / "hosts").write_text(f"127.0.0.1 localhost\n{self.address} {self.name}\n")
@@ -209,7 +209,7 @@ class Machine:
 
 
 class Fleet:
-    """``names``: the machines, all off. Their addresses exist from the beginning. ``close`` removes all again."""
+    """A set of machines on one network, all initially off but with addresses assigned. ``close`` removes everything."""
 
     def __init__(self, names: Sequence[str]) -> None:
         check_machine()
@@ -235,19 +235,19 @@ class Fleet:
 
     @property
     def ssh_config(self) -> Path:
-        """For ``ssh -F``, from the hub."""
+        """The configuration file for ``ssh -F`` from the hub."""
         return self.folder / "ssh_config"
 
     @property
     def inside(self) -> list[str]:
-        """What to write before a command, so that it runs in the hub."""
+        """The prefix that makes a command run in the hub's network namespace."""
         return self.network.inside(HUB)
 
     def ssh(self, name: str) -> list[str]:
         return [*self.inside, "ssh", "-F", str(self.ssh_config), name]
 
     def boot(self, names: Iterable[str]) -> None:
-        """Switch machines on, and wait until they are up. Raises CannotRun."""
+        """Power machines on, and wait until they are up. May raise CannotRun."""
         names = list(names)
         for name in names:
             self.machines[name].boot()
@@ -255,7 +255,7 @@ class Fleet:
             self.wait(name)
 
     def wait(self, name: str) -> None:
-        """Raises CannotRun if the machine does not come up."""
+        """Raise CannotRun if the machine does not come up."""
         machine, end = self.machines[name], time.monotonic() + _BOOT_S_MAX
         while not machine.answers():
             if not machine.is_on or time.monotonic() > end:
@@ -264,7 +264,7 @@ class Fleet:
             time.sleep(_POLL_S)
 
     def close(self) -> None:
-        """Cut all machines and remove all that was made. Idempotent."""
+        """Cut the power of all machines, and remove everything that was created. Idempotent."""
         for machine in getattr(self, "machines", {}).values():
             if machine.is_on:
                 machine.cut()
@@ -273,7 +273,7 @@ class Fleet:
         _remove_cgroups(self.run)
 
     def _add_addresses(self) -> None:
-        """Those for documentation, which the example inventory has, beside the network's own."""
+        """Add addresses from the documentation range, which the example inventory uses, besides the network's own."""
         places = [(HUB, "bridge0", f"{_SUBNET}.1")]
         places += [(name, "eth0", machine.address) for name, machine in self.machines.items()]
         for host, device, address in places:
@@ -310,7 +310,7 @@ def _children(pid: int) -> list[int]:
 
 
 def _hierarchies() -> list[Path]:
-    """Those that systemd wants a group in: the second version's, and its own of the first."""
+    """Return the hierarchies in which systemd needs a group: cgroup v2, and systemd's named hierarchy of cgroup v1."""
     lines = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     return [
         Path(where)
@@ -328,7 +328,7 @@ def _make_cgroups(name: str) -> list[Path]:
 
 
 def _remove_cgroups(run: str) -> None:
-    """Those of a run, from the leaves on. What still holds a process stays."""
+    """Remove a run's cgroups, leaves first. Groups that still contain a process remain."""
     for hierarchy in _hierarchies():
         for top in hierarchy.glob(f"{TOOL.prefix}-{run}-*"):
             for folder, _, _ in os.walk(top, topdown=False):

@@ -1,5 +1,5 @@
-"""Builds an image by the steps of the Containerfile in ``deploy/containers``, and runs the services of
-``compose.yaml`` in containers of systemd-nspawn, as there may be no container engine.
+"""Builds an image from the Containerfile in ``deploy/containers``, and runs the services of ``compose.yaml``. Both use
+systemd-nspawn, because there may be no container engine.
 
 The base image is not Docker's ``python``, but a Debian of the same release with its own Python.
 """
@@ -24,7 +24,7 @@ from tests.deploy.harness.wheels import ROOT
 FOLDER: Final = ROOT / "deploy/containers"
 COMPOSE: Final[dict[str, Any]] = yaml.safe_load((FOLDER / "compose.yaml").read_text())
 PLACES: Final = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": "f1"}
-"""The machine of the fleet whose network a service has."""
+"""Each service uses the network of this machine of the fleet."""
 _STOP_S_MAX: Final = 30.0
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
@@ -37,27 +37,27 @@ class Image:
         self.folder, self.user = "/", "root"
         self.environment = {"PATH": _PATH}
         self.words: dict[str, list[str]] = {}
-        """Those of ENTRYPOINT, CMD and HEALTHCHECK."""
+        """The arguments of ENTRYPOINT, CMD and HEALTHCHECK."""
         upper, work, self.root = (fleet.folder / "images" / name / part for part in ("upper", "work", "root"))
         for part in (upper, work, self.root):
             part.mkdir(parents=True)
         layers = f"lowerdir={fleet.tree},upperdir={upper},workdir={work}"
         subprocess.run(["mount", "-t", "overlay", "-o", layers, "overlay", self.root], check=True)
         (self.root / "usr/local/bin/python").symlink_to("/usr/bin/python3")
-        (self.root / "var/lib/raftfs").rmdir()  # where the fleet's machines have a disk
+        (self.root / "var/lib/raftfs").rmdir()  # the mount point of the fleet's data disks
 
     def command(self, name: str, options: list[str], words: list[str]) -> list[str]:
         """Return the command that runs ``words`` in a container of this image."""
         settings = [f"--setenv={key}={value}" for key, value in self.environment.items()]
         options = [f"--user={self.user}", f"--chdir={self.folder}", *settings, *options]
-        # What nspawn gives its containers, and an engine does not: a /tmp of their own, and a socket to notify.
+        # Disable what nspawn provides but an engine does not: a private /tmp and a notification socket.
         words = ["env", "--unset=NOTIFY_SOCKET", *words]
         command = nspawn(f"{TOOL.prefix}-{self.fleet.run}-{name}", self.root, *options, *words)
         return ["env", "SYSTEMD_NSPAWN_TMPFS_TMP=0", *command]
 
 
 def build(fleet: Fleet, wheels: Path) -> Image:
-    """Take all steps of the Containerfile, and return the last stage. pip takes what it needs from ``wheels``."""
+    """Execute all steps of the Containerfile, and return the last stage. pip installs from ``wheels``."""
     stages: dict[str, Image] = {}
     text = re.sub(r"^\s*#.*\n", "", (FOLDER / "Containerfile").read_text(), flags=re.MULTILINE)
     for line in filter(None, text.replace("\\\n", " ").splitlines()):
@@ -97,14 +97,14 @@ def _copy(image: Image, stages: dict[str, Image], words: list[str]) -> None:
     into = image.root / os.path.join(image.folder, target)[1:]
     for name in names:
         path = source / name.lstrip("/")
-        if path.is_dir():  # its content is copied, and not the folder
+        if path.is_dir():  # COPY copies the contents, not the directory itself
             shutil.copytree(path, into, symlinks=True, dirs_exist_ok=True, ignore=shutil.ignore_patterns("__pycache__"))
         else:
             shutil.copy(path, into)
 
 
 class Project:
-    """The services of ``compose.yaml``. ``folder``: where it lies, with certificates in ``certs/``."""
+    """The services of ``compose.yaml``. ``folder`` contains that file, and the certificates in ``certs/``."""
 
     def __init__(self, image: Image, folder: Path) -> None:
         self._image, self._folder = image, folder
@@ -114,7 +114,7 @@ class Project:
         (folder / "hosts").write_text("".join(["127.0.0.1 localhost\n", *names]))
 
     def up(self) -> None:
-        """Start all."""
+        """Start all services."""
         words = self._image.words
         for name in PLACES:
             command = [*words["ENTRYPOINT"], *COMPOSE["services"][name].get("command", words["CMD"])]
@@ -124,7 +124,7 @@ class Project:
                 )
 
     def down(self) -> dict[str, int]:
-        """Stop all, and return their exit codes."""
+        """Stop all services, and return their exit codes."""
         for process in self._running.values():
             process.terminate()
         return {name: process.wait(_STOP_S_MAX) for name, process in self._running.items()}
@@ -133,8 +133,8 @@ class Project:
         return (self._folder / f"{name}.log").read_text()
 
     def execute(self, name: str, *words: str) -> str:
-        """Run a command in the container of a service, or rather in one that has the same files and network, and return
-        its output. Raises subprocess.CalledProcessError."""
+        """Run a command in a container with the same files and network as a service, and return its output. May raise
+        subprocess.CalledProcessError."""
         command = self._command(name, f"{name}-too", list(words))
         return subprocess.run(command, capture_output=True, text=True, check=True).stdout
 
@@ -149,7 +149,7 @@ class Project:
             if read_only:
                 inside.parent.mkdir(parents=True, exist_ok=True)
                 inside.touch()
-            elif not path.exists():  # a volume begins as the folder of the image
+            elif not path.exists():  # a new volume starts as a copy of the image's directory
                 shutil.copytree(inside, path)
                 os.chown(path, inside.stat().st_uid, inside.stat().st_gid)
             options.append(f"--bind{'-ro' if read_only else ''}={path}:{target}")

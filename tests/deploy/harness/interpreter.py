@@ -1,7 +1,7 @@
-"""The Python that Ansible uses on a machine: Debian's, which here keeps the compiled form of Ansible's modules.
+"""The Python that Ansible uses on a machine: Debian's, with a bytecode cache for Ansible's modules.
 
-Ansible brings them as source, in an archive, and compiles them anew for every task. That is half of a task's processor
-time, and all machines share few processors. What runs is the same.
+Ansible ships its modules as source in an archive, and recompiles them for every task. That takes half of a task's CPU
+time, and all machines share a few cores. The cache does not change the code that runs.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ PROGRAM: Final = str(_FOLDER / "python3")
 _WRAPPER: Final = f"""#!/bin/sh
 PYTHONPATH={_FOLDER} exec /usr/bin/python3 "$@"
 """
-# Nothing that a module starts is to know of this, so the variable goes at once.
+# The variable is deleted immediately, so that processes started by a module do not inherit it.
 _CUSTOMIZATION: Final = f"""
 import marshal, os, zipimport
 from _imp import source_hash
@@ -40,7 +40,7 @@ zipimport._compile_source = kept
 
 
 def install(root: Path) -> None:
-    """``root``: the files of a machine."""
+    """Install the wrapper into a machine's root file system."""
     folder = root / _FOLDER.relative_to("/")
     (folder / "kept").mkdir(parents=True)
     (folder / "sitecustomize.py").write_text(_CUSTOMIZATION)

@@ -1,4 +1,4 @@
-"""A cluster as its administrator has it: an inventory, a folder of certificates, and playbooks."""
+"""A cluster from its administrator's point of view: an inventory, a directory of certificates, and playbooks."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ PROMETHEUS: Final = "/srv"
 
 
 class Wrong(Exception):
-    """Something is not as a phase left it, or found it."""
+    """A phase of the deploy test found an unexpected state."""
 
 
 class Site:
-    """``places``: the machine of each host. A member keeps its name (that of its first machine) when another
-    machine takes its place. ``variables`` are those of all hosts, and may be changed."""
+    """A cluster that the playbooks manage. ``machine_names`` maps each host to its machine: a member keeps the name of
+    its first machine when that machine is replaced. ``variables`` apply to all hosts, and may be changed."""
 
     def __init__(
         self, fleet: Fleet, wheels: Wheels, folder: Path, cluster_id: str, *,
@@ -45,14 +45,14 @@ class Site:
             "raftfs_tls_dir": str(self.trust.folder),
             "raftfs_tls_command": str(Path(sys.executable).with_name("raftfs")),
             "raftfs_data_mount": DATA,
-            # The containers share this machine's clock, which is not theirs to set.
+            # The containers share the host's clock, which they must not set.
             "raftfs_check_time_sync": False,
-            # A member that starts again is waited for until it has looked for missing chunks.
+            # The playbooks wait until a restarted member has scanned for missing chunks.
             "raftfs_node_settings": {"backfill_period_s": 1.0},
             "raftfs_backup_delay_s_max": 0,
-            # The clients, and all machines, at whatever address they send from.
+            # The clients and all machines, whichever source address they use.
             "raftfs_client_sources": ["192.0.2.0-192.0.2.254", "localhost"],
-            # There is no Prometheus; what it would be given is tried out.
+            # No Prometheus runs, but the files that it would get are tested.
             "raftfs_prometheus_dir": PROMETHEUS,
             "raftfs_prometheus_group": "root",
         }
@@ -63,7 +63,7 @@ class Site:
             self.place(name, name)
 
     def place(self, name: str, machine: str) -> None:
-        """From now on this member (or frontend) is on this machine."""
+        """Assign a member or a frontend to a machine."""
         self.places[name] = machine
         port = FRONTEND_PORT if name in self.frontends else CLIENT_PORT
         self.cluster.urls[name] = f"https://{self.fleet.machines[machine].address}:{port}"
@@ -72,12 +72,12 @@ class Site:
         return self.fleet.machines[self.places[name]]
 
     def connect(self, token: str | None = None) -> AsyncClient:
-        """A client of the library, as users make it; by default with the administrator's token."""
+        """Return a client of the library, configured as a user would. It defaults to the administrator's token."""
         token = token or f"@{self.trust.folder / 'root.token'}"
         return AsyncClient(self.cluster.endpoints, ca=self.trust.bundle, token=token)
 
     def connect_to(self, url: str) -> AsyncClient:
-        """A client that asks one server only."""
+        """Return a client that contacts only the server at ``url``."""
         return AsyncClient([url], ca=self.trust.bundle, token=f"@{self.trust.folder / 'root.token'}", direct=False)
 
     async def play(
@@ -85,8 +85,8 @@ class Site:
         hosts: Mapping[str, Mapping[str, Any]] | None = None, variables: Mapping[str, Any] | None = None,
         refused: bool = False,
     ) -> Recap:  # fmt: skip
-        """Run a playbook. ``members``: others than those of the cluster; ``hosts``: variables of single ones;
-        ``variables``: extra ones. Raises PlaybookFailed if it fails, or, with ``refused``, if it does not."""
+        """Run a playbook. ``members`` overrides the member list, ``hosts`` holds per-host variables, and ``variables``
+        holds extra variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
         groups = {
             "nodes": members or self.members,
             "frontends": self.frontends,
@@ -110,21 +110,21 @@ class Site:
         return recap
 
     async def play_example(self, where: Path) -> None:
-        """Deploy what an inventory says that nothing was changed in. Extra variables are about the test's machines."""
+        """Deploy an unmodified example inventory. Extra variables only adapt it to the test's machines."""
         given = ("raftfs_wheelhouse", "raftfs_check_time_sync")
         extra = {name: self.variables[name] for name in given}
         await self._controller.play_with(where, "site.yml", extra=extra)
         self.trust.refresh()
 
     async def run(self, name: str, command: str, *, check: bool = True) -> str:
-        """Run a shell command as root on a host's machine. What it printed. Raises Wrong if it fails."""
+        """Run a shell command as root on a host's machine, and return its output. Raise ``CheckFailed`` if it fails."""
         done = await asyncio.to_thread(self.machine(name).run, command, check=False)
         if check and done.returncode:
             raise Wrong(f"{name}: {command}: exit code {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
 
     async def settled(self) -> None:
-        """Every member has a vote, and has everything that was there when this was called, while others write more."""
+        """Wait until every member is a voter and has all data that existed at the call. Other writes may continue."""
         async with self.connect() as client:
             status = await client.cluster_wait(timeout=SETTLE_S_MAX)
         if found := {member.id for member in status.members} ^ set(self.members):

@@ -1,4 +1,4 @@
-"""The Debian package for the deploy test: that of this checkout, and a next one."""
+"""The Debian packages for the deploy test: one of this checkout, and one with a higher version."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ NEXT_VERSION: Final = f"{raftfs.__version__}+next"
 
 
 def build(folder: Path) -> tuple[Path, Path]:
-    """Return the package, and the same with a higher version, which is made in ``folder``."""
+    """Build and return the package, and a copy with a higher version, which is created in ``folder``."""
     first = Path(_run(sys.executable, str(ROOT / "scripts/debian.py")).strip())
     tree = folder / "tree"
     _run("dpkg-deb", "--raw-extract", str(first), str(tree))
@@ -30,7 +30,7 @@ def build(folder: Path) -> tuple[Path, Path]:
 
 
 def install(machine: Machine, package: Path) -> str:
-    """Install it as an administrator does. What apt said."""
+    """Install a package as an administrator would, and return apt's output."""
     (machine.root / "srv/raftfs.deb").write_bytes(package.read_bytes())
     return machine.run("apt-get install --yes --no-install-recommends /srv/raftfs.deb 2>&1", timeout_s=300).stdout
 

@@ -1,4 +1,4 @@
-"""Whom the clients trust: the CA of the cluster, and for as long as one replaces the other, both."""
+"""The CAs that the clients trust: the cluster's CA and, during a rotation, both the old and the new one."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ _END: Final = "-----END CERTIFICATE-----\n"
 
 
 class Trust:
-    """``folder`` is the administrator's, with the CA, the next one, and the one that goes. ``bundle`` is the file that
-    clients are given; it and ``context`` hold what ``refresh`` found last."""
+    """``folder`` is the administrator's PKI directory, with the current, the next and the previous CA. The clients' CA
+    file ``bundle`` and ``context`` hold the certificates that ``refresh`` last found."""
 
     def __init__(self, folder: Path, bundle: Path) -> None:
         self.folder, self.bundle = folder, bundle
@@ -35,7 +35,7 @@ class Trust:
 
 
 def _whole(place: Path) -> str:
-    """A certificate; nothing while there is none, or while it is being written: a playbook is at work there."""
+    """Return a certificate, or an empty string if the file is missing or a playbook is still writing it."""
     try:
         text = place.read_text()
     except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""What the machines install, as wheels: raftfs from this checkout, a second version of it, and all that both need."""
+"""The wheels that the machines install: raftfs from this checkout, two derived releases, and their dependencies."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ _MAKE_S_MAX: Final = 600.0
 BAD: Final[Sequence[Edit]] = [
     ("disk/fsync.py", f"os.{call}(fd)", 'raise OSError(5, "planted")') for call in ("fdatasync", "fsync")
 ]
-"""A release whose nodes end when they start, as if their disk failed."""
+"""The edits for a release whose nodes exit at startup, as if their disk had failed."""
 
 
 @dataclass(frozen=True)
 class Wheels:
-    """``first`` is this checkout. ``second`` is the next release: a newer format and something new behind it, as
-    the tests of upgrades have it. ``bad`` does not start. ``house`` holds everything that they need."""
+    """``first`` is this checkout. ``second`` is the next release of the upgrade tests, with a newer format and a
+    feature that needs it. ``bad`` does not start. ``wheelhouse`` holds all dependencies."""
 
     first: Path
     second: Path
@@ -40,8 +40,7 @@ class Wheels:
 
 
 def check_python() -> None:
-    """Some wheels hold compiled code, so they are made with the Python that the machines have. Raises CannotRun if this
-    is another one."""
+    """Raise CannotRun unless this Python has the machines' version, because some wheels contain compiled code."""
     if sys.version_info[:2] != base_system.python():
         wanted = ".".join(map(str, base_system.python()))
         raise CannotRun(
@@ -50,7 +49,7 @@ def check_python() -> None:
 
 
 def make(folder: Path) -> Wheels:
-    """Raises CannotRun where they cannot be made."""
+    """Build all wheels. Raise CannotRun if that is impossible here."""
     house = folder / "wheelhouse"
     return Wheels(
         first=_wheel(ROOT, house),  # as docs/operations/first-cluster.md says
@@ -61,7 +60,7 @@ def make(folder: Path) -> Wheels:
 
 
 def _other(folder: Path, version: str, edits: Sequence[Edit]) -> Path:
-    """The wheel of a release that is made from this one."""
+    """Build the wheel of a release that is derived from this checkout by ``edits``."""
     source = folder / "source"
     number = ("__init__.py", f'__version__ = "{FIRST_VERSION}"', f'__version__ = "{version}"')
     make_release(source, *edits, number)

@@ -1,4 +1,4 @@
-"""Phases of the trial: backups, what is made of them, and a cluster that lost its quorum."""
+"""Phases of the deploy test: backups, restores, and the recovery of a cluster that lost its quorum."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _COPY: Final = "/srv/backups"
 
 
 async def back_up(trial: Trial) -> None:
-    """The timer makes up for a backup that it has missed; another one is taken now, and restored to try it out."""
+    """The timer catches up on a missed backup. Another backup is taken on demand, and its restore is rehearsed."""
     site = trial.site
     async with site.connect() as client:
         for path, data in _FILES.items():
@@ -40,7 +40,7 @@ async def back_up(trial: Trial) -> None:
 
 
 async def restore_paths(trial: Trial) -> None:
-    """Of what was deleted and overwritten since, the backup has the old state, and puts it back while others write."""
+    """Restore deleted and overwritten files from the backup while other clients write."""
     site = trial.site
     small, large = _FILES
     async with site.connect() as client:
@@ -52,7 +52,7 @@ async def restore_paths(trial: Trial) -> None:
 
 
 async def second_cluster(trial: Trial) -> None:
-    """New machines, and all of the backup on them."""
+    """Restore the whole backup into a new cluster on new machines."""
     await asyncio.to_thread(trial.fleet.boot, _SECOND)
     second = Site(trial.fleet, trial.wheels, trial.folder / "second", "deploy-test-2", members=_SECOND)
     machines = trial.fleet.machines
@@ -67,7 +67,7 @@ async def second_cluster(trial: Trial) -> None:
 
 
 async def recover(trial: Trial) -> None:
-    """Two of three machines are lost. First only a look, then the third becomes a cluster of one, with all files."""
+    """Lose two of three machines. After a dry run, the survivor becomes a single-member cluster with all files."""
     second = trial.second
     assert second is not None
     *lost, survivor = _SECOND
@@ -82,11 +82,11 @@ async def recover(trial: Trial) -> None:
     async with second.connect() as client:
         await _expect_files(client)
         await client.write("/kept/after.txt", b"it goes on")
-    await asyncio.to_thread(second.machine(survivor).cut)  # nobody needs it any more, and the processors are few
+    await asyncio.to_thread(second.machine(survivor).cut)  # no longer needed, and CPU is scarce
 
 
 async def _count(trial: Trial) -> int:
-    """How many complete backups there are."""
+    """Return the number of complete backups."""
     said = await trial.site.run(_HOST, f"raftfs backup list {_BACKUPS} --json", check=False)
     return len(json.loads(said)["backups"]) if said else 0
 
@@ -98,6 +98,6 @@ async def _expect_files(client: AsyncClient) -> None:
 
 
 def expect_said(recap: Recap, text: str) -> None:
-    """Raises Wrong if a playbook did not say it, wherever Ansible has broken the lines."""
+    """Raise ``CheckFailed`` unless the playbook's output contains ``text``, ignoring Ansible's line wrapping."""
     if text not in " ".join(recap.said.split()):
         raise Wrong(f"the playbook did not say {text!r}:\n{recap.said[-2000:]}")

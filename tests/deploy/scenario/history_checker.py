@@ -1,4 +1,4 @@
-"""What the clients of a trial saw, judged: was a write lost, was a read not current, was an answer wrong."""
+"""Checks the history that the deploy test's clients recorded for lost writes, stale reads and wrong responses."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ _SHOWN_MAX = 5
 
 
 def complaints(notes: Notes, operations_min: int) -> list[str]:
-    """Empty if every promise was kept, and enough happened to say so. The history has to end with every file being
-    read: that is what shows a write that was acknowledged and lost."""
+    """Return the violations; empty if every guarantee held and there were enough operations to tell. The history must
+    end with a read of every file, which is what reveals an acknowledged write that was lost."""
     verdict = check(notes.history)
     found: list[str] = [*notes.wrong[:_SHOWN_MAX], *map(str, verdict.violations[:_SHOWN_MAX])]
     found += revision_faults(notes.history)[:_SHOWN_MAX]
@@ -24,7 +24,7 @@ def complaints(notes: Notes, operations_min: int) -> list[str]:
 
 
 def table(rows: Sequence[Sequence[str]]) -> str:
-    """Columns, the first to the left, the others to the right."""
+    """Format rows as columns: the first column is left-aligned, the others are right-aligned."""
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     lines = []
     for first, *others in rows:

@@ -1,4 +1,4 @@
-"""Phases of the trial: machines fail, and members come and go."""
+"""Phases of the deploy test: machine failures and membership changes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _LARGE_BYTES: Final = 3_000_000
 
 
 async def power_off(trial: Trial) -> None:
-    """The machine of the leader loses its power. The others go on; it comes back, and has everything."""
+    """The leader's machine loses power. The others continue; the machine reboots and catches up."""
     site, leader = trial.site, await trial.leader()
     await asyncio.to_thread(site.machine(leader).cut)
     await trial.more()
@@ -33,8 +33,8 @@ async def power_off(trial: Trial) -> None:
 
 
 async def late_disk(trial: Trial) -> None:
-    """The disk of a member's data is not there when it starts. systemd goes on trying, on no other disk, and the member
-    serves once the disk has come."""
+    """A member's data disk is missing at startup. systemd keeps retrying without using another disk, and the member
+    serves once the disk is mounted."""
     site, leader = trial.site, await trial.leader()
     late = next(name for name in site.members if name != leader)
     away = f"systemctl stop raftfs-node && mkdir -p {_AWAY} && mount --bind {DATA} {_AWAY} && umount {DATA}"
@@ -51,7 +51,7 @@ async def late_disk(trial: Trial) -> None:
 
 
 async def replace(trial: Trial) -> None:
-    """A machine is gone for good, and a new one takes its place."""
+    """A machine is lost permanently, and a new one replaces it."""
     site, leader = trial.site, await trial.leader()
     gone = next(name for name in site.members if name != leader)
     await asyncio.to_thread(site.machine(gone).cut)
@@ -65,10 +65,10 @@ async def replace(trial: Trial) -> None:
 
 
 async def move(trial: Trial) -> None:
-    """A machine gets another address, and then its old one again. Its member keeps its data."""
+    """A machine gets a new address, and then its old one again. Its member retains its data."""
     site, leader = trial.site, await trial.leader()
     moved = next(name for name in site.members if name != leader)
-    # From there it calls the others, too, whose packet filters know it by its address.
+    # It must also connect from the new address, because the other members' firewalls identify it by its address.
     await site.run(moved, f"ip address add {_ELSEWHERE}/24 dev eth0 && {_CALL_FROM.format(_ELSEWHERE)}")
     identity = await site.run(moved, f"cat {DATA}/node.json")
     recap = await site.play("site.yml", hosts={moved: {"raftfs_address": _ELSEWHERE}}, refused=True)
@@ -87,7 +87,7 @@ async def move(trial: Trial) -> None:
 
 
 async def grow_and_shrink(trial: Trial) -> None:
-    """Two more machines, with large files on three of the five, then without them."""
+    """Add two machines, set a replication factor of 3 for large files, and remove the two machines again."""
     site = trial.site
     await asyncio.to_thread(trial.fleet.boot, _MORE)
     for name in _MORE:
@@ -103,7 +103,7 @@ async def grow_and_shrink(trial: Trial) -> None:
             await client.write(path, data, parents=True)
     await site.settled()
     await trial.more()
-    for name in _MORE:  # from now on clients ask the others
+    for name in _MORE:  # from now on, clients use only the other members
         site.members.remove(name)
     trial.working.renew()
     await site.play("remove_node.yml", members=[*site.members, *_MORE], variables={"raftfs_remove": ",".join(_MORE)})

@@ -1,5 +1,4 @@
-"""The phases of the trial, in the order in which they come, and those of them that make a cluster and keep it as it
-is."""
+"""The ordered list of all phases of the deploy test, and the phases that deploy and maintain a cluster."""
 
 from __future__ import annotations
 
@@ -25,7 +24,7 @@ _EXPOSURE_MAX: Final = 2.0
 _TOKEN: Final = "raftfs_[A-Za-z0-9_-]{43}"
 _UNITS: Final = {"n1": ["raftfs-node"], "f1": ["raftfs-frontend", "raftfs-s3", "raftfs-webdav", "raftfs-backup"]}
 
-# A Python for which it is a minute later. The machines share one clock, so none of them can be wrong by itself.
+# A Python whose clock is a minute ahead. The machines share one clock, so none can have a wrong one by itself.
 _LATE: Final = "/usr/local/lib/late"
 _MAKE_LATE: Final = f"""mkdir {_LATE}
 printf 'import time\\nnow = time.time\\ntime.time = lambda: now() + 60\\n' > {_LATE}/sitecustomize.py
@@ -34,7 +33,7 @@ chmod 755 {_LATE}/python3"""
 
 
 async def mistakes(trial: Trial) -> None:
-    """Wrong inventories are refused, each with a reason that fits, before any machine is touched."""
+    """Invalid inventories are rejected, each with the right reason, before any machine is changed."""
     site = trial.site
     address = site.machine("n1").address
     await site.run("n2", _MAKE_LATE)
@@ -69,7 +68,7 @@ async def mistakes(trial: Trial) -> None:
 
 
 async def check_before(trial: Trial) -> None:
-    """``--check`` on bare machines says what would be done, and does nothing."""
+    """``--check`` on bare machines reports what would be done, and changes nothing."""
     recap = await trial.site.play("site.yml", "--check")
     if not recap.touched:
         raise Wrong("--check before the first deploy says that nothing would change")
@@ -77,17 +76,17 @@ async def check_before(trial: Trial) -> None:
 
 
 async def first_deploy(trial: Trial) -> None:
-    """The example inventory, exactly as it lies in the repository, on bare machines. From here on clients work."""
+    """Deploy the unmodified example inventory on bare machines. The clients run from here on."""
     await trial.site.play_example(trial.example)
     await trial.begin_traffic()
     await trial.more()
 
 
 async def all_groups(trial: Trial) -> None:
-    """Other settings and all other groups, into the cluster that serves."""
+    """Deploy different settings and all remaining groups into the running cluster."""
     await trial.site.play("site.yml")
     await trial.more()
-    await upgrade_phases.expect_formats(trial, FORMAT_VERSION)  # keys for S3 are not in the first one
+    await upgrade_phases.expect_formats(trial, FORMAT_VERSION)  # the first format has no S3 keys
     await _use_all_ways_in(trial, "first-deploy")
     said = await trial.site.run("f1", f"umount.fuse.raftfs {PROMETHEUS} 2>&1", check=False)
     if "not mounted" not in said:
@@ -95,14 +94,14 @@ async def all_groups(trial: Trial) -> None:
 
 
 async def second_run(trial: Trial) -> None:
-    """The same again changes nothing."""
+    """A second run changes nothing."""
     again = await trial.site.play("site.yml")
     if again.touched:
         raise Wrong(f"the second run changed something: {again.touched}")
 
 
 async def check_after(trial: Trial) -> None:
-    """``--check`` finds nothing to do, or what the run would refuse."""
+    """``--check`` finds nothing to do, and rejects what a real run would reject."""
     looked, renamed = await asyncio.gather(
         trial.site.play("site.yml", "--check"),
         trial.site.play("site.yml", "--check", variables={"raftfs_cluster_id": "flies"}, refused=True),
@@ -114,10 +113,10 @@ async def check_after(trial: Trial) -> None:
 
 
 async def defences(trial: Trial) -> None:
-    """Members alone reach a peer port, whatever nftables.service does; every machine reaches a client port, which asks
-    for a token or a certificate; and no service may do much on its machine."""
+    """Only members can reach a peer port, whatever nftables.service does. Every machine can reach a client port, which
+    requires a token or a certificate. Every service is sandboxed."""
     site = trial.site
-    for word in ("start", "reload", "restart", "stop"):  # Debian's begins with `flush ruleset`
+    for word in ("start", "reload", "restart", "stop"):  # Debian's configuration starts with `flush ruleset`
         await site.run("n1", f"systemctl {word} nftables && nft list table inet raftfs")
     await site.run("n1", "nft flush ruleset")
     await site.run("f1", "systemctl stop raftfs-webdav")
@@ -145,8 +144,8 @@ async def defences(trial: Trial) -> None:
 
 
 async def rotate(trial: Trial) -> None:
-    """A new CA, and new certificates for all, while the clients go on, and a mount is not mounted again. In the end the
-    old CA is worth nothing."""
+    """Replace the CA and all certificates while the clients keep running and a mount stays mounted. Afterward, the old
+    CA is no longer trusted."""
     trust = trial.site.trust
     before = (trust.folder / "ca.crt").read_text()
     mount = "systemctl show --property=MainPID raftfs-mount && cat /mnt/raftfs/first-deploy/file"
@@ -164,8 +163,8 @@ async def rotate(trial: Trial) -> None:
 
 
 async def doctor(trial: Trial) -> None:
-    """Nothing is found that is not well, but for the disk that all these machines share: it may be busy or nearly full,
-    and then the playbook has to say so."""
+    """The doctor finds no problems except with the disk that all machines share. If that disk is busy or nearly full,
+    the playbook must report it."""
     async with trial.site.connect() as client:
         findings = (await diagnose(client)).findings
     if wrong := [finding for finding in findings if finding.about not in ("disk", "fsync")]:
@@ -174,8 +173,8 @@ async def doctor(trial: Trial) -> None:
 
 
 async def _use_all_ways_in(trial: Trial, name: str) -> None:
-    """What comes in through S3 and WebDAV is in the directory that a machine has mounted, and what a program writes
-    there is in the store. ``name``: of a directory for all of it."""
+    """Files written through S3 and WebDAV appear in the mount, and a file written to the mount appears in the store.
+    ``name`` is the directory for all these files."""
     site = trial.site
     await _use_s3(trial, name)
     await _use_webdav(trial, name)
@@ -189,7 +188,7 @@ async def _use_all_ways_in(trial: Trial, name: str) -> None:
 
 
 async def _use_webdav(trial: Trial, name: str) -> None:
-    """The WebDAV server keeps a file that comes with a token as the password."""
+    """The WebDAV server stores a file that is sent with a token as the password."""
     site = trial.site
     url = f"https://{site.machine('f1').address}:7420/{name}/drive"
     token = (site.trust.folder / "root.token").read_text().strip()
@@ -203,7 +202,7 @@ async def _use_webdav(trial: Trial, name: str) -> None:
 
 
 async def _use_s3(trial: Trial, name: str) -> None:
-    """The S3 endpoint is ready, and keeps an object that comes with a new key. ``name``: of the key and its bucket."""
+    """The S3 gateway is ready, and stores an object that is sent with a new key. ``name`` names the key and bucket."""
     site = trial.site
     url = f"https://{site.machine('f1').address}:7410"
     async with aiohttp.ClientSession() as session, session.get(f"{url}/readyz", ssl=site.trust.context) as answer:
@@ -222,7 +221,7 @@ async def _use_s3(trial: Trial, name: str) -> None:
 
 
 async def _follow(trial: Trial) -> None:
-    """Whoever the administrator trusts, the clients trust."""
+    """Keep the clients' trusted CAs in step with the administrator's."""
     while True:
         if await asyncio.to_thread(trial.site.trust.refresh):
             trial.working.renew()
@@ -230,7 +229,7 @@ async def _follow(trial: Trial) -> None:
 
 
 def _expect_refused(recap: Recap, what: str, reason: str) -> None:
-    """Raises Wrong if a run was not refused for this reason, or changed something before."""
+    """Raise ``CheckFailed`` unless the run was rejected for this reason before it changed anything."""
     if reason not in " ".join(recap.said.split()):  # Ansible wraps long messages
         raise Wrong(f"{what} was refused, but not because of {reason!r}:\n{recap.said[-2000:]}")
     if recap.touched:
@@ -274,7 +273,7 @@ STEPS: Final = (
 
 
 def chosen(words: Sequence[str]) -> list[Step]:
-    """These phases, and those that they need, in order. All if there are no words."""
+    """Return the named phases and their prerequisites in order, or all phases if no names are given."""
     if not words:
         return list(STEPS)
     known = {step.word: step for step in STEPS}

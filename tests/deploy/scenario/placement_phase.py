@@ -1,4 +1,4 @@
-"""A phase of the trial: the life of a cluster with large files on three of its machines, on machines of its own."""
+"""A phase of the deploy test: the lifecycle of a separate cluster with a replication factor of 3 for large files."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _JOIN: Final = "runuser -u raftfs -- raftfs recover --join --yes --config /etc/r
 
 
 class _Writer:
-    """Writes new files all the time, and knows which were acknowledged."""
+    """Writes new files continuously, and records those that were acknowledged."""
 
     def __init__(self, site: Site) -> None:
         self._site, self.files = site, dict[str, bytes]()
@@ -43,8 +43,8 @@ class _Writer:
 
 
 async def live(trial: Trial) -> None:
-    """Three machines become five while files are written, and large ones move to three of them. One machine is lost and
-    replaced, and one leaves. Then half are lost for good: both that are left bring what they have."""
+    """Grow from three machines to five during writes, and set a replication factor of 3. Replace one lost machine, and
+    remove another. Then lose half of the machines permanently, and rebuild from the data of the two survivors."""
     await asyncio.to_thread(trial.fleet.boot, (*_FIRST, *_MORE, _SPARE))
     site = Site(trial.fleet, trial.wheels, trial.folder / "life", "deploy-test-life", members=_FIRST)
     site.variables["raftfs_even_members"] = True
@@ -74,7 +74,7 @@ async def live(trial: Trial) -> None:
 
 
 async def _lose_half(site: Site) -> None:
-    """Two of four machines are lost for good. One of the others is recovered, and the other joins it."""
+    """Lose two of four machines permanently. One survivor is recovered, and the other joins it."""
     lost = ("l3", "l4")
     for name in lost:
         await asyncio.to_thread(site.machine(name).cut)
@@ -95,7 +95,7 @@ async def _lose_half(site: Site) -> None:
 
 
 async def _check(site: Site, files: dict[str, bytes]) -> None:
-    """Read all files through every member, and count the copies on the disks."""
+    """Read all files through every member, and count the replicas on the disks."""
     urls = dict(site.cluster.urls)
     for name in site.members:
         async with site.connect_to(urls[name]) as client:

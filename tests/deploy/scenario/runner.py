@@ -1,5 +1,5 @@
-"""The life of a cluster on machines that boot, by the playbooks of ``deploy/``, while clients work: one phase after the
-other, each timed, and what the clients saw judged in the end."""
+"""Runs the deploy test: a cluster's lifecycle on bootable machines, driven by the playbooks of ``deploy/`` while
+clients work. Each phase is timed, and the clients' history is checked at the end."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
 from tests.deploy.scenario.traffic import Traffic
 
-OPERATIONS_PER_S_MIN: Final = 5.0  # they get some 20
+OPERATIONS_PER_S_MIN: Final = 5.0  # the clients reach about 20
 _POLL_S: Final = 0.2
 
 State = Literal["passed", "failed", "not run"]
 
 
 class Step(NamedTuple):
-    """What a phase does. ``needs``: the words of those that have to come before it, besides the first deploy.
-    ``apart``: it is about another cluster, and goes on beside the next phase that is not."""
+    """The definition of a phase. ``needs`` names its prerequisites besides the first deploy. A phase that
+    ``is_concurrent`` uses another cluster, and runs alongside the next phase that is not concurrent."""
 
     word: str
     title: str
@@ -40,8 +40,8 @@ class Step(NamedTuple):
 
 @dataclass
 class Phase:
-    """``write_s`` and ``read_s``: the longest time in which no write was acknowledged, and no read answered, while it
-    lasted; None where no client worked yet."""
+    """The result of a phase. ``write_s`` and ``read_s`` are its longest periods without an acknowledged write and
+    without a successful read; None if no client was running yet."""
 
     name: str
     state: State = "not run"
@@ -56,7 +56,7 @@ _Lane = list[tuple[Phase, Step]]
 
 @dataclass
 class Report:
-    """What a trial was and came to."""
+    """The results of a deploy test."""
 
     seed: int
     phases: list[Phase] = field(default_factory=list)
@@ -90,7 +90,7 @@ def _seconds(value: float | None) -> str:
 
 
 def _side_by_side(lane: _Lane) -> list[list[_Lane]]:
-    """Each phase with those apart that stand before it; the last ones may have none to go beside."""
+    """Group each phase with the concurrent phases that precede it. Trailing concurrent phases form their own group."""
     found: list[list[_Lane]] = []
     apart: _Lane = []
     for phase, step in lane:
@@ -103,8 +103,8 @@ def _side_by_side(lane: _Lane) -> list[list[_Lane]]:
 
 
 def _copy_example(deploy: Path, wheels: Wheels) -> Path:
-    """The example inventory as it lies in the repository, with the wheel where it expects it, in a folder of its own:
-    certificates and tokens come beside it."""
+    """Copy the example inventory, with the wheel where it expects it, to a separate directory: the playbooks write
+    certificates and tokens next to it."""
     where = deploy / "inventories" / "example-3"
     shutil.copytree(DEPLOY / "inventories" / "example-3", where, ignore=shutil.ignore_patterns("pki"))
     (deploy / "wheels").mkdir()
@@ -113,12 +113,12 @@ def _copy_example(deploy: Path, wheels: Wheels) -> Path:
 
 
 def say(text: str) -> None:
-    """What is going on, for whoever waits."""
+    """Print a progress message."""
     print(f"deploy test: {text}", file=sys.stderr, flush=True)
 
 
 class Trial:
-    """What all phases share: the machines, the cluster, and the clients."""
+    """The state that all phases share: the machines, the cluster, and the clients."""
 
     def __init__(self, fleet: Fleet, wheels: Wheels, folder: Path, seed: int) -> None:
         self.fleet, self.wheels, self.folder = fleet, wheels, folder
@@ -133,7 +133,7 @@ class Trial:
         self._traffic_since_s = 0.0
 
     async def begin_traffic(self) -> None:
-        """Clients that may write, and no more than that."""
+        """Start the clients, with a token that has only the writer role."""
         async with self.site.connect() as administrator:
             token = await administrator.token_create("clients", ["writer:/"])
         self.site.cluster.headers["Authorization"] = f"Bearer {token}"
@@ -143,16 +143,16 @@ class Trial:
 
     @property
     def working(self) -> Traffic:
-        """The clients, from the first deploy on."""
+        """The clients, which run from the first deploy on."""
         assert self.traffic is not None
         return self.traffic
 
     async def leader(self) -> str:
-        """Raises Wrong if there is none for long."""
+        """Return the leader's ID. Raise ``CheckFailed`` if no leader is elected in time."""
         return str(await self.until("somebody leads", self.working.watch.leader))
 
     async def until(self, what: str, asked: Callable[[], Awaitable[Any]]) -> Any:
-        """Wait until an answer is true, and return it. Raises Wrong."""
+        """Poll ``condition`` until its result is truthy, and return the result. Raise ``CheckFailed`` on timeout."""
         end = time.monotonic() + SETTLE_S_MAX
         while not (answer := await asked()):
             if time.monotonic() > end:
@@ -161,7 +161,7 @@ class Trial:
         return answer
 
     async def more(self, count: int = 20) -> None:
-        """Wait until so many more writes are acknowledged."""
+        """Wait until ``count`` more writes are acknowledged."""
         goal = self.working.written + count
 
         async def there() -> bool:
@@ -170,7 +170,7 @@ class Trial:
         await self.until(f"{count} more acknowledged writes", there)
 
     async def run(self, steps: Sequence[Step]) -> Report:
-        """All phases, up to the first that fails, and the judgement."""
+        """Run the phases until one fails, and then check the clients' history."""
         begin = time.monotonic()
         self.report.phases = [Phase(step.title) for step in steps]
         try:
@@ -186,7 +186,7 @@ class Trial:
         return self.report
 
     async def _follow(self, lane: _Lane) -> bool:
-        """One phase after the other. False if one fails, which is the last then."""
+        """Run phases one after another. Stop and return False as soon as one fails."""
         for phase, step in lane:
             if not await self._carry_out(phase, step.do):
                 return False
@@ -197,7 +197,7 @@ class Trial:
         say(f"{phase.name} ...")
         try:
             await do(self)
-        except Exception as error:  # whatever went wrong: the rest cannot be done, and what was seen is judged
+        except Exception as error:  # any error ends the scenario, but the history is still checked
             phase.state, phase.said = "failed", f"{type(error).__name__}: {error}"
             self.report.complaints.append(f"{phase.name}: {phase.said}")
         else:
@@ -212,7 +212,7 @@ class Trial:
         return phase.state == "passed"
 
     async def _judge(self) -> None:
-        """Let the clients end, read everything everywhere, and see whether what they saw can have been."""
+        """Stop the clients, read every file through every member, and check that the history is linearizable."""
         traffic, found = self.working, self.report.complaints
         whole = not found
         least = int(OPERATIONS_PER_S_MIN * (time.monotonic() - self._traffic_since_s))
@@ -231,7 +231,7 @@ class Trial:
         history.save(traffic.notes.refused, self.folder / "refused.jsonl")
 
     def keep_journals(self) -> None:
-        """The logs of all machines that ever ran, in which the reason for a failure can be found."""
+        """Save the journal of every machine that ever ran, for diagnosing failures."""
         for machine in self.fleet.machines.values():
             if text := machine.journal():
                 (self.folder / f"{machine.name}.journal").write_text(text)

@@ -1,5 +1,5 @@
-"""A phase of the trial: two sites, on machines of their own, so that one of them can be lost. Each has one member, and
-the second one has two replicators, of which one has a machine to itself."""
+"""A phase of the deploy test: a source and a standby cluster on separate machines, so that one can be lost. Each has
+one member. The standby has two replicators, one of them on a machine of its own."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from tests.deploy.scenario.runner import Trial, Wrong, say
 
 _FIRST, _SECOND, _APART = _MACHINES = ("s1", "s2", "s3")
 _TOP: Final = "/tëam's 100% $$"
-"""The directory that the second site follows. A shell and systemd would each interpret some characters of its name."""
+"""The replicated directory. A shell and systemd would each interpret some characters of its name."""
 _LARGE: Final = bytes(range(256)) * 30_000
 
 
 async def follow(trial: Trial) -> None:
-    """The second site is installed and follows, a change is rehearsed, the source is lost, and it comes back."""
+    """Install a standby, rehearse a switchover, lose the source and fail over, then fail back."""
     await asyncio.to_thread(trial.fleet.boot, _MACHINES)
     first = Site(trial.fleet, trial.wheels, trial.folder / "site-a", "site-a", members=[_FIRST])
     second = Site(
@@ -31,7 +31,7 @@ async def follow(trial: Trial) -> None:
     await _rehearse(trial, first, second)
     await _lose_the_source(first, second)
     await _go_back(trial, first, second)
-    for name in _MACHINES:  # no later phase uses these machines, and the processors are few
+    for name in _MACHINES:  # no later phase uses these machines, and CPU is scarce
         await asyncio.to_thread(trial.fleet.machines[name].cut)
 
 
@@ -79,7 +79,7 @@ async def _rehearse(trial: Trial, first: Site, second: Site) -> None:
 
 
 async def _lose_the_source(first: Site, second: Site) -> None:
-    """With a file that no replicator has seen."""
+    """Fail over while the source has a file that no replicator has seen."""
     promote = {"raftfs_promote": second.cluster_id}
     _expect_idle(await second.play("promote.yml", variables=promote, refused=True), "The other site is still available")
     await _tell_replicators(second, "stop")
@@ -135,7 +135,7 @@ async def _expect_file(site: Site, name: str, data: bytes | None) -> None:
 
 
 async def _expect_following(trial: Trial, source: Site, target: Site, name: str) -> None:
-    """A new file of this name arrives, by the services alone, and the target refuses another one."""
+    """Check that the services alone replicate a new file ``name``, and that the standby rejects a write to it."""
 
     async def arrived() -> bool:
         return await _read(target, name) == b"new"
@@ -150,7 +150,7 @@ async def _expect_following(trial: Trial, source: Site, target: Site, name: str)
 
 
 def _expect_idle(recap: Recap, text: str = "") -> None:
-    """Raises Wrong if a playbook changed something, or did not say this."""
+    """Raise ``CheckFailed`` if a playbook changed something, or its output lacks ``text``."""
     expect_said(recap, text)
     if recap.touched:
         raise Wrong(f"a playbook has changed something: {recap.touched}\n{recap.said[-2000:]}")

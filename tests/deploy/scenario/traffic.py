@@ -1,8 +1,8 @@
-"""The clients that work all through the trial, and how long each was kept waiting.
+"""The clients that run throughout the deploy test, and the interruptions that they observe.
 
-The nemesis's clients write the history that is judged. Beside them one client of the library writes a register again
-and again, and one reads it, as users would: through a frontend and all nodes. They say how long the store was not to be
-written to, or read. What they see is part of the history as well.
+The nemesis's clients record the history that is checked. In addition, one client of the library repeatedly writes a
+register and another reads it, through a frontend and all nodes as users would. These two measure how long the store was
+unavailable for writes and reads, and their operations are part of the history too.
 """
 
 from __future__ import annotations
@@ -27,17 +27,16 @@ from raftfs.fault_injection.nemesis.operations import Notes, RecordingClient
 
 CLIENTS: Final = 4
 REGISTER: Final = "/register"
-_PAUSE: Final = 8.0  # playbooks need the processors, too
+_PAUSE: Final = 8.0  # the playbooks need CPU time too
 _BODY_BYTES: Final = 200
-_THINK_S: Final = 0.2  # also how exactly interruptions are measured
+_THINK_S: Final = 0.2  # also the resolution of the measured interruptions
 _CALL_S_MAX: Final = 30.0
 _FIRST_S_MAX: Final = 60.0
 
 
 @dataclass
 class Cluster:
-    """The servers as clients know them. Members come and go: ``nodes`` and ``first`` are those of the moment.
-    ``headers`` hold the clients' token."""
+    """The servers as the clients know them. ``nodes`` follows membership changes; ``headers`` holds the token."""
 
     urls: dict[str, str]
     nodes: list[str]
@@ -63,22 +62,22 @@ class Cluster:
 
 @dataclass(frozen=True)
 class Interruption:
-    """The longest times, in seconds, in which no write of the register was acknowledged, and no read answered."""
+    """The longest periods, in seconds, without an acknowledged write and without a successful read of the register."""
 
     write_s: float
     read_s: float
 
 
 def longest_gap(moments: Sequence[float], begin: float, end: float) -> float:
-    """The longest time between two neighbours of ``moments`` (sorted), as far as it lies between ``begin`` and ``end``:
-    a time without any is as long as the whole."""
+    """Return the longest gap between consecutive sorted ``moments``, clipped to the interval from ``begin`` to ``end``.
+    An interval without any moments is a single gap."""
     inside = [begin, *(moment for moment in moments if begin < moment < end), end]
     return max(after - before for before, after in itertools.pairwise(inside))
 
 
 class Traffic:
-    """Clients of ``cluster`` from ``begin`` to ``end``. ``connect`` makes a client of the library, and is asked for
-    another one whenever ``renew`` was called."""
+    """Runs the clients of ``cluster`` from ``start`` to ``stop``. ``connect`` creates a client of the library, and is
+    called again after each ``reconnect``."""
 
     def __init__(self, cluster: Cluster, seed: int, connect: Callable[[], AsyncClient]) -> None:
         self.cluster = cluster
@@ -97,11 +96,11 @@ class Traffic:
 
     @property
     def written(self) -> int:
-        """How many writes of the register were acknowledged."""
+        """The number of acknowledged writes of the register."""
         return len(self._written)
 
     async def begin(self) -> None:
-        """Raises TimeoutError if no server acknowledges a first write."""
+        """Start the clients. Raise TimeoutError if no server acknowledges a first write."""
         self._around = [asyncio.create_task(one()) for one in (self._write, self._reads, self.watch.run)]
         async with asyncio.timeout(_FIRST_S_MAX):
             while not self._written:
@@ -112,7 +111,7 @@ class Traffic:
         self.clients.begin()
 
     async def end(self) -> None:
-        """Let what is under way end. Raises what a client died of."""
+        """Wait for the operations in flight, and raise any exception that ended a client."""
         self._stopping = True
         *calls, watch = self._around
         watch.cancel()
@@ -123,7 +122,7 @@ class Traffic:
             await self.clients.end()
 
     async def read_all(self) -> None:
-        """Read every file through every member, as a part of the history."""
+        """Read every file through every member, as part of the history."""
         await self.clients.read_all()
         client = RecordingClient("last", self.cluster, self.notes, random.Random(0))
         try:
@@ -136,15 +135,15 @@ class Traffic:
         await self.watch.close()
 
     def renew(self) -> None:
-        """From the next call on the library's clients are new ones: whom they trust, or whom they ask, has changed."""
+        """Recreate the library's clients before their next call, because the trusted CAs or the endpoints changed."""
         self._generation += 1
 
     def interruption(self, begin: float, end: float) -> Interruption:
-        """Between two moments of the monotonic clock."""
+        """Return the longest interruptions between two readings of the monotonic clock."""
         return Interruption(longest_gap(self._written, begin, end), longest_gap(self._read, begin, end))
 
     async def _write(self) -> None:
-        """The only client that writes the register."""
+        """Run the only client that writes the register."""
         numbers = itertools.count()
         while not self._stopping:
             generation = self._generation
@@ -159,7 +158,7 @@ class Traffic:
             await client.write(REGISTER, bodies.make("", value, _BODY_BYTES), timeout=_CALL_S_MAX)
         except RaftfsError as error:
             if not self._written:
-                raise  # whether the next one creates the register would not be known
+                raise  # it would be unknown whether the next write creates the register
             if error.outcome == "not_applied":
                 self.notes.outcomes["fail"] += 1
                 self.notes.refused.append(h.Operation(call, None, begin, time.monotonic(), "library", note=repr(error)))

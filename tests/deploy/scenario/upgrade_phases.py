@@ -1,4 +1,4 @@
-"""Phases of the trial: other releases, a good one and a bad one."""
+"""Phases of the deploy test: upgrades to a working release and to a broken one."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ _RESTARTED: Final = "Scheduled restart job"
 
 
 async def broken_upgrade(trial: Trial) -> None:
-    """To a release whose nodes end as if a disk had failed them. The first member that gets it is put back, no
-    other one is touched, and all serve as before. systemd does not start again what ended like that."""
+    """Upgrade to a release whose nodes exit as if their disk had failed. The first member is rolled back, no other
+    member is touched, and all keep serving. systemd does not restart a node after that exit code."""
     site = trial.site
     recap = await site.play("rolling_upgrade.yml", variables={"raftfs_wheel": str(trial.wheels.bad)}, refused=True)
     if "did not start with" not in recap.said:
@@ -34,7 +34,7 @@ async def broken_upgrade(trial: Trial) -> None:
 
 
 async def upgrade(trial: Trial) -> None:
-    """Another release, one member after the other, the leader last and by transfer; the last one's restart switches the
+    """Upgrade one member at a time, the leader last and after a leadership transfer. The last restart switches the data
     format."""
     await expect_formats(trial, FORMAT_VERSION)
     trial.site.variables["raftfs_wheel"] = str(trial.wheels.second)
@@ -46,7 +46,7 @@ async def upgrade(trial: Trial) -> None:
 
 
 def expect_order(recap: Recap, members: Sequence[str], leader: str) -> None:
-    """Raises Wrong unless each member was restarted once, the leader last and after it had handed over."""
+    """Raise ``CheckFailed`` unless each member restarted once, the leader last and after transferring leadership."""
     restarted, handed_over = (
         recap.did("raftfs : Restart the node"),
         recap.did("raftfs : Transfer leadership to another member"),
