@@ -23,11 +23,11 @@ from bench import large_file
 from bench.figures import Figure
 from bench.machine import MB, MIB
 from bench.turns import connect
-from raftfs.fault_injection.nemesis.machine import CannotRun, Claim, Tool, call, clean_up
-from raftfs.fault_injection.nemesis.network import HUB, Network
+from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceScope, RunReservation, clean_up, run_cmd
+from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from raftfs.testing.processes import raftfs_environment
 
-_TOOL: Final = Tool(Path("/run/raftfs-bench"), "rfb")
+_TOOL: Final = ResourceScope(Path("/run/raftfs-bench"), "rfb")
 _NODES: Final = ("n1", "n2", "n3", "n4", "n5")
 _ALL, _SOME = "n1", "n5"
 _COPIES: Final = 3
@@ -70,15 +70,15 @@ def _ranges_per_s(url: str, size: int, seconds: float) -> float:
 @contextmanager
 def _cluster(dir: Path) -> Iterator[dict[str, str]]:
     """Run the nodes, and this thread in their network. Yields their URLs."""
-    claim = Claim(_TOOL)
-    network = Network(claim.run, _NODES, _TOOL)
+    claim = RunReservation(_TOOL)
+    network = NamespaceNetwork(claim.run_id, _NODES, _TOOL)
     urls = {name: f"http://{network.addresses[name]}:7400" for name in _NODES}
     running = list[subprocess.Popen[bytes]]()
     try:
         network.up()
         for name in _NODES:
-            call(*network.inside(name), "tc", "qdisc", "add", "dev", "eth0", *_LINK)
-            call(*network.inside(HUB), "tc", "qdisc", "add", "dev", f"to-{name}", *_LINK)
+            run_cmd(*network.inside(name), "tc", "qdisc", "add", "dev", "eth0", *_LINK)
+            run_cmd(*network.inside(HUB), "tc", "qdisc", "add", "dev", f"to-{name}", *_LINK)
         for name in _NODES:
             config = dir / f"{name}.toml"
             config.write_text(_config(name, dir / name, network.addresses))
@@ -96,7 +96,7 @@ def _cluster(dir: Path) -> Iterator[dict[str, str]]:
             process.terminate()
         for process in running:
             process.wait()
-        clean_up(claim.run, _TOOL)
+        clean_up(claim.run_id, _TOOL)
         claim.release()
 
 
@@ -130,17 +130,19 @@ async def _run(config: Path) -> None:
     """Run a node. When it leads a cluster without a table, it sets one."""
     from raftfs.errors import RaftfsError
     from raftfs.server.node import Node
-    from raftfs.server.state import Place
+    from raftfs.server.state import SetPlacement
     from raftfs.settings import NodeSettings
 
     async with Node(NodeSettings.load(config)) as node:
         # on a busy machine, others would take the place of members that are only slow
-        node.service.replicas.putter.fitness.silence_s = _START_S_MAX
+        node.service.replicas.pusher.health.silence_timeout_s = _START_S_MAX
         while not (config.parent / "placed").exists():
             await asyncio.sleep(0.1)
             if node.service.cluster.is_leader:
                 try:
-                    await node.service.proposer.propose(Place(0, _COPIES, [_holders(slot) for slot in range(256)]))
+                    await node.service.proposer.propose(
+                        SetPlacement(0, _COPIES, [_holders(slot) for slot in range(256)])
+                    )
                     (config.parent / "placed").touch()
                 except RaftfsError as error:
                     print(f"no table yet: {error.detail}", file=sys.stderr)

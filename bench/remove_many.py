@@ -48,7 +48,7 @@ def _measure(cluster: LocalCluster, client: Client, options: argparse.Namespace)
         begun = time.monotonic()
         client.cluster_configure({"history_age_s": 0})  # what was removed is over now
         with closing(Reader(cluster.data_dir(cluster.leader()) / "state.db")) as reader:
-            while reader.prune_is_due(round(time.time() * 1000)):
+            while reader.is_prune_due(round(time.time() * 1000)):
                 time.sleep(_POLL_S)
         took_s = time.monotonic() - begun
     print(f"writes of {SIZE_BYTES} bytes before      {before.result}")

@@ -19,7 +19,7 @@ from bench.machine import MB, MIB, dd_seconds
 from bench.turns import SMALL_BYTES, fill, folder
 from raftfs import Client, limits
 from raftfs.client import AsyncClient, Slice
-from raftfs.follow.tree_comparison import Side, differences
+from raftfs.follow.tree_comparison import RemoteTree, diff_trees
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 
@@ -173,8 +173,8 @@ def _delay_ms(source: LocalCluster, target: LocalCluster) -> float:
 def _require_same(source: LocalCluster, target: LocalCluster) -> None:
     async def compare() -> None:
         async with AsyncClient(source.url) as one, AsyncClient(target.url) as other:
-            async for difference in differences(
-                Side(one, await one.revision()), Side(other, await other.revision()), "/"
+            async for difference in diff_trees(
+                RemoteTree(one, await one.revision()), RemoteTree(other, await other.revision()), "/"
             ):
                 raise RuntimeError(f"the sites differ at {(difference.new or difference.old).path}")
 

@@ -33,8 +33,8 @@ def main() -> None:
         wall, cpu = time.perf_counter(), time.process_time()
         for index, entry in enumerate(entries, 2):
             machine.apply(index, 1, entry)
-            if machine.is_untidy:
-                machine.tidy()
+            if machine.needs_maintenance:
+                machine.run_maintenance()
         show("apply, per file", count * BATCH, wall, cpu)
         targets = [path_of(number * 7919 % (count * BATCH)) for number in range(LOOKUPS)]
         for name, read in (("stat", reader.stat), ("open", reader.open)):

@@ -25,8 +25,8 @@ from bench.machine import print_header, scratch
 from raftfs.client import AsyncClient
 from raftfs.config import NodeConfig
 from raftfs.errors import RaftfsError
-from raftfs.http.fast_path import Call
-from raftfs.server.consensus.core.proposals import Proposals
+from raftfs.http.fast_path import FastPathCall
+from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.node import Node
 from raftfs.server.state import StateMachine
@@ -58,10 +58,10 @@ class Moments:
         self._commands: dict[int, dict[str, float]] = {}  # by the command's identity
         self._entries: deque[list[dict[str, float]]] = deque()  # those that are not applied yet
         self._unwritten: list[dict[str, float]] = []
-        self._wrap(Call, "begin", self._begin)
-        self._wrap(Call, "relay", self._answer)
-        self._wrap(Proposals, "begin", self._propose)
-        self._wrap(Proposals, "_next_batch", self._batch)
+        self._wrap(FastPathCall, "begin", self._begin)
+        self._wrap(FastPathCall, "relay", self._answer)
+        self._wrap(ProposalQueue, "begin", self._propose)
+        self._wrap(ProposalQueue, "_next_batch", self._batch)
         self._wrap(Journal, "write", self._write)
         self._wrap(StateMachine, "apply", self._apply)
 
@@ -70,14 +70,14 @@ class Moments:
         original = getattr(owner, method)
         setattr(owner, method, lambda *arguments, **options: around(original, *arguments, **options))
 
-    def _begin(self, original: Any, call: Call, lane: Any) -> Any:
+    def _begin(self, original: Any, call: FastPathCall, lane: Any) -> Any:
         self._put = self._calls[id(call)] = {"answering": time.monotonic()}
         try:
             return original(call, lane)
         finally:
             self._put = None
 
-    def _answer(self, original: Any, call: Call, *rest: Any) -> None:
+    def _answer(self, original: Any, call: FastPathCall, *rest: Any) -> None:
         original(call, *rest)
         put = self._calls.pop(id(call), {})
         put["answered"] = time.monotonic()

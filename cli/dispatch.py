@@ -14,7 +14,7 @@ from raftfs_cli.arguments import connection
 from raftfs_cli.shell import run_shell
 from raftfs_cli.terminal import exit_codes, help_text, output
 
-_PANELS: Final = {
+_COMMANDS_BY_HEADING: Final = {
     "Files": {
         "ls": "commands.files.listing.ls",
         "put": "commands.files.transfer.put",
@@ -72,40 +72,42 @@ _PANELS: Final = {
 }
 """The import path of each command (a function) or command group (a typer app), in ``--help`` order."""
 
-_COMMANDS: Final = {word: found for panel in _PANELS.values() for word, found in panel.items()}
+_COMMAND_PATHS: Final = {word: found for panel in _COMMANDS_BY_HEADING.values() for word, found in panel.items()}
 
 
-class _Commands(Mapping[str, Any]):
+class _LazyCommands(Mapping[str, Any]):
     """Maps command names to typer commands, importing each on first use."""
 
     def __init__(self) -> None:
-        self._made: dict[str, Any] = {}
+        self._loaded: dict[str, Any] = {}
 
     def __getitem__(self, word: str) -> Any:
-        if word not in self._made:
-            module, name = _COMMANDS[word].rsplit(".", 1)
+        if word not in self._loaded:
+            module, name = _COMMAND_PATHS[word].rsplit(".", 1)
             found = getattr(import_module(f"raftfs_cli.{module}"), name)
             alone = typer.Typer(rich_markup_mode=None)
-            panel = next(panel for panel, words in _PANELS.items() if word in words)
+            panel = next(panel for panel, words in _COMMANDS_BY_HEADING.items() if word in words)
             if isinstance(found, typer.Typer):
                 for command in found.registered_commands:
-                    command.cls, command.callback = help_text.Command, connection.accepting(command.callback)
-                alone.add_typer(found, name=word, cls=help_text.Group, rich_help_panel=panel, callback=connection.group)
+                    command.cls, command.callback = help_text.CliCommand, connection.accept_options(command.callback)
+                alone.add_typer(
+                    found, name=word, cls=help_text.CliGroup, rich_help_panel=panel, callback=connection.group_callback
+                )
             else:
-                alone.command(word, cls=help_text.Command, rich_help_panel=panel)(connection.accepting(found))
-            self._made[word] = typer.main.get_group(alone).commands[word]
-        return self._made[word]
+                alone.command(word, cls=help_text.CliCommand, rich_help_panel=panel)(connection.accept_options(found))
+            self._loaded[word] = typer.main.get_group(alone).commands[word]
+        return self._loaded[word]
 
     def __iter__(self) -> Iterator[str]:
-        return iter(_COMMANDS)
+        return iter(_COMMAND_PATHS)
 
     def __len__(self) -> int:
-        return len(_COMMANDS)
+        return len(_COMMAND_PATHS)
 
 
-class _Group(help_text.Group):
+class _RootGroup(help_text.CliGroup):
     def __init__(self, **settings: Any) -> None:
-        super().__init__(**{**settings, "commands": _Commands()})
+        super().__init__(**{**settings, "commands": _LazyCommands()})
 
     def list_commands(self, ctx: Any) -> list[str]:
         return list(self.commands)
@@ -124,13 +126,13 @@ class _Group(help_text.Group):
         if args[0] not in self.commands and not args[0].startswith("-") and not ctx.resilient_parsing:
             from raftfs_cli.terminal import suggestions
 
-            ctx.fail(suggestions.explain(args[0], list(self.commands)))
+            ctx.fail(suggestions.unknown_command_message(args[0], list(self.commands)))
         return super().resolve_command(ctx, args)
 
 
 app = typer.Typer(
     name="raftfs",
-    cls=_Group,
+    cls=_RootGroup,
     rich_markup_mode=None,
     pretty_exceptions_enable=False,
     context_settings={"help_option_names": ["-h", "--help"]},
@@ -142,40 +144,40 @@ app = typer.Typer(
 )
 
 
-def _version(wanted: bool) -> None:
-    if wanted:
+def _show_version(requested: bool) -> None:
+    if requested:
         output.emit(f"raftfs {raftfs.__version__}")
         raise typer.Exit
 
 
 @app.callback()
-@connection.connecting
+@connection.with_connection_options
 def _global_options(
     context: typer.Context,
     version: Annotated[
-        bool, typer.Option("--version", "-V", callback=_version, is_eager=True, help="Print the version and exit.")
+        bool, typer.Option("--version", "-V", callback=_show_version, is_eager=True, help="Print the version and exit.")
     ] = False,
     json: output.Json = False,
 ) -> None:
     """A distributed, strongly consistent file store, replicated with Raft. To try it, start a local cluster with
     `raftfs dev up`."""
-    output.begin(context.invoked_subcommand or "")
+    output.set_command_name(context.invoked_subcommand or "")
 
 
-@connection.asking
+@connection.with_client_options
 def shell() -> None:
     """Run commands interactively or from a pipe. Type HELP to list them.
 
     The shell accepts the raftfs commands, and the FTP-style commands LIST, UPLD, UPLD+, DWLD, DELF, CONN and QUIT.
     """
-    raise typer.Exit(run_shell(run, list(_COMMANDS), connection.endpoints(), connection.to_repeat()))
+    raise typer.Exit(run_shell(run, list(_COMMAND_PATHS), connection.endpoints(), connection.inherited_arguments()))
 
 
 def run(arguments: list[str]) -> int:
     """Run one command line and return its exit code. Errors are printed on standard error."""
-    connection.forget()
-    output.want_json(False)
-    output.begin("")
+    connection.reset_options()
+    output.set_json_mode(False)
+    output.set_command_name("")
     if arguments and ("://" in arguments[0] or arguments[0].startswith(":/")):
         arguments = [
             "mount",
@@ -186,5 +188,5 @@ def run(arguments: list[str]) -> int:
     try:
         code = app(args=arguments, prog_name="raftfs", standalone_mode=False)
     except Exception as error:
-        return output.report(error)
+        return output.report_error(error)
     return code if isinstance(code, int) else exit_codes.OK

@@ -13,12 +13,12 @@ from typing import Any
 from raftfs import paths
 from raftfs.client.http import one_shot
 from raftfs.errors import InvalidPath
-from raftfs_cli.process.startup import own_process
-from raftfs_cli.terminal.file_names import in_store, printable, shown_name
+from raftfs_cli.process.startup import mark_cli_process
+from raftfs_cli.terminal.file_names import display_name, printable, to_store_path
 
 
 def main() -> None:
-    own_process()
+    mark_cli_process()
     if Path(sys.argv[0]).name == "umount.fuse.raftfs":
         from raftfs_cli import unmount
 
@@ -29,38 +29,38 @@ def main() -> None:
     if "COMP_WORDS" in os.environ:
         from raftfs_cli.arguments import completion
 
-        completion.join_words()
+        completion.fix_bash_word_split()
     sys.exit(run(sys.argv[1:]))
 
 
 def run(arguments: list[str]) -> int:
     """Run one command line and return its exit code. Errors are printed on standard error."""
-    code = _run_quickly(arguments)
+    code = _try_fast_path(arguments)
     if code is None:
         from raftfs_cli import dispatch
         from raftfs_cli.process import termination
 
-        with termination.in_order():
+        with termination.cleanup_on_signal():
             code = dispatch.run(arguments)
     return code
 
 
-def _run_quickly(arguments: list[str]) -> int | None:
+def _try_fast_path(arguments: list[str]) -> int | None:
     """Run the command line on the fast path and return its exit code, or return None if it needs the slow path."""
     match arguments:
         case ["node" | "frontend" as server, "run", "-c" | "--config", config, *more]:
-            return _serve(server, config, bool(more)) if more in ([], ["--exit-with-stdin"]) else None
-    words, endpoints = _without_endpoint(arguments)
+            return _run_server(server, config, bool(more)) if more in ([], ["--exit-with-stdin"]) else None
+    words, endpoints = _extract_endpoint(arguments)
     if any(word.startswith("-") for word in words):
         return None
     try:
         match words:
             case ["cat", path]:
-                done = _cat(in_store(path) or path, endpoints)
+                done = _try_fast_cat(to_store_path(path) or path, endpoints)
             case ["ls"]:
-                done = _ls(paths.ROOT, endpoints)
+                done = _try_fast_ls(paths.ROOT, endpoints)
             case ["ls", path]:
-                done = _ls(in_store(path) or path, endpoints)
+                done = _try_fast_ls(to_store_path(path) or path, endpoints)
             case _:
                 return None
     except (OSError, InvalidPath, KeyboardInterrupt) as error:
@@ -68,7 +68,7 @@ def _run_quickly(arguments: list[str]) -> int | None:
     return 0 if done else None
 
 
-def _serve(server: str, config: str, exit_with_stdin: bool) -> int:
+def _run_server(server: str, config: str, exit_with_stdin: bool) -> int:
     from raftfs_cli.process import launch
 
     try:
@@ -79,7 +79,7 @@ def _serve(server: str, config: str, exit_with_stdin: bool) -> int:
     return 0
 
 
-def _without_endpoint(arguments: list[str]) -> tuple[list[str], str | None]:
+def _extract_endpoint(arguments: list[str]) -> tuple[list[str], str | None]:
     """Return the arguments without ``--endpoint``, which may appear anywhere, and the value of that option."""
     for index, word in enumerate(arguments[:-1]):
         if word in ("-e", "--endpoint"):
@@ -87,8 +87,8 @@ def _without_endpoint(arguments: list[str]) -> tuple[list[str], str | None]:
     return arguments, None
 
 
-def _cat(path: str, endpoints: str | None) -> bool:
-    content = one_shot.read(path, endpoints)
+def _try_fast_cat(path: str, endpoints: str | None) -> bool:
+    content = one_shot.try_read(path, endpoints)
     if content is None:
         return False
     left = memoryview(content)
@@ -98,12 +98,12 @@ def _cat(path: str, endpoints: str | None) -> bool:
     return True
 
 
-def _ls(path: str, endpoints: str | None) -> bool:
-    entries = one_shot.entries(path, endpoints)
+def _try_fast_ls(path: str, endpoints: str | None) -> bool:
+    entries = one_shot.try_list(path, endpoints)
     if entries is None:
         return False
     top = paths.normalize(path)
-    sys.stdout.write("".join(printable(shown_name(entry, top), kept="\t") + "\n" for entry in entries))
+    sys.stdout.write("".join(printable(display_name(entry, top), allowed="\t") + "\n" for entry in entries))
     sys.stdout.flush()
     return True
 
@@ -111,7 +111,7 @@ def _ls(path: str, endpoints: str | None) -> bool:
 def _report_error(command: str, error: BaseException) -> int:
     from raftfs_cli.terminal import output  # imports typer, but errors must look the same for all commands
 
-    return output.cut_short(command, error)
+    return output.report_fast_path_error(command, error)
 
 
 def __getattr__(name: str) -> Any:

@@ -10,55 +10,55 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.disk import portability
-from raftfs_cli.arguments.completion import local_paths, remote_paths
+from raftfs_cli.arguments.completion import complete_local, complete_remote
 
 assert sys.platform != "win32"  # the Windows console has its own line editing
 
-_LINES_MAX: Final = 1000
-_LOCAL_FIRST: Final = ("put", "append", "upld", "upld+")
+_HISTORY_LINES_MAX: Final = 1000
+_LOCAL_PATH_COMMANDS: Final = ("put", "append", "upld", "upld+")
 """Commands whose arguments are completed as local files first, and as store paths only if none matches."""
 
 
 @contextlib.contextmanager
-def editing(words: Sequence[str], connect: Callable[[], None]) -> Iterator[None]:
+def line_editing(words: Sequence[str], connect: Callable[[], None]) -> Iterator[None]:
     """Enable TAB completion of commands (``words``) and paths. ``connect`` is called before querying a server."""
     found: list[str] = []
 
     def complete(text: str, number: int) -> str | None:
         if number == 0:
             before = readline.get_line_buffer()[: readline.get_begidx()].split()
-            found[:] = _matches(before, text, words, connect)
+            found[:] = _find_completions(before, text, words, connect)
         return found[number] if number < len(found) else None
 
     readline.set_completer(complete)
     readline.set_completer_delims(" \t\n")
     readline.parse_and_bind("tab: complete")
-    readline.set_history_length(_LINES_MAX)
+    readline.set_history_length(_HISTORY_LINES_MAX)
     # Without a writable home directory, the history is not saved.
     with contextlib.suppress(OSError, RuntimeError):
-        readline.read_history_file(_history_file())
+        readline.read_history_file(_ensure_history_file())
     try:
         yield
     finally:
         with contextlib.suppress(OSError, RuntimeError):
-            readline.write_history_file(_history_file())
+            readline.write_history_file(_ensure_history_file())
 
 
-def _matches(before: Sequence[str], text: str, words: Sequence[str], connect: Callable[[], None]) -> list[str]:
+def _find_completions(before: Sequence[str], text: str, words: Sequence[str], connect: Callable[[], None]) -> list[str]:
     if not before:
         shown = [word.upper() for word in words] if text.isupper() else words
         return [f"{word} " for word in shown if word.startswith(text)]
-    found = local_paths(text) if before[0].lower() in _LOCAL_FIRST else []
+    found = complete_local(text) if before[0].lower() in _LOCAL_PATH_COMMANDS else []
     if not found:
         connect()
-        found = remote_paths(text)
+        found = complete_remote(text)
     return [path if path.endswith("/") else f"{path} " for path in found]
 
 
-def _history_file() -> Path:
+def _ensure_history_file() -> Path:
     """Create the private history file if needed. Raises OSError, or RuntimeError if there is no home directory."""
-    folder = portability.state_folder() / "raftfs"
-    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    file = folder / "shell_history"
+    directory = portability.state_directory() / "raftfs"
+    directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+    file = directory / "shell_history"
     file.touch(mode=0o600)
     return file

@@ -27,11 +27,11 @@ DELF [PATH]            delete a file after confirmation (Yes or No); prompts for
 CONN [ENDPOINT]        connect to another server (http://HOST:PORT or HOST:PORT), or show the members
 QUIT                   exit the shell
 These raftfs commands are also available (see COMMAND --help):"""
-_TAKES_STDIN = ("put", "append")
-_NOT_HERE = ("shell", "node", "frontend")  # they would occupy the terminal until they exit
+_STDIN_COMMANDS = ("put", "append")
+_EXCLUDED_COMMANDS = ("shell", "node", "frontend")  # they would occupy the terminal until they exit
 
 Runner = Callable[[list[str]], int]
-Ask = Callable[[str], str | None]
+ReadLine = Callable[[str], str | None]
 
 
 class Shell:
@@ -39,77 +39,79 @@ class Shell:
     ``read`` returns the next line, or None at the end of the input."""
 
     def __init__(
-        self, run: Runner, ask: Ask, commands: Collection[str], endpoints: list[str], options: Sequence[str] = ()
+        self, run: Runner, read: ReadLine, commands: Collection[str], endpoints: list[str], options: Sequence[str] = ()
     ) -> None:
         self._run = run
-        self._commands = [word for word in commands if word not in _NOT_HERE]
-        self._ask = ask
+        self._commands = [word for word in commands if word not in _EXCLUDED_COMMANDS]
+        self._read_line = read
         self._endpoints = endpoints
         self._options = options
-        self._words: dict[str, Callable[[list[str]], int]] = {
-            "conn": self._conn,
+        self._builtins: dict[str, Callable[[list[str]], int]] = {
+            "conn": self._do_connect,
             "list": lambda arguments: self._run_command(["ls", *(arguments or ["/"])]),
-            "upld": self._upld,
-            "upld+": lambda arguments: self._upld(arguments, "--ack", "all"),
-            "dwld": self._dwld,
-            "delf": self._delf,
-            "help": self._help,
-            "?": self._help,
+            "upld": self._do_upload,
+            "upld+": lambda arguments: self._do_upload(arguments, "--ack", "all"),
+            "dwld": self._do_download,
+            "delf": self._do_delete,
+            "help": self._do_help,
+            "?": self._do_help,
         }
-        self.code = exit_codes.OK  # of the first command that failed
+        self.exit_code = exit_codes.OK  # of the first command that failed
 
-    def loop(self, prompt: str) -> int:
+    def run_session(self, prompt: str) -> int:
         """Run commands until QUIT or EOF, and return the exit code. ``prompt`` is empty for piped input."""
-        while (line := self._ask(prompt)) is not None:
+        while (line := self._read_line(prompt)) is not None:
             try:
-                words = _split(line)
+                words = _split_words(line)
             except ValueError as error:
-                mistake = InvalidRequest(
+                problem = InvalidRequest(
                     f"{error} in {line.strip()!r}: check for an unmatched quote or a trailing backslash"
                 )
-                self._note_code(output.report(mistake))
+                self._record_exit_code(output.report_error(problem))
                 continue
             if not words:
                 continue
             if words[0].lower() in ("quit", "exit"):
                 break
             code = self.execute(words)
-            self._note_code(code)
+            self._record_exit_code(code)
             if code == exit_codes.INTERRUPTED and not prompt:
                 break  # Ctrl-C aborts a whole script, but only the current command on a terminal
-        return self.code
+        return self.exit_code
 
     def execute(self, words: list[str]) -> int:
         word, arguments = words[0].lower(), words[1:]
         try:
-            if word in self._words:
-                return self._words[word](arguments)
+            if word in self._builtins:
+                return self._builtins[word](arguments)
             if word not in self._commands:
-                raise InvalidRequest(f"{suggestions.explain(words[0], self._commands)}. Type HELP to list the commands")
-            if word in _TAKES_STDIN and "-" in arguments:
+                raise InvalidRequest(
+                    f"{suggestions.unknown_command_message(words[0], self._commands)}. Type HELP to list the commands"
+                )
+            if word in _STDIN_COMMANDS and "-" in arguments:
                 raise InvalidRequest(f"{word}: cannot read data from standard input in the shell; specify a file")
             return self._run_command([word, *arguments])
         except InvalidRequest as error:
-            return output.report(error)
+            return output.report_error(error)
 
-    def _note_code(self, code: int) -> None:
-        if self.code == exit_codes.OK:
-            self.code = code
+    def _record_exit_code(self, code: int) -> None:
+        if self.exit_code == exit_codes.OK:
+            self.exit_code = code
 
     def _run_command(self, arguments: list[str]) -> int:
         options = [part for endpoint in self._endpoints for part in ("--endpoint", endpoint)]
         return self._run([*self._options, *options, *arguments])
 
-    def _ask_name(self, arguments: list[str], question: str) -> str:
+    def _argument_or_prompt(self, arguments: list[str], question: str) -> str:
         """Return the first argument, or else the next input line. Raises InvalidRequest if that line is empty."""
         if arguments:
             return arguments[0]
-        answer = (self._ask(question) or "").strip()
-        if not answer:
+        name = (self._read_line(question) or "").strip()
+        if not name:
             raise InvalidRequest("expected a file name on the next line")
-        return answer
+        return name
 
-    def _conn(self, arguments: list[str]) -> int:
+    def _do_connect(self, arguments: list[str]) -> int:
         before = self._endpoints
         if arguments:
             # The legacy syntax is "CONN HOST PORT".
@@ -120,39 +122,39 @@ class Shell:
             self._endpoints = before
         return code
 
-    def _upld(self, arguments: list[str], *options: str) -> int:
-        name = self._ask_name(arguments, "local file: ")
+    def _do_upload(self, arguments: list[str], *options: str) -> int:
+        name = self._argument_or_prompt(arguments, "local file: ")
         target = arguments[1] if len(arguments) > 1 else f"/{Path(name).name}"
         return self._run_command(["put", *options, "--", name, target])
 
-    def _dwld(self, arguments: list[str]) -> int:
-        name = self._ask_name(arguments, "file: ")
+    def _do_download(self, arguments: list[str]) -> int:
+        name = self._argument_or_prompt(arguments, "file: ")
         return self._run_command(["get", "--", name, arguments[1] if len(arguments) > 1 else "."])
 
-    def _delf(self, arguments: list[str]) -> int:
-        name = self._ask_name(arguments, "file: ")
-        answer = (self._ask(f"delete {name}? Yes/No: ") or "").strip().lower()
-        if answer in ("yes", "y"):
+    def _do_delete(self, arguments: list[str]) -> int:
+        name = self._argument_or_prompt(arguments, "file: ")
+        reply = (self._read_line(f"delete {name}? Yes/No: ") or "").strip().lower()
+        if reply in ("yes", "y"):
             return self._run_command(["rm", "--", name])
-        if answer in ("no", "n"):
+        if reply in ("no", "n"):
             output.emit(f"{name} was not deleted")
             return exit_codes.OK
-        raise InvalidRequest(f"DELF expects Yes or No on the next line, not {answer!r}; {name} was not deleted")
+        raise InvalidRequest(f"DELF expects Yes or No on the next line, not {reply!r}; {name} was not deleted")
 
-    def _help(self, arguments: list[str]) -> int:
+    def _do_help(self, arguments: list[str]) -> int:
         output.emit(*HELP.splitlines(), " ".join(self._commands))
         return exit_codes.OK
 
     @property
-    def words(self) -> list[str]:
-        return sorted({*self._words, *self._commands, "quit"})
+    def command_names(self) -> list[str]:
+        return sorted({*self._builtins, *self._commands, "quit"})
 
-    def connect(self) -> None:
+    def select_endpoints(self) -> None:
         """Use this session's endpoints for requests made outside a command, such as for completion."""
-        connection.choose(self._endpoints)
+        connection.set_endpoints(self._endpoints)
 
 
-def _split(line: str) -> list[str]:
+def _split_words(line: str) -> list[str]:
     """Split a line as a Unix shell does, except that on Windows a backslash is not an escape. Raises ValueError."""
     words = shlex.shlex(line, posix=True)
     words.whitespace_split = True
@@ -161,12 +163,12 @@ def _split(line: str) -> list[str]:
     return list(words)
 
 
-def ask_pipe(prompt: str) -> str | None:
+def read_piped_line(prompt: str) -> str | None:
     line = sys.stdin.readline()
     return line.rstrip("\r\n") if line else None
 
 
-def ask_terminal(prompt: str) -> str | None:
+def read_terminal_line(prompt: str) -> str | None:
     """Read a line from the terminal. Ctrl-C discards the line; Ctrl-D returns None, which ends the session."""
     while True:
         try:
@@ -181,14 +183,14 @@ def ask_terminal(prompt: str) -> str | None:
 def run_shell(run: Runner, commands: Collection[str], endpoints: list[str], options: Sequence[str]) -> int:
     """Run a session on standard input, and return its exit code."""
     if not sys.stdin.isatty():
-        text_files.recode(sys.stdin)
-        return Shell(run, ask_pipe, commands, endpoints, options).loop("")
-    shell = Shell(run, ask_terminal, commands, endpoints, options)
+        text_files.set_detected_encoding(sys.stdin)
+        return Shell(run, read_piped_line, commands, endpoints, options).run_session("")
+    shell = Shell(run, read_terminal_line, commands, endpoints, options)
     if sys.platform == "win32":
         output.say("HELP lists the commands, QUIT exits.")
         return shell.loop(PROMPT)
     from raftfs_cli import prompt  # importing readline immediately writes to some terminals
 
     output.say("HELP lists the commands, QUIT exits, and TAB completes names.")
-    with prompt.editing(shell.words, shell.connect):
-        return shell.loop(PROMPT)
+    with prompt.line_editing(shell.command_names, shell.select_endpoints):
+        return shell.run_session(PROMPT)

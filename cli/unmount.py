@@ -9,12 +9,12 @@ from typing import Final
 
 from raftfs_cli.terminal import exit_codes
 
-_WAITS_S: Final = 10.0
+_EXIT_TIMEOUT_S: Final = 10.0
 
 
 def run(words: list[str]) -> int:
     """Run ``umount`` with these arguments and return its exit code, or 1 if a file was not saved."""
-    from raftfs.mount.content.unsaved_files import default_folder, unsaved_in, wait_for_end
+    from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved, wait_for_mount_exit
 
     if "-t" in words:  # the file system type, which is always fuse.raftfs
         at = words.index("-t")
@@ -22,9 +22,9 @@ def run(words: list[str]) -> int:
     done = subprocess.run(["umount", "--internal-only", *words], check=False)
     if done.returncode:
         return done.returncode
-    folder, mount = default_folder(), Path(words[0]).absolute()
-    has_ended = wait_for_end(folder, mount, _WAITS_S)
-    unsaved = [one.describe() for one in unsaved_in(folder) if one.mount == str(mount)]
+    directory, mount = default_unsaved_directory(), Path(words[0]).absolute()
+    has_ended = wait_for_mount_exit(directory, mount, _EXIT_TIMEOUT_S)
+    unsaved = [one.describe() for one in list_unsaved(directory) if one.mount == str(mount)]
     if not has_ended:
         unsaved.append(f"{mount} still has unsaved files; see `raftfs mount --status`")
     for line in unsaved:

@@ -81,7 +81,7 @@ if TYPE_CHECKING:
 
 __version__ = "0.2.0"
 
-_NAMES = {
+_PUBLIC_NAMES_BY_MODULE = {
     "raftfs.client": """
         AsyncClient AsyncReader AsyncTextReader AsyncTextWriter AsyncWriter BothSummary Client Held HeldLease
         Options Progress Slice SyncSummary Transaction TreeSummary WritableFile WritableTextFile connect
@@ -101,17 +101,17 @@ _NAMES = {
     "raftfs.models.transactions": "OperationResult TransactionResult",
 }
 
-_HOMES = {name: module for module, names in _NAMES.items() for name in names.split()}
-__all__ = [*_HOMES, "errors"]
+_MODULE_BY_NAME = {name: module for module, names in _PUBLIC_NAMES_BY_MODULE.items() for name in names.split()}
+__all__ = [*_MODULE_BY_NAME, "errors"]
 
 sys.meta_path.insert(0, AliasFinder())
 
 
 def __getattr__(name: str) -> Any:
-    if name not in _HOMES:
+    if name not in _MODULE_BY_NAME:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     try:
-        return getattr(import_module(_HOMES[name]), name)
+        return getattr(import_module(_MODULE_BY_NAME[name]), name)
     except ImportError as error:
         if sys.platform != "win32":
             raise
@@ -121,4 +121,4 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    return sorted({*globals(), *_HOMES})
+    return sorted({*globals(), *_MODULE_BY_NAME})

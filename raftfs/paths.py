@@ -18,12 +18,12 @@ StorePath: TypeAlias = str | PurePosixPath
 """A path in the store, as callers may pass it."""
 
 ROOT = "/"
-_USUAL: Final = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
+_SIMPLE_PATH: Final = re.compile(r"(?:/[A-Za-z0-9_-][A-Za-z0-9._-]*)+")
 
 
-def is_usual(path: str, bytes_max: int = COMPONENT_BYTES_MAX) -> bool:
+def is_simple(path: str, bytes_max: int = COMPONENT_BYTES_MAX) -> bool:
     """Return True if ``path`` is normalized, short and needs no URL escaping. This quick check covers most paths."""
-    return len(path) <= bytes_max and _USUAL.fullmatch(path) is not None
+    return len(path) <= bytes_max and _SIMPLE_PATH.fullmatch(path) is not None
 
 
 def normalize(
@@ -34,7 +34,7 @@ def normalize(
     Raise InvalidPath for an empty component, ``.`` or ``..``, a NUL character, invalid UTF-8, or an excessive length.
     """
     path = str(path) if isinstance(path, PurePosixPath) else path
-    if isinstance(path, str) and is_usual(path, min(path_bytes_max, component_bytes_max)):
+    if isinstance(path, str) and is_simple(path, min(path_bytes_max, component_bytes_max)):
         return path
     try:
         size = len(path.encode("utf-8"))
@@ -83,7 +83,7 @@ def join(parent: str, name: str) -> str:
     return f"/{name}" if parent == ROOT else f"{parent}/{name}"
 
 
-def below(path: str, ancestor: str) -> str:
+def relative_to(path: str, ancestor: str) -> str:
     """Return a normalized path relative to its ``ancestor``: ``/a/b/c`` relative to ``/a`` is ``b/c``."""
     return path.removeprefix(ancestor).lstrip("/")
 
@@ -93,18 +93,20 @@ def is_inside(path: str, ancestor: str) -> bool:
     return path == ancestor or ancestor == ROOT or path.startswith(ancestor + "/")
 
 
-def above(path: str) -> Iterator[str]:
+def ancestors(path: str) -> Iterator[str]:
     """Yield the ancestor directories of a normalized path, from its parent up to the root."""
     while path != ROOT:
         path = split(path)[0]
         yield path
 
 
-def with_note(path: str, note: str) -> str:
+def with_name_suffix(path: str, suffix: str) -> str:
     """Return the path for a conflicting copy of a file: ``report (suffix).txt``. Truncate a name that gets too long."""
-    folder, slash, name = path.rpartition("/")
-    stem, dot, ending = name.rpartition(".")
-    rest = f" ({note}){dot}{ending}"
+    directory, slash, name = path.rpartition("/")
+    stem, dot, extension = name.rpartition(".")
+    rest = f" ({suffix}){dot}{extension}"
     if not stem or len(rest.encode()) >= COMPONENT_BYTES_MAX:
-        stem, rest = name, f" ({note})"
-    return f"{folder}{slash}{stem.encode()[: COMPONENT_BYTES_MAX - len(rest.encode())].decode('utf-8', 'ignore')}{rest}"
+        stem, rest = name, f" ({suffix})"
+    return (
+        f"{directory}{slash}{stem.encode()[: COMPONENT_BYTES_MAX - len(rest.encode())].decode('utf-8', 'ignore')}{rest}"
+    )

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_KINDS: Final = {
+_TYPE_DESCRIPTIONS: Final = {
     "int": "an integer", "float": "a number", "str": "a string", "bool": "a boolean", "array": "a list",
     "object": "an object",
 }  # fmt: skip
@@ -16,17 +16,19 @@ def plural(count: int, noun: str, nouns: str | None = None) -> str:
     return f"{count} {noun if count == 1 else nouns or noun + 's'}"
 
 
-def decoding_problem(error: BaseException) -> str:
+def describe_decode_error(error: BaseException) -> str:
     """Describe a msgspec error in plain English instead of its notation ("Expected `int`, got `str` - at `$.x`")."""
     text, _, path = str(error).partition(" - at `")
-    where = path.rstrip("`").rpartition("$")[2].lstrip(".")
-    subject = f"the field {where}" if where else "the content"
+    field = path.rstrip("`").rpartition("$")[2].lstrip(".")
+    subject = f"the field {field}" if field else "the content"
     if found := re.fullmatch(r"Expected `(.+)`, got `(.+)`", text):
-        wanted, given = (" or ".join(_KINDS.get(kind, kind) for kind in side.split(" | ")) for side in found.groups())
-        return f"{subject} must be {wanted}, but is {given}"
+        expected, actual = (
+            " or ".join(_TYPE_DESCRIPTIONS.get(kind, kind) for kind in side.split(" | ")) for side in found.groups()
+        )
+        return f"{subject} must be {expected}, but is {actual}"
     if found := re.fullmatch(r"Object (missing required|contains unknown) field `(.*)`", text):
         state = "missing" if found[1] == "missing required" else "unknown"
-        return f"the field {f'{where}.' if where else ''}{found[2]} is {state}"
+        return f"the field {f'{field}.' if field else ''}{found[2]} is {state}"
     if "truncated" in text:
         return "the content is incomplete"
     if text.startswith("JSON is malformed"):

@@ -41,12 +41,12 @@ COMPLETIONS: Final = {
 def build(tree: Path) -> Path:
     """Build the package in the empty directory ``tree``, and return the path of the .deb file."""
     home = tree / "usr/lib/raftfs"
-    _install(home, tree)
+    _install_venv(home, tree)
     (tree / "usr/bin").mkdir()
     (tree / "usr/bin/raftfs").symlink_to("../lib/raftfs/bin/raftfs")
     (tree / "usr/lib/systemd/system").mkdir(parents=True)
     for service in SERVICES:
-        (tree / f"usr/lib/systemd/system/raftfs-{service}.service").write_text(unit(service))
+        (tree / f"usr/lib/systemd/system/raftfs-{service}.service").write_text(render_unit(service))
     (tree / "etc/raftfs").mkdir(parents=True)
     documents = tree / "usr/share/doc/raftfs"
     shutil.copytree(ROOT / "deploy/example-3", documents / "examples")
@@ -73,7 +73,7 @@ def build(tree: Path) -> Path:
     return package
 
 
-def _install(home: Path, tree: Path) -> None:
+def _install_venv(home: Path, tree: Path) -> None:
     """Create the virtual environment, and remove all references to the build directory from it."""
     _run(PYTHON, "-m", "venv", "--without-pip", str(home))
     pip = [sys.executable, "-m", "pip", "-qq", "--disable-pip-version-check", "--python", str(home / "bin/python3")]
@@ -94,7 +94,7 @@ def write_help(tree: Path) -> None:
     files = {
         "usr/share/doc/raftfs/changelog.gz": changelog((ROOT / "CHANGELOG.md").read_text(encoding="utf-8"), built),
         "usr/share/man/man1/raftfs.1.gz": _run(sys.executable, str(ROOT / "scripts/manpage.py")),
-        **{name: _completion(shell) for shell, name in COMPLETIONS.items()},
+        **{name: _completion_script(shell) for shell, name in COMPLETIONS.items()},
     }
     for name, text in files.items():
         (tree / name).parent.mkdir(parents=True, exist_ok=True)
@@ -112,12 +112,12 @@ def changelog(markdown: str, built: datetime) -> str:
         version = heading.split()[0] if heading[0].isdigit() else raftfs.__version__  # "Unreleased"
         day = re.search(r"\d{4}-\d\d-\d\d", heading + body.strip().partition("\n\n")[0])
         date = format_datetime(datetime.fromisoformat(day[0]).replace(tzinfo=UTC) if day else built)
-        changes = "\n\n".join(map(_changes, body.strip().split("\n\n")))
+        changes = "\n\n".join(map(_format_changes, body.strip().split("\n\n")))
         entries.append(f"raftfs ({version}) unstable; urgency=medium\n\n{changes}\n\n -- {maintainer}  {date}\n")
     return "\n".join(entries)
 
 
-def _changes(block: str) -> str:
+def _format_changes(block: str) -> str:
     """Return a Markdown heading, paragraph or list as indented plain text."""
     plain = re.sub(r"\[([^\]]+)\]\([^)]+\)", r"\1", block)
     if heading := re.fullmatch(r"#+ (.+)|\*\*([^*]+)\*\*", plain):
@@ -129,7 +129,7 @@ def _changes(block: str) -> str:
     return "\n".join(wrapper.fill(" ".join(item.split())) for item in items if item)
 
 
-def _completion(shell: str) -> str:
+def _completion_script(shell: str) -> str:
     """Return the script that ``raftfs --install-completion`` installs for this shell."""
     script = _run("env", f"_RAFTFS_COMPLETE=source_{shell}", str(Path(sys.executable).with_name("raftfs")))
     script = script.lstrip()  # zsh ignores the file unless #compdef is its first line
@@ -137,7 +137,7 @@ def _completion(shell: str) -> str:
     return f'{script}_raftfs_completion "$@"\n' if shell == "zsh" else script
 
 
-def unit(service: str) -> str:
+def render_unit(service: str) -> str:
     """Return a service's systemd unit, as the role renders it when the configuration file names the certificates."""
     environment = jinja2.Environment(
         loader=jinja2.FileSystemLoader(ROLE / "templates"),

@@ -17,61 +17,61 @@ import shutil
 import subprocess
 import sys
 
-OLDEST = (3, 11)
+PYTHON_MIN = (3, 11)
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
-NAME = os.environ.get("RAFTFS_VENV", ".venv")
-FOLDER = os.path.join(ROOT, NAME)
-STAMP = os.path.join(FOLDER, "made-from")
-AXE = "axe-core@4.14.1"  # used only by the accessibility tests of the dashboard
-AWS = "awscli>=1.46,<2"  # its docutils requirement conflicts with Sphinx, but only its help uses it
+VENV_NAME = os.environ.get("RAFTFS_VENV", ".venv")
+VENV_PATH = os.path.join(ROOT, VENV_NAME)
+STAMP_PATH = os.path.join(VENV_PATH, "made-from")
+AXE_PACKAGE = "axe-core@4.14.1"  # used only by the accessibility tests of the dashboard
+AWS_CLI_PACKAGE = "awscli>=1.46,<2"  # its docutils requirement conflicts with Sphinx, but only its help uses it
 
 
 def main():
     _check_interpreter()
-    _make()
+    _create_or_update()
     # Otherwise, with PYTHONDONTWRITEBYTECODE set, every start of a command or node would compile all its imports.
-    _run(os.path.join(FOLDER, "bin", "python"), "-m", "compileall", "-q", "raftfs", "cli")
+    _run(os.path.join(VENV_PATH, "bin", "python"), "-m", "compileall", "-q", "raftfs", "cli")
 
 
-def _make():
-    base = _made_from()
-    found = _read(STAMP).splitlines()
+def _create_or_update():
+    base = _stamp_lines()
+    found = _read_or_empty(STAMP_PATH).splitlines()
     groups = found[len(base) :] if found[: len(base)] == base else None
-    wanted = [group for group in sys.argv[1:] if group not in (groups or [])]
-    if groups is not None and not wanted:
+    missing = [group for group in sys.argv[1:] if group not in (groups or [])]
+    if groups is not None and not missing:
         return
     if groups is None:
-        _say("making " + NAME + " (the first time this takes about a quarter of a minute)")
-        shutil.rmtree(FOLDER, ignore_errors=True)
-        _run(sys.executable, "-m", "venv", FOLDER)
+        _print_status("making " + VENV_NAME + " (the first time this takes about a quarter of a minute)")
+        shutil.rmtree(VENV_PATH, ignore_errors=True)
+        _run(sys.executable, "-m", "venv", VENV_PATH)
     else:
-        _say("adding to " + NAME + " what it takes to " + ", ".join(wanted))
-    _install([part for group in wanted for part in ("--group", group)])
-    if "test" in wanted:
-        _run(os.path.join(FOLDER, "bin", "python"), "-m", "pip", "install", "-qq", "--no-deps", AWS)
+        _print_status("adding to " + VENV_NAME + " what it takes to " + ", ".join(missing))
+    _install([part for group in missing for part in ("--group", group)])
+    if "test" in missing:
+        _run(os.path.join(VENV_PATH, "bin", "python"), "-m", "pip", "install", "-qq", "--no-deps", AWS_CLI_PACKAGE)
         if shutil.which("npm"):  # without npm, the test that needs axe-core is skipped with a message
-            npm = ["npm", "install", "--silent", "--no-save", "--ignore-scripts", "--prefix", FOLDER, AXE]
+            npm = ["npm", "install", "--silent", "--no-save", "--ignore-scripts", "--prefix", VENV_PATH, AXE_PACKAGE]
             subprocess.call(npm, stdout=subprocess.DEVNULL)
-    with open(STAMP, "w") as file:
-        file.write("\n".join(base + (groups or []) + wanted))
+    with open(STAMP_PATH, "w") as file:
+        file.write("\n".join(base + (groups or []) + missing))
 
 
 def _check_interpreter():
     found = f"{sys.executable} is Python {sys.version_info[0]}.{sys.version_info[1]}"
-    oldest = ".".join(map(str, OLDEST))
-    if sys.version_info < OLDEST:
+    oldest = ".".join(map(str, PYTHON_MIN))
+    if sys.version_info < PYTHON_MIN:
         _fail(f"{found}; raftfs needs {oldest} or newer. Name another one: make PYTHON=python{oldest} ...")
     if not all(importlib.util.find_spec(module) for module in ("venv", "ensurepip")):
         _fail(f"{found} and cannot make virtual environments. On Debian and Ubuntu: apt install python3-venv")
 
 
-def _made_from():
+def _stamp_lines():
     with open(os.path.join(ROOT, "pyproject.toml"), "rb") as file:
         project = hashlib.sha256(file.read()).hexdigest()
-    return [FOLDER, os.path.realpath(sys.executable) + " " + sys.version.replace("\n", " "), project]
+    return [VENV_PATH, os.path.realpath(sys.executable) + " " + sys.version.replace("\n", " "), project]
 
 
-def _read(path):
+def _read_or_empty(path):
     try:
         with open(path) as file:
             return file.read()
@@ -82,17 +82,17 @@ def _read(path):
 def _install(groups):
     """Install with uv, which takes a quarter of pip's time. Fall back to pip if uv is unavailable, or if the package
     index is configured only for pip."""
-    python = os.path.join(FOLDER, "bin", "python")
+    python = os.path.join(VENV_PATH, "bin", "python")
     # --quiet twice shows only errors, not pip's warnings about package indexes and versions.
     pip = [python, "-m", "pip", "install", "--quiet", "--quiet", "--disable-pip-version-check"]
-    what = ["--editable", ".", *groups]
+    targets = ["--editable", ".", *groups]
     uv = [python, "-m", "uv", "pip", "install", "--quiet", "--compile-bytecode", "--python", python]
-    with open(os.devnull, "w") as nowhere:
-        if all(subprocess.call(one, cwd=ROOT, stderr=nowhere) == 0 for one in ([*pip, "uv"], [*uv, *what])):
+    with open(os.devnull, "w") as devnull:
+        if all(subprocess.call(one, cwd=ROOT, stderr=devnull) == 0 for one in ([*pip, "uv"], [*uv, *targets])):
             return
     if groups:
         _run(*pip, "--upgrade", "pip>=25.1")  # older versions do not support --group
-    _run(*pip, *what)
+    _run(*pip, *targets)
 
 
 def _run(*command):
@@ -101,7 +101,7 @@ def _run(*command):
         _fail(f"failed with exit code {code}: {' '.join(command)}")
 
 
-def _say(message):
+def _print_status(message):
     sys.stdout.write(f"raftfs: {message}\n")
     sys.stdout.flush()
 

@@ -18,7 +18,7 @@ from raftfs_cli.terminal import help_text
 _ESCAPES = {"\\": r"\e", "-": r"\-", "'": r"\(aq", "`": r"\(ga", '"': r"\(dq", "~": r"\(ti", "^": r"\(ha"}
 
 
-def page() -> str:
+def render_page() -> str:
     """Return the manual page, with a subsection for every command."""
     program = typer.main.get_command(app)
     lines = [
@@ -29,56 +29,56 @@ def page() -> str:
         ".SH NAME",
         r"raftfs \- replicated, strongly consistent file store",
         ".SH SYNOPSIS",
-        _text(f"`raftfs` {' '.join(help_text.usage(program))}"),
+        _roff_line(f"`raftfs` {' '.join(help_text.usage_words(program))}"),
         ".SH DESCRIPTION",
-        *_paragraphs(inspect.cleandoc(program.help or "")),
-        *_paragraphs(program.epilog or ""),
+        *_render_paragraphs(inspect.cleandoc(program.help or "")),
+        *_render_paragraphs(program.epilog or ""),
         ".SH OPTIONS",
-        *_parameters(program, hidden=""),
+        *_render_parameters(program, hidden=""),
         ".SH COMMANDS",
-        *_commands(program, "raftfs"),
+        *_render_commands(program, "raftfs"),
         ".SH FILES",
         ".TP",
-        _text("`/etc/raftfs/node.toml`, `/etc/raftfs/frontend.toml`"),
-        _text("Configuration of the services raftfs-node and raftfs-frontend."),
+        _roff_line("`/etc/raftfs/node.toml`, `/etc/raftfs/frontend.toml`"),
+        _roff_line("Configuration of the services raftfs-node and raftfs-frontend."),
         ".TP",
-        _text("`/usr/share/doc/raftfs/examples`"),
+        _roff_line("`/usr/share/doc/raftfs/examples`"),
         "Example configuration files for a cluster of three nodes.",
     ]
     return "\n".join(lines) + "\n"
 
 
-def _commands(group: Any, above: str) -> Iterator[str]:
+def _render_commands(group: Any, parent_name: str) -> Iterator[str]:
     """Yield a subsection for each command. The connection options are listed only once, under OPTIONS."""
     for word, command in getattr(group, "commands", {}).items():
         if command.hidden:
             continue
-        name = f"{above} {word}"
+        name = f"{parent_name} {word}"
         yield f".SS {_escape(name)}"
-        yield _text(f"`{name}` {' '.join(help_text.usage(command))}")
-        yield from _paragraphs(inspect.cleandoc(command.help or ""))
-        yield from _parameters(command, hidden=connection.GROUP)
-        yield from _paragraphs(command.epilog or "")
-        yield from _commands(command, name)
+        yield _roff_line(f"`{name}` {' '.join(help_text.usage_words(command))}")
+        yield from _render_paragraphs(inspect.cleandoc(command.help or ""))
+        yield from _render_parameters(command, hidden=connection.HEADING)
+        yield from _render_paragraphs(command.epilog or "")
+        yield from _render_commands(command, name)
 
 
-def _parameters(command: Any, *, hidden: str) -> Iterator[str]:
-    for part in help_text.parts(command):
-        if part.meaning and part.heading != hidden:
-            yield from (".TP", _text(f"`{part.name}`"), _text(part.meaning))
+def _render_parameters(command: Any, *, hidden: str) -> Iterator[str]:
+    for part in help_text.param_rows(command):
+        if part.help and part.heading != hidden:
+            yield from (".TP", _roff_line(f"`{part.name}`"), _roff_line(part.help))
 
 
-def _paragraphs(text: str) -> Iterator[str]:
+def _render_paragraphs(text: str) -> Iterator[str]:
     """Yield filled paragraphs. Indented ones are examples or tables, and keep their line breaks."""
     for paragraph in filter(None, text.split("\n\n")):
         yield ".PP"
         if paragraph.startswith("    "):
             yield from (".EX", *(r"\&" + _escape(line) for line in paragraph.splitlines()), ".EE")
         else:
-            yield _text(paragraph)
+            yield _roff_line(paragraph)
 
 
-def _text(text: str) -> str:
+def _roff_line(text: str) -> str:
     """Return one line of roff, with text in backticks set in bold."""
     pieces = re.split(r"`+([^`]+)`+", " ".join(text.split()))
     return r"\&" + "".join(rf"\fB{_escape(each)}\fR" if i % 2 else _escape(each) for i, each in enumerate(pieces))
@@ -90,4 +90,4 @@ def _escape(text: str) -> str:
 
 
 if __name__ == "__main__":
-    sys.stdout.write(page())
+    sys.stdout.write(render_page())

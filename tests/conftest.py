@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 from hypothesis import settings
 
-HERE = Path(__file__).parent
-CLUSTER_FOLDERS = tuple(HERE / name for name in ("dashboard", "fsspec", "mount"))
-CLUSTER_FOLDERS += tuple(
-    HERE / "system" / name for name in ("corruption", "faults", "install", "operations", "upgrades")
+TESTS_ROOT = Path(__file__).parent
+CLUSTER_TEST_DIRS = tuple(TESTS_ROOT / name for name in ("dashboard", "fsspec", "mount"))
+CLUSTER_TEST_DIRS += tuple(
+    TESTS_ROOT / "system" / name for name in ("corruption", "faults", "install", "operations", "upgrades")
 )
 
 # Use the same examples in every run: a new example could expose an old bug while an unrelated change is being tested.
@@ -36,7 +36,7 @@ def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=lambda item: item.path.name != "system/smoke/test_end_to_end.py")  # the slowest test starts first
+    items.sort(key=lambda item: item.path.name != "test_end_to_end.py")  # the slowest test starts first
     for item in items:
-        if any(folder in item.path.parents for folder in CLUSTER_FOLDERS):
+        if any(folder in item.path.parents for folder in CLUSTER_TEST_DIRS):
             item.add_marker(pytest.mark.cluster)

@@ -5,17 +5,17 @@ from __future__ import annotations
 import re
 from typing import Final
 
-_BYTES: Final = {"": 1, "K": 1024, "M": 1024**2, "G": 1024**3, "T": 1024**4}
-_SECONDS: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
+_BYTES_BY_UNIT: Final = {"": 1, "K": 1024, "M": 1024**2, "G": 1024**3, "T": 1024**4}
+_SECONDS_BY_UNIT: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400, "w": 7 * 86_400}
 
 
-def read_bytes(text: str) -> int | None:
+def parse_size(text: str) -> int | None:
     """Parse a size such as ``1M`` into bytes (1048576). Return None if it is invalid."""
     found = re.fullmatch(r"([0-9]{1,15})([KMGT]?)", text)
-    return None if found is None else int(found[1]) * _BYTES[found[2]]
+    return None if found is None else int(found[1]) * _BYTES_BY_UNIT[found[2]]
 
 
-def read_seconds(text: str, unit: str = "") -> int | None:
+def parse_duration(text: str, unit: str = "") -> int | None:
     """Parse a duration such as ``12h`` into seconds, or return None. A bare number requires a default ``unit``."""
     found = re.fullmatch(r"([0-9]{1,9})([smhdw]?)", text)
-    return None if found is None or not (found[2] or unit) else int(found[1]) * _SECONDS[found[2] or unit]
+    return None if found is None or not (found[2] or unit) else int(found[1]) * _SECONDS_BY_UNIT[found[2] or unit]

@@ -9,24 +9,24 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs.errors import RaftfsError
 from raftfs_cli.arguments import connection
-from raftfs_cli.terminal.file_names import IN_STORE
+from raftfs_cli.terminal.file_names import URI_PREFIX
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
-_NAMES_MAX: Final = 200  # more than a user would read
-_WAIT_S: Final = 2.0  # short, because the user is waiting after a key press
-_UNSAFE: Final = re.compile(r"[^\w%+,./-]")
+_MATCHES_MAX: Final = 200  # more than a user would read
+_TIMEOUT_S: Final = 2.0  # short, because the user is waiting after a key press
+_NEEDS_QUOTING: Final = re.compile(r"[^\w%+,./-]")
 
-_is_named = False  # True if ``raftfs:`` precedes the word being completed
+_has_store_prefix = False  # True if ``raftfs:`` precedes the word being completed
 
 
-def remote_paths(incomplete: str) -> list[str]:
+def complete_remote(incomplete: str) -> list[str]:
     """Return the store paths with this prefix, or none if no server responds. Directories end with a slash."""
-    if incomplete.startswith(IN_STORE):
-        return [IN_STORE + path for path in remote_paths(incomplete.removeprefix(IN_STORE))]
+    if incomplete.startswith(URI_PREFIX):
+        return [URI_PREFIX + path for path in complete_remote(incomplete.removeprefix(URI_PREFIX))]
 
-    async def look(client: AsyncClient) -> list[str]:
+    async def list_completions(client: AsyncClient) -> list[str]:
         found = await _list_matches(client, incomplete)
         if len(found) == 1 and found[0].endswith("/"):
             # Offering the directory's entries as well stops the shell from appending a space.
@@ -34,34 +34,34 @@ def remote_paths(incomplete: str) -> list[str]:
         return found
 
     try:
-        return connection.run(look, talks=False)
+        return connection.run(list_completions, show_hint=False)
     except (RaftfsError, OSError):
         return []
 
 
-def paths_of_both(incomplete: str) -> list[str]:
+def complete_either(incomplete: str) -> list[str]:
     """Complete a store path if the text starts with ``raftfs:``, otherwise a local path."""
-    return (remote_paths if _is_named or incomplete.startswith(IN_STORE) else local_paths)(incomplete)
+    return (complete_remote if _has_store_prefix or incomplete.startswith(URI_PREFIX) else complete_local)(incomplete)
 
 
-def join_words() -> None:
+def fix_bash_word_split() -> None:
     """Pass only ``/a`` of ``raftfs:/a`` to typer: bash splits the word at the colon and replaces only the last part."""
-    global _is_named
+    global _has_store_prefix
     words, number = os.environ["COMP_WORDS"].split("\n"), int(os.environ["COMP_CWORD"])
-    if number > 2 and f"{words[number - 2]}{words[number - 1]}" == IN_STORE:
+    if number > 2 and f"{words[number - 2]}{words[number - 1]}" == URI_PREFIX:
         del words[number - 2 : number]
         os.environ |= {"COMP_WORDS": "\n".join(words), "COMP_CWORD": str(number - 2)}
-        _is_named = True
+        _has_store_prefix = True
 
 
-def local_paths(incomplete: str) -> list[str]:
-    found = sorted(glob.iglob(f"{glob.escape(incomplete)}*"))[:_NAMES_MAX]
-    return [f"{name}/" if os.path.isdir(name) else name for name in found if not _UNSAFE.search(name)]
+def complete_local(incomplete: str) -> list[str]:
+    found = sorted(glob.iglob(f"{glob.escape(incomplete)}*"))[:_MATCHES_MAX]
+    return [f"{name}/" if os.path.isdir(name) else name for name in found if not _NEEDS_QUOTING.search(name)]
 
 
-async def _list_matches(client: AsyncClient, begun: str) -> list[str]:
-    folder, slash, start = begun.rpartition("/")
-    page = await client.list_page(folder or "/", glob=f"{glob.escape(start)}*", limit=_NAMES_MAX, timeout=_WAIT_S)
-    names = [f"{folder}{slash}{entry.name}{'/' if entry.type == 'directory' else ''}" for entry in page.entries]
+async def _list_matches(client: AsyncClient, prefix: str) -> list[str]:
+    parent, slash, start = prefix.rpartition("/")
+    page = await client.list_page(parent or "/", glob=f"{glob.escape(start)}*", limit=_MATCHES_MAX, timeout=_TIMEOUT_S)
+    names = [f"{parent}{slash}{entry.name}{'/' if entry.type == 'directory' else ''}" for entry in page.entries]
     # Shells quote completions in different ways, so omit names that need quoting.
-    return [name for name in names if not _UNSAFE.search(name)]
+    return [name for name in names if not _NEEDS_QUOTING.search(name)]

@@ -17,49 +17,49 @@ import typer
 
 from raftfs.client import environment
 from raftfs_cli.arguments import revisions
-from raftfs_cli.process.startup import importing_client
-from raftfs_cli.terminal.output import START_ONE, Json, json_wanted, say
+from raftfs_cli.process.startup import fast_client_imports
+from raftfs_cli.terminal.output import DEV_UP_HINT, Json, is_json_mode, say
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
 T = TypeVar("T")
-Level = Literal["linearizable", "bounded", "stale"]
+ConsistencyLevel = Literal["linearizable", "bounded", "stale"]
 
-GROUP: Final = "Connection"
+HEADING: Final = "Connection"
 
 
-_FRESHNESS: Final = ("consistency", "max_staleness", "revision", "at")
-_chosen: dict[str, Any] = {}
+_READ_OPTIONS: Final = ("consistency", "max_staleness", "revision", "at")
+_values: dict[str, Any] = {}
 """The values of the shared options on the current command line, by option name."""
 
 
-def forget() -> None:
-    _chosen.clear()
+def reset_options() -> None:
+    _values.clear()
 
 
-def choose(endpoints: list[str]) -> None:
+def set_endpoints(endpoints: list[str]) -> None:
     """Use these endpoints from now on. An empty list selects those from the environment, or the default."""
-    _chosen["endpoint"] = endpoints
+    _values["endpoint"] = endpoints
 
 
-def _keep_option(context: typer.Context, option: typer.CallbackParam, value: Any) -> Any:
+def _record_option(context: typer.Context, option: typer.CallbackParam, value: Any) -> Any:
     """Record an option given on the command line. The last occurrence wins, before or after the command name."""
     source = context.get_parameter_source(str(option.name))
     if source is not None and source.name == "COMMANDLINE":
-        _chosen[str(option.name)] = value
+        _values[str(option.name)] = value
     return value
 
 
 def _option(*names: str, help: str, metavar: str | None = None, group: str | None = None) -> Any:
-    return typer.Option(*names, metavar=metavar, callback=_keep_option, help=help, rich_help_panel=group)
+    return typer.Option(*names, metavar=metavar, callback=_record_option, help=help, rich_help_panel=group)
 
 
-def _connecting(
+def _connection_options(
     endpoint: Annotated[
         list[str] | None,
         _option(
-            "--endpoint", "-e", metavar="URL", group=GROUP,
+            "--endpoint", "-e", metavar="URL", group=HEADING,
             help="URL of a frontend or of any node; repeatable. "
             "Default: RAFTFS_ENDPOINTS (comma-separated), or http://127.0.0.1:7400.",
         ),
@@ -67,7 +67,7 @@ def _connecting(
     token: Annotated[
         str | None,
         _option(
-            "--token", metavar="TOKEN", group=GROUP,
+            "--token", metavar="TOKEN", group=HEADING,
             help="Access token, or @FILE to read it from a file. Prefer @FILE, because other local users can see "
             "command-line arguments. Default: RAFTFS_TOKEN.",
         ),
@@ -75,31 +75,31 @@ def _connecting(
     ca: Annotated[
         str | None,
         _option(
-            "--ca", metavar="FILE", group=GROUP,
+            "--ca", metavar="FILE", group=HEADING,
             help="CA certificate (PEM) for verifying HTTPS servers. Default: RAFTFS_CA, or the system's trusted CAs.",
         ),
     ] = None,
     cert: Annotated[
         str | None,
         _option(
-            "--cert", metavar="FILE", group=GROUP,
+            "--cert", metavar="FILE", group=HEADING,
             help="Client certificate (PEM). Needed if the server requires mutual TLS. Default: RAFTFS_CERT.",
         ),
     ] = None,
     key: Annotated[
         str | None,
         _option(
-            "--key", metavar="FILE", group=GROUP,
+            "--key", metavar="FILE", group=HEADING,
             help="Private key (PEM), if it is not in the --cert file. Default: RAFTFS_KEY.",
         ),
     ] = None,
     timeout: Annotated[
-        float | None, _option("--timeout", metavar="SECONDS", group=GROUP, help="Timeout, with retries (default 30).")
+        float | None, _option("--timeout", metavar="SECONDS", group=HEADING, help="Timeout, with retries (default 30).")
     ] = None,
     direct: Annotated[
         bool,
         _option(
-            "--direct/--no-direct", group=GROUP,
+            "--direct/--no-direct", group=HEADING,
             help="Bypass the frontend when possible. Large transfers and frequent requests then go directly to the "
             "nodes, if those are reachable.",
         ),
@@ -107,12 +107,12 @@ def _connecting(
 ) -> None: ...  # fmt: skip
 
 
-def _printing(json: Json = False) -> None: ...
+def _json_option(json: Json = False) -> None: ...
 
 
-def _reading(
+def _read_options(
     consistency: Annotated[
-        Level,
+        ConsistencyLevel,
         _option(
             "--consistency", metavar="LEVEL",
             help="Read consistency: linearizable (sees all completed writes), bounded (at most --max-staleness old) "
@@ -127,39 +127,39 @@ def _reading(
     ] = None,
     at: Annotated[
         str | None,
-        _option("--at", metavar="TIME", help=f"Read the files as of {revisions.AT_VALUES}."),
+        _option("--at", metavar="TIME", help=f"Read the files as of {revisions.AT_HELP}."),
     ] = None,
 ) -> None: ...  # fmt: skip
 
 
-def asking(command: Callable[..., None]) -> Callable[..., None]:
+def with_client_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add --json and the connection options to a command."""
-    return _with_options(command, _printing, _connecting, change=_shorten)
+    return _add_options(command, _json_option, _connection_options, change=_shorten_help)
 
 
-def reading(command: Callable[..., None]) -> Callable[..., None]:
+def with_read_options(command: Callable[..., None]) -> Callable[..., None]:
     """Like ``with_client_options``, plus the consistency and revision options that ``read_options`` returns."""
-    return _with_options(command, _reading, _printing, _connecting, change=_shorten)
+    return _add_options(command, _read_options, _json_option, _connection_options, change=_shorten_help)
 
 
-def connecting(command: Callable[..., None]) -> Callable[..., None]:
+def with_connection_options(command: Callable[..., None]) -> Callable[..., None]:
     """Add the connection options with their full help text, as ``raftfs --help`` shows them."""
-    return _with_options(command, _connecting)
+    return _add_options(command, _connection_options)
 
 
-def accepting(command: Any) -> Callable[..., None]:
+def accept_options(command: Any) -> Callable[..., None]:
     """Make any command accept --json and the connection options, without listing them in its --help."""
-    return _with_options(command, _printing, _connecting, change=_hide)
+    return _add_options(command, _json_option, _connection_options, change=_hide_from_help)
 
 
-def _with_options(
+def _add_options(
     command: Callable[..., None],
     *declared: Callable[..., None],
     change: Callable[[Any], None] | None = None,
 ) -> Callable[..., None]:
     own = inspect.signature(command, eval_str=True).parameters
     offered = [one for options in declared for one in inspect.signature(options, eval_str=True).parameters.values()]
-    added = {one.name: _changed(one, change) if change else one for one in offered if one.name not in own}
+    added = {one.name: _copy_with_change(one, change) if change else one for one in offered if one.name not in own}
     if not added:
         return command
 
@@ -172,55 +172,55 @@ def _with_options(
     return run
 
 
-def _changed(parameter: inspect.Parameter, change: Callable[[Any], None]) -> inspect.Parameter:
+def _copy_with_change(parameter: inspect.Parameter, change: Callable[[Any], None]) -> inspect.Parameter:
     kind, option = get_args(parameter.annotation)
     option = copy(option)
     change(option)
     return parameter.replace(annotation=Annotated[kind, option])
 
 
-def _shorten(option: Any) -> None:
+def _shorten_help(option: Any) -> None:
     """Reduce the help of a connection option to its first sentence. ``raftfs --help`` shows the full text."""
-    if option.rich_help_panel == GROUP:
+    if option.rich_help_panel == HEADING:
         option.help = option.help.partition(". ")[0].removesuffix(".") + "."
         option.show_default = False
 
 
-def _hide(option: Any) -> None:
+def _hide_from_help(option: Any) -> None:
     option.hidden = True
 
 
-@accepting
-def group() -> None:
+@accept_options
+def group_callback() -> None:
     """Accept the options for connections between the name of a group and that of its command."""
 
 
-def freshness() -> dict[str, Any]:
+def read_options() -> dict[str, Any]:
     """Return the consistency and revision options as keyword arguments for the client's read methods."""
-    return {name: value for name, value in _chosen.items() if name in _FRESHNESS}
+    return {name: value for name, value in _values.items() if name in _READ_OPTIONS}
 
 
 def endpoints() -> list[str]:
-    return [part.strip() for value in _chosen.get("endpoint", ()) for part in value.split(",") if part.strip()]
+    return [part.strip() for value in _values.get("endpoint", ()) for part in value.split(",") if part.strip()]
 
 
-def to_repeat() -> list[str]:
+def inherited_arguments() -> list[str]:
     """Return the global options except --endpoint, as arguments that ``raftfs shell`` adds to each command."""
-    valued = {name: str(value) for name, value in _chosen.items() if name not in ("endpoint", "direct")}
+    valued = {name: str(value) for name, value in _values.items() if name not in ("endpoint", "direct")}
     words = [word for name, value in valued.items() for word in (f"--{name}", value)]
-    words += ["--json"] if json_wanted() else []
-    return [*words, "--no-direct"] if _chosen.get("direct") is False else words
+    words += ["--json"] if is_json_mode() else []
+    return [*words, "--no-direct"] if _values.get("direct") is False else words
 
 
 def options() -> dict[str, Any]:
     """Return the connection options as keyword arguments for ``AsyncClient``."""
-    chosen = {name: value for name, value in _chosen.items() if name not in ("endpoint", "timeout", *_FRESHNESS)}
-    if "timeout" in _chosen:
-        chosen["deadline_s"] = _chosen["timeout"]
+    chosen = {name: value for name, value in _values.items() if name not in ("endpoint", "timeout", *_READ_OPTIONS)}
+    if "timeout" in _values:
+        chosen["deadline_s"] = _values["timeout"]
     return {"endpoints": endpoints() or None, **chosen}
 
 
-def _lacks_local_server() -> bool:
+def _is_default_server_down() -> bool:
     """Return True if no endpoint is configured and nothing is listening at the default local address."""
     if endpoints() or os.environ.get(environment.ENDPOINTS_VARIABLE):
         return False
@@ -229,20 +229,20 @@ def _lacks_local_server() -> bool:
         return probe.connect_ex((host, int(port))) == errno.ECONNREFUSED
 
 
-def run(work: Callable[[AsyncClient], Awaitable[T]], *, talks: bool = True) -> T:
+def run(work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: bool = True) -> T:
     """Connect, run ``work`` and return its result. With ``show_hint``, tell a terminal user immediately if the default
     local server is down, because ``work`` may retry for a while."""
-    if talks and sys.stderr.isatty() and _lacks_local_server():
-        say(f"no server is listening at {environment.ENDPOINT_DEFAULT} yet; {START_ONE}")
+    if show_hint and sys.stderr.isatty() and _is_default_server_down():
+        say(f"no server is listening at {environment.ENDPOINT_DEFAULT} yet; {DEV_UP_HINT}")
 
-    with importing_client():
+    with fast_client_imports():
         from raftfs.client import AsyncClient
         from raftfs_cli.process import termination
 
     async def session() -> T:
         async with AsyncClient(**options()) as client:
-            if "at" in _chosen or "revision" in _chosen:
-                _chosen["revision"] = await revisions.resolve(client, _chosen.get("revision"), _chosen.pop("at", None))
+            if "at" in _values or "revision" in _values:
+                _values["revision"] = await revisions.resolve(client, _values.get("revision"), _values.pop("at", None))
             return await work(client)
 
     return termination.run(session())

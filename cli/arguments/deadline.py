@@ -9,26 +9,26 @@ from raftfs.errors import DeadlineExceeded
 from raftfs_cli.arguments import connection
 
 
-class Patience:
+class WaitDeadline:
     """A deadline that expires ``--timeout`` after its creation, or by default after one hour without progress."""
 
     def __init__(self) -> None:
         self._timeout_s: float | None = connection.options().get("deadline_s")
-        self._begun_s = self._moved_s = asyncio.get_running_loop().time()
-        self._seen: object = None
+        self._start_s = self._last_progress_s = asyncio.get_running_loop().time()
+        self._last_progress: object = None
 
-    async def pause(self, pause_s: float, seen: object, awaited: str) -> None:
+    async def sleep(self, interval_s: float, progress: object, pending: str) -> None:
         """Sleep until the next poll, or raise DeadlineExceeded with ``pending`` in its message. ``progress`` is any
         value that changes as the work advances."""
         now_s = asyncio.get_running_loop().time()
-        if seen != self._seen:
-            self._seen, self._moved_s = seen, now_s
+        if progress != self._last_progress:
+            self._last_progress, self._last_progress_s = progress, now_s
         if self._timeout_s is None:
-            left_s, over = self._moved_s + limits.WAIT_STILL_S_MAX - now_s, "no progress for an hour"
+            left_s, over = self._last_progress_s + limits.WAIT_STILL_S_MAX - now_s, "no progress for an hour"
         else:
-            left_s, over = self._begun_s + self._timeout_s - now_s, f"timed out after {self._timeout_s:g} s (--timeout)"
+            left_s, over = self._start_s + self._timeout_s - now_s, f"timed out after {self._timeout_s:g} s (--timeout)"
         if left_s <= 0:
             raise DeadlineExceeded(
-                f"{over}; still pending: {awaited}. The cluster continues this work in the background"
+                f"{over}; still pending: {pending}. The cluster continues this work in the background"
             )
-        await asyncio.sleep(min(pause_s, left_s))
+        await asyncio.sleep(min(interval_s, left_s))

@@ -12,9 +12,9 @@ from raftfs.errors import InvalidRequest
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
-AT_VALUES: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
+AT_HELP: Final = 'a time (2h, "2 hours ago", "yesterday 14:00", 2026-12-01) or a snapshot name'
 
-At = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_VALUES}.")]
+AtOption = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Like --revision, but takes {AT_HELP}.")]
 """The --at option for commands that declare their own --revision."""
 
 
@@ -23,7 +23,7 @@ async def resolve(client: AsyncClient, revision: int | str | None, at: str | Non
     takes precedence over a snapshot with the same name. Raises InvalidRequest."""
     if revision is not None and at is not None:
         raise InvalidRequest("--revision and --at cannot be used together", outcome="not_applied")
-    if not names_snapshot(revision, at):
+    if not is_snapshot_name(revision, at):
         return await client.revision_at(at) if at is not None else None if revision is None else int(revision)
     name = revision if at is None else at
     for snapshot in await client.snapshot_list():
@@ -38,7 +38,7 @@ async def resolve(client: AsyncClient, revision: int | str | None, at: str | Non
     )
 
 
-def names_snapshot(revision: int | str | None, at: str | None) -> bool:
+def is_snapshot_name(revision: int | str | None, at: str | None) -> bool:
     """Return True if ``--revision`` is given and is not a number, or ``--at`` is given and is not a time."""
     try:
         int(0 if revision is None else revision)

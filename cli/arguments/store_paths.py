@@ -9,38 +9,38 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import typer
 
 from raftfs.errors import NotADirectory, NotFound
-from raftfs_cli.arguments.completion import remote_paths
-from raftfs_cli.terminal.file_names import in_store
+from raftfs_cli.arguments.completion import complete_remote
+from raftfs_cli.terminal.file_names import to_store_path
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from raftfs.client import AsyncClient
 
-Given = TypeVar("Given", str, "list[str]", None)
+PathsT = TypeVar("PathsT", str, "list[str]", None)
 
-_WILD: Final = re.compile(r"[*?]")
+_WILDCARD: Final = re.compile(r"[*?]")
 """A ``[`` alone is not a wildcard: many names contain one, and ``rm`` of such a file must not remove others."""
 
 
 def argument(*, metavar: str | None = None, help: str | None = None) -> Any:
-    return typer.Argument(metavar=metavar, help=help, autocompletion=remote_paths, callback=plain)
+    return typer.Argument(metavar=metavar, help=help, autocompletion=complete_remote, callback=strip_prefix)
 
 
-def plain(given: Given) -> Given:
+def strip_prefix(given: PathsT) -> PathsT:
     """Return the paths without their ``raftfs:`` prefix. Raises InvalidPath."""
     if given is None or isinstance(given, str):
-        return given if given is None else in_store(given) or given
-    return [in_store(word) or word for word in given]
+        return given if given is None else to_store_path(given) or given
+    return [to_store_path(word) or word for word in given]
 
 
-async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
+async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
     """Expand glob patterns to paths; the name of an existing file is taken literally. ``*``, ``?`` and ``**`` are
     supported, and ``[ab]`` in combination with them. Raises NotFound if a pattern matches nothing."""
     found: list[str] = []
     options = {name: value for name, value in freshness.items() if name == "revision" or value == "stale"}
     for word in words:
-        pattern = await _pattern(client, word, options) if _WILD.search(word) else None
+        pattern = await _to_glob(client, word, options) if _WILDCARD.search(word) else None
         if pattern is None:
             found.append(word)
             continue
@@ -51,17 +51,17 @@ async def expand(client: AsyncClient, words: Iterable[str], **freshness: Any) ->
     return found
 
 
-async def _pattern(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
+async def _to_glob(client: AsyncClient, word: str, options: dict[str, Any]) -> str | None:
     """Return ``word`` as a glob with existing path components escaped, or None if it names an existing file."""
     parts = word.split("/")
     for number, part in enumerate(parts):
-        if _WILD.search(part) and not await _exists(client, "/".join(parts[: number + 1]), options):
-            return "/".join([*map(escape, parts[:number]), *_escape_names(parts[number:])])
+        if _WILDCARD.search(part) and not await _exists(client, "/".join(parts[: number + 1]), options):
+            return "/".join([*map(escape, parts[:number]), *_escape_literal_parts(parts[number:])])
     return None
 
 
-def _escape_names(parts: list[str]) -> list[str]:
-    return [part if _WILD.search(part) else escape(part) for part in parts]
+def _escape_literal_parts(parts: list[str]) -> list[str]:
+    return [part if _WILDCARD.search(part) else escape(part) for part in parts]
 
 
 async def _exists(client: AsyncClient, path: str, options: dict[str, Any]) -> bool:

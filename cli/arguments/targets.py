@@ -17,32 +17,32 @@ from pathlib import Path
 from raftfs import paths
 from raftfs.client.local.names import local_path
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory
-from raftfs_cli.terminal.file_names import in_store
+from raftfs_cli.terminal.file_names import to_store_path
 
 STDIO = "-"
 
 
 @dataclass(frozen=True)
-class Upload:
+class PlannedUpload:
     """One source of ``put`` (a local path or ``-``) and its normalized target path in the store."""
 
     source: str
     target: str
-    directory: bool
+    is_directory: bool
 
 
-def split(arguments: list[str], default_target: str) -> tuple[list[str], str]:
+def split_off_target(arguments: list[str], default_target: str) -> tuple[list[str], str]:
     return (arguments[:-1], arguments[-1]) if len(arguments) > 1 else (arguments, default_target)
 
 
-def local_sources(words: list[str]) -> list[str]:
+def expand_local_globs(words: list[str]) -> list[str]:
     """Expand ``*.txt`` and ``~`` on Windows, where shells leave that to the program."""
     if sys.platform == "win32":
         words = [name for word in words for name in sorted(glob.glob(os.path.expanduser(word))) or [word]]
     return words
 
 
-def is_into(sources: list[str], target: str) -> bool:
+def implies_directory(sources: list[str], target: str) -> bool:
     """Return True if the arguments alone show that the target is a directory to place the sources in."""
     return len(sources) > 1 or target.endswith("/") or target == ""
 
@@ -54,7 +54,7 @@ def plan_uploads(
     into: bool,
     recursive: bool,
     on_error: Callable[[str, Exception], object] | None = None,
-) -> list[Upload]:
+) -> list[PlannedUpload]:
     """Validate all sources and return the target of each. Raises OSError, IsADirectory (without ``recursive``),
     InvalidPath and InvalidRequest, but calls ``on_error`` instead if one of several sources exists and is unusable."""
     target, uploads = paths.normalize(target), []
@@ -65,33 +65,33 @@ def plan_uploads(
             if on_error is None or len(sources) == 1 or not os.path.lexists(source):
                 raise
             on_error(source, error)
-    refuse_twice([upload.target for upload in uploads])
+    reject_duplicates([upload.target for upload in uploads])
     return uploads
 
 
-def is_mistakable(sources: list[str], target: str) -> bool:
+def target_looks_like_source(sources: list[str], target: str) -> bool:
     """Return True if the target of ``put`` also names a local file, so the user may have meant it as a source."""
     if target.startswith("/") or not os.path.exists(target):
         return False
-    here = [source for source in sources if source != STDIO]
-    same = any(os.path.samefile(source, target) for source in here if os.path.exists(source))
-    return not same and any(os.path.isdir(source) == os.path.isdir(target) for source in here)
+    local = [source for source in sources if source != STDIO]
+    same = any(os.path.samefile(source, target) for source in local if os.path.exists(source))
+    return not same and any(os.path.isdir(source) == os.path.isdir(target) for source in local)
 
 
-def refuse_twice(goals: Iterable[object]) -> None:
+def reject_duplicates(targets: Iterable[object]) -> None:
     """Raise InvalidRequest if two sources have the same target. cp and mv also reject this, to prevent an overwrite."""
     seen = set()
-    for goal in goals:
-        if goal in seen:
-            raise InvalidRequest(f"two sources have the same destination {goal}, so one would overwrite the other")
-        seen.add(goal)
+    for target in targets:
+        if target in seen:
+            raise InvalidRequest(f"two sources have the same destination {target}, so one would overwrite the other")
+        seen.add(target)
 
 
-def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Upload:
+def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> PlannedUpload:
     if source == STDIO:
         if into:
             raise InvalidRequest("standard input has no file name: specify the full destination path")
-        return Upload(source, target, directory=False)
+        return PlannedUpload(source, target, is_directory=False)
     mode = os.stat(source).st_mode
     directory = stat.S_ISDIR(mode)
     if directory and not recursive:
@@ -100,10 +100,10 @@ def _plan_upload(source: str, target: str, into: bool, recursive: bool) -> Uploa
     name = os.path.basename(source.rstrip(f"/{os.sep}"))
     if into and name not in ("", ".", ".."):
         target = paths.normalize(paths.join(target, name))
-    return Upload(source, target, directory)
+    return PlannedUpload(source, target, directory)
 
 
-def refuse_local(arguments: Iterable[str]) -> None:
+def reject_local_paths(arguments: Iterable[str]) -> None:
     """Raise InvalidRequest if an argument names an existing local file: the user probably meant put or get."""
     for word in arguments:
         if not word.startswith("/") and os.path.lexists(word):
@@ -113,28 +113,28 @@ def refuse_local(arguments: Iterable[str]) -> None:
             )
 
 
-def within_store(arguments: list[str]) -> list[str] | None:
+def as_store_paths(arguments: list[str]) -> list[str] | None:
     """Return the store paths for ``mv`` or ``cp`` if all or none of the arguments have the ``raftfs:`` prefix,
     otherwise None. Raises InvalidRequest for a local file, and InvalidPath."""
-    named = [in_store(word) for word in arguments]
+    named = [to_store_path(word) for word in arguments]
     if None not in named:
         return [path for path in named if path is not None]
     if any(path is not None for path in named):
         return None
-    refuse_local(arguments)
+    reject_local_paths(arguments)
     return arguments
 
 
-def goes_to_store(arguments: list[str]) -> bool:
+def is_upload(arguments: list[str]) -> bool:
     """Return True if only the target has the ``raftfs:`` prefix, and False if only the sources have it. Raises
     InvalidRequest for any other mixture."""
-    *sources, target = (in_store(word) is not None for word in arguments)
+    *sources, target = (to_store_path(word) is not None for word in arguments)
     if target in sources:
         raise InvalidRequest("cannot mix local sources and sources in the store: copy them with separate commands")
     return target
 
 
-def opened(source: str) -> str | None:
+def strip_dot_suffix(source: str) -> str | None:
     """Return ``/a`` for ``/a/.``, which means the contents of that directory, or None for any other source."""
     return source[:-2] or paths.ROOT if source.endswith("/.") else None
 
@@ -148,7 +148,7 @@ def remote_target(source: str, target: str, *, into: bool) -> str:
 
 def local_target(source: str, target: str, *, into: bool) -> Path:
     """Return the local path that ``get`` writes. The contents of the root or of ``dir/.`` go directly in ``target``."""
-    if opened(source) is not None:
+    if strip_dot_suffix(source) is not None:
         return Path(target)
     name = paths.split(paths.normalize(source))[1]
     return local_path(Path(target), name) if into and name else Path(target)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs.errors import Conflict, DeadlineExceeded, Unavailable
 from raftfs.wording import plural
-from raftfs_cli.arguments.deadline import Patience
+from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -19,19 +19,19 @@ _POLL_S: Final = 1.0
 
 async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = False) -> ClusterStatus:
     """Print progress until all members have finished. Raises Conflict if snapshots still hold forgotten versions."""
-    from raftfs.client.erasure_status import ErasureWatch
+    from raftfs.client.erasure_status import ErasureTracker
 
-    watch, patience, lines = ErasureWatch(), Patience(), list[str]()
+    watch, deadline, lines = ErasureTracker(), WaitDeadline(), list[str]()
     while True:
         with contextlib.suppress(Unavailable, DeadlineExceeded):
             status = await client.cluster_status()
-            said, lines = lines, watch.unfinished(status)
+            previous, lines = lines, watch.describe_pending(status)
             if not lines:
                 break
             for line in lines:
-                if line not in said:
+                if line not in previous:
                     output.say(line)
-        await patience.pause(_POLL_S, lines, "; ".join(lines) or "no node is responding")
+        await deadline.sleep(_POLL_S, lines, "; ".join(lines) or "no node is responding")
     if status.forgotten_in_snapshots and not ignores_snapshots:
         raise Conflict(
             f"snapshots still contain {plural(status.forgotten_in_snapshots, 'forgotten version')}; all others are "

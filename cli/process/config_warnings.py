@@ -13,14 +13,14 @@ from urllib.parse import urlsplit
 if TYPE_CHECKING:
     from raftfs.settings import FrontendSettings, NodeSettings
 
-_FOR_A_SHELL: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
+_SHELL_EXPANSION: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
 
 
-def of_node(config: NodeSettings) -> list[str]:
-    found = [*_check_paths(config)]
+def for_node(config: NodeSettings) -> list[str]:
+    found = [*_path_warnings(config)]
     for member in config.members:
-        found += _check_address(f"peer of {member.id}", member.peer)
-        found += _check_url(f"url of {member.id}", member.url)
+        found += _address_warnings(f"peer of {member.id}", member.peer)
+        found += _url_warnings(f"url of {member.id}", member.url)
         # With client_listen there is usually a reverse proxy, which may serve the API under a path prefix.
         if config.client_listen is None and urlsplit(member.url).path.strip("/"):
             found.append(
@@ -28,35 +28,35 @@ def of_node(config: NodeSettings) -> list[str]:
                 "everything after the port"
             )
     if config.peer_listen is not None:
-        found += _check_address("peer_listen", config.peer_listen)
-    return found + _check_address(
+        found += _address_warnings("peer_listen", config.peer_listen)
+    return found + _address_warnings(
         "client_listen" if config.client_listen else f"url of {config.id}", config.client_address
     )
 
 
-def of_frontend(config: FrontendSettings) -> list[str]:
-    urls = [problem for url in config.nodes for problem in _check_url("nodes", url)]
-    return [*_check_paths(config), *_check_address("listen", config.listen), *urls]
+def for_frontend(config: FrontendSettings) -> list[str]:
+    urls = [problem for url in config.nodes for problem in _url_warnings("nodes", url)]
+    return [*_path_warnings(config), *_address_warnings("listen", config.listen), *urls]
 
 
-def _check_paths(config: object, table: str = "") -> Iterator[str]:
+def _path_warnings(config: object, table: str = "") -> Iterator[str]:
     for name in getattr(type(config), "__struct_fields__", ()):
         value = getattr(config, name)
         if isinstance(value, Path):
-            if _FOR_A_SHELL.search(str(value)) and not os.path.exists(value):
+            if _SHELL_EXPANSION.search(str(value)) and not os.path.exists(value):
                 yield f"{table}{name}: {value} is used literally (~ and $ are not expanded): use an absolute path"
         else:
-            yield from _check_paths(value, f"{table}{name}.")
+            yield from _path_warnings(value, f"{table}{name}.")
 
 
-def _check_address(what: str, address: str) -> list[str]:
+def _address_warnings(what: str, address: str) -> list[str]:
     from raftfs.net.addresses import wrong_address
 
     problem = wrong_address(address)
     return [] if problem is None else [f"{what}: {problem}"]
 
 
-def _check_url(what: str, url: str) -> list[str]:
+def _url_warnings(what: str, url: str) -> list[str]:
     from raftfs.net.addresses import NEEDS_BRACKETS, lacks_brackets
 
     return [f"{what}: {url} {NEEDS_BRACKETS}"] if lacks_brackets(url) else []

@@ -20,15 +20,15 @@ from typing import Any, Final, Protocol, Self, TypeVar
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
-from raftfs_cli.process.startup import without_garbage
-from raftfs_cli.process.systemd import ServiceManager
+from raftfs_cli.process.startup import gc_paused
+from raftfs_cli.process.systemd import SystemdNotifier
 
 log = logging.getLogger("raftfs")
 
-_START_S: Final = 10.0  # other servers on this machine may be starting at the same time
-_STOP_S_MAX: Final = 10.0
-_GARBAGE_OBJECTS: Final = 10_000
-_GARBAGE_PERIOD_S: Final = 15.0
+_IMPORT_DELAY_S: Final = 10.0  # other servers on this machine may be starting at the same time
+_SHUTDOWN_S_MAX: Final = 10.0
+_GC_THRESHOLD_OBJECTS: Final = 10_000
+_GC_PERIOD_S: Final = 15.0
 """The interval between full collections. The threshold above is higher than Python's default, with which a collection
 would run every few dozen requests and scan the requests in flight."""
 
@@ -36,7 +36,7 @@ _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
 
 
-class Runnable(Protocol):
+class ManagedServer(Protocol):
     """A node, frontend, gateway or mount that serves inside its ``async with`` block. ``loading`` is True while it
     reads its data at start-up."""
 
@@ -55,15 +55,15 @@ class Runnable(Protocol):
         """Reload the certificate files on SIGHUP. If they are invalid, log an error and keep the old certificates."""
 
 
-Server = TypeVar("Server", bound=Runnable)
+Server = TypeVar("Server", bound=ManagedServer)
 
 
 def serve(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
     """Run a server until ``end`` returns or a signal arrives."""
     import uvloop
 
-    _allow_many_files()
-    _keep_freed_memory()
+    _raise_open_file_limit()
+    _tune_malloc()
     try:
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
             runner.run(_run_until_signal(server, end, exit_with_stdin))
@@ -74,17 +74,17 @@ def serve(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_
         raise
 
 
-def _allow_many_files() -> None:
+def _raise_open_file_limit() -> None:
     """Raise the soft limit on open files, which is often far below the hard limit. Each connection needs one."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    wanted = 4 * limits.HTTP_CONNECTIONS_MAX
+    needed = 4 * limits.HTTP_CONNECTIONS_MAX
     if hard != resource.RLIM_INFINITY:
-        wanted = min(wanted, hard)
-    if soft != resource.RLIM_INFINITY and soft < wanted:
-        resource.setrlimit(resource.RLIMIT_NOFILE, (wanted, hard))
+        needed = min(needed, hard)
+    if soft != resource.RLIM_INFINITY and soft < needed:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (needed, hard))
 
 
-def _keep_freed_memory() -> None:
+def _tune_malloc() -> None:
     """Make glibc retain some freed memory for reuse. By default it returns each large buffer to the kernel, which takes
     longer to zero new pages than the server takes to fill them."""
     if sys.platform == "linux" and (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
@@ -92,7 +92,7 @@ def _keep_freed_memory() -> None:
         set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
 
 
-async def collect_garbage(period_s: float = _GARBAGE_PERIOD_S) -> None:
+async def collect_periodically(period_s: float = _GC_PERIOD_S) -> None:
     """Run a full garbage collection periodically. Python's trigger counts objects, not bytes, so the reference cycles
     of failed requests would hold their buffers for minutes, or for hours in an older generation."""
     while True:
@@ -102,18 +102,18 @@ async def collect_garbage(period_s: float = _GARBAGE_PERIOD_S) -> None:
 
 async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
     """Run the server until it exits or a signal arrives, then stop it gracefully. A signal also aborts start-up."""
-    me = asyncio.current_task()
-    assert me is not None
-    told = asyncio.Event()
-    with contextlib.closing(ServiceManager()) as manager:
+    task = asyncio.current_task()
+    assert task is not None
+    stopping = asyncio.Event()
+    with contextlib.closing(SystemdNotifier()) as manager:
 
         def stop(number: signal.Signals) -> None:
-            if told.is_set():  # skip the graceful shutdown
+            if stopping.is_set():  # skip the graceful shutdown
                 log.warning("%s received again: exiting immediately", number.name)
                 os._exit(128 + number)
             log.info("%s: stopping", number.name)
-            told.set()
-            me.cancel()
+            stopping.set()
+            task.cancel()
 
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop, number)
@@ -121,42 +121,42 @@ async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[ob
             signal.SIGHUP, log.info, "SIGHUP: ignored, because the server is still starting"
         )
         if exit_with_stdin:  # after the signal handlers are installed, because standard input may already be closed
-            threading.Thread(target=_stop_at_end_of_stdin, name="stdin-watch", daemon=True).start()
-        starting = asyncio.create_task(manager.ask_for_time(lambda: server.loading, server.describe), name="start")
+            threading.Thread(target=_stop_on_stdin_eof, name="stdin-watch", daemon=True).start()
+        starting = asyncio.create_task(manager.extend_timeout(lambda: server.loading, server.describe), name="start")
         try:
             async with server as running:
                 starting.cancel()
-                await _serve_until_end(manager, running, end)
+                await _serve_and_notify(manager, running, end)
         except asyncio.CancelledError:
-            if not told.is_set():
+            if not stopping.is_set():
                 raise
 
 
-async def _serve_until_end(
-    manager: ServiceManager, running: Server, end: Callable[[Server], Awaitable[object]]
+async def _serve_and_notify(
+    manager: SystemdNotifier, running: Server, end: Callable[[Server], Awaitable[object]]
 ) -> None:
-    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload, manager, running)
-    manager.ready()
+    asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload_certificates, manager, running)
+    manager.notify_ready()
     gc.collect()
     gc.freeze()  # objects created at start-up are long-lived, so the garbage collector can skip them
-    gc.set_threshold(_GARBAGE_OBJECTS)
-    informing = asyncio.create_task(manager.keep_informed(running.describe), name="service-manager")
-    collecting = asyncio.create_task(collect_garbage(), name="garbage-collector")
+    gc.set_threshold(_GC_THRESHOLD_OBJECTS)
+    reporting = asyncio.create_task(manager.send_status_and_pings(running.describe), name="service-manager")
+    collecting = asyncio.create_task(collect_periodically(), name="garbage-collector")
     try:
         await end(running)
     finally:
-        informing.cancel()
+        reporting.cancel()
         collecting.cancel()
-        manager.stopping()
+        manager.notify_stopping()
 
 
 @contextlib.asynccontextmanager
-async def importing_later(work: Callable[[], None]) -> AsyncIterator[None]:
+async def deferred_imports(work: Callable[[], None]) -> AsyncIterator[None]:
     """Run ``work``, which imports more modules, in a thread a few seconds after start-up."""
 
     async def work_later() -> None:
-        await asyncio.sleep(_START_S)
-        with without_garbage():
+        await asyncio.sleep(_IMPORT_DELAY_S)
+        with gc_paused():
             await asyncio.to_thread(work)
 
     working = asyncio.create_task(work_later(), name="import")
@@ -166,24 +166,24 @@ async def importing_later(work: Callable[[], None]) -> AsyncIterator[None]:
         working.cancel()
 
 
-def _reload(manager: ServiceManager, running: Runnable) -> None:
+def _reload_certificates(manager: SystemdNotifier, running: ManagedServer) -> None:
     log.info("SIGHUP: reloading certificate files")
     with manager.reloading():
         running.reload()
 
 
-def _stop_at_end_of_stdin() -> None:
+def _stop_on_stdin_eof() -> None:
     while os.read(0, 4096):
         pass
     os.kill(os.getpid(), signal.SIGTERM)
-    time.sleep(_STOP_S_MAX)
+    time.sleep(_SHUTDOWN_S_MAX)
     os._exit(1)  # the parent is gone, so nothing else would kill a hung server
 
 
-class _JsonLines(logging.Formatter):
+class _JsonLogFormatter(logging.Formatter):
     """Formats each log record as one line of JSON. Values that the caller passed in ``extra`` become fields."""
 
-    _KNOWN = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
+    _STANDARD_FIELDS = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 
     def __init__(self, server: str) -> None:
         super().__init__()
@@ -197,7 +197,7 @@ class _JsonLines(logging.Formatter):
             "logger": record.name,
             "message": record.getMessage(),
         }
-        fields |= {key: value for key, value in vars(record).items() if key not in self._KNOWN}
+        fields |= {key: value for key, value in vars(record).items() if key not in self._STANDARD_FIELDS}
         if record.exc_info:
             fields["traceback"] = self.formatException(record.exc_info)
         return json.dumps(fields, default=str, ensure_ascii=False)
@@ -206,7 +206,7 @@ class _JsonLines(logging.Formatter):
 def set_up_logging(level: str, log_format: str, server: str) -> None:
     handler = logging.StreamHandler(sys.stderr)
     if log_format == "json":
-        handler.setFormatter(_JsonLines(server))
+        handler.setFormatter(_JsonLogFormatter(server))
     else:
         handler.setFormatter(
             logging.Formatter(

@@ -10,44 +10,44 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
 
-_CAS_OF_THIS_MACHINE: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
+_CA_ENV_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")
 
-_is_own_process = False
-
-
-def own_process() -> None:
-    global _is_own_process
-    _is_own_process = True
+_is_cli_process = False
 
 
-def is_own_process() -> bool:
-    return _is_own_process
+def mark_cli_process() -> None:
+    global _is_cli_process
+    _is_cli_process = True
+
+
+def is_cli_process() -> bool:
+    return _is_cli_process
 
 
 @contextmanager
-def importing_client() -> Iterator[None]:
-    if not _is_own_process or "aiohttp" in sys.modules:
+def fast_client_imports() -> Iterator[None]:
+    if not _is_cli_process or "aiohttp" in sys.modules:
         yield
         return
-    with without_garbage():
-        _import_aiohttp()
+    with gc_paused():
+        _import_aiohttp_without_cas()
         yield
 
 
 @contextmanager
-def importing_server() -> Iterator[None]:
+def fast_server_imports() -> Iterator[None]:
     import mimetypes
 
     # Otherwise pydantic searches all installed packages for plugins.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
     mimetypes.knownfiles.clear()  # aiohttp would read these MIME type tables, which servers do not use
-    with without_garbage():
-        _import_aiohttp()
+    with gc_paused():
+        _import_aiohttp_without_cas()
         yield
 
 
 @contextmanager
-def without_garbage() -> Iterator[None]:
+def gc_paused() -> Iterator[None]:
     """Pause garbage collection during imports, which create many long-lived objects and no garbage."""
     gc.disable()
     try:
@@ -58,7 +58,7 @@ def without_garbage() -> Iterator[None]:
 
 
 @contextmanager
-def without_cryptography() -> Iterator[None]:
+def block_cryptography_import() -> Iterator[None]:
     """Stop PySyncObj from importing ``cryptography``, which it needs only for passwords; raftfs uses certificates."""
     if "cryptography" in sys.modules:
         yield
@@ -70,15 +70,15 @@ def without_cryptography() -> Iterator[None]:
         del sys.modules["cryptography"]
 
 
-def _import_aiohttp() -> None:
+def _import_aiohttp_without_cas() -> None:
     """Import aiohttp without loading the system CAs, which it would do for each of the two TLS contexts that it
     creates. raftfs uses its own (``raftfs.server.frontend.upstream``, ``raftfs.client.http.transport``)."""
-    kept = {name: os.environ.get(name) for name in _CAS_OF_THIS_MACHINE}
-    os.environ.update(dict.fromkeys(_CAS_OF_THIS_MACHINE, os.devnull))
+    saved = {name: os.environ.get(name) for name in _CA_ENV_VARIABLES}
+    os.environ.update(dict.fromkeys(_CA_ENV_VARIABLES, os.devnull))
     try:
         import aiohttp  # noqa: F401
     finally:
-        for name, value in kept.items():
+        for name, value in saved.items():
             if value is None:
                 del os.environ[name]
             else:

@@ -19,26 +19,26 @@ from raftfs.errors import ConfigError
 
 log = logging.getLogger("raftfs.systemd")
 
-_STATUS_S: Final = 1.0  # how often to check for a new status
-_EXTENSION_S: Final = 30  # requested repeatedly while a server loads its data
-_BEATS: Final = 3
+_POLL_S: Final = 1.0  # how often to check for a new status
+_EXTRA_TIME_S: Final = 30  # requested repeatedly while a server loads its data
+_PINGS_PER_TIMEOUT: Final = 3
 
 
-class ServiceManager:
+class SystemdNotifier:
     """Sends notifications to the service manager that started this process, if there is one."""
 
     def __init__(self, environment: Mapping[str, str] = os.environ) -> None:
         self._socket: socket.socket | None = None
         self._status = ""
-        self.watchdog_s = _watchdog_s(environment)
+        self.watchdog_s = _watchdog_timeout_s(environment)
         """The service manager kills the process after this long without a ping. None if there is no watchdog."""
         if name := environment.get("NOTIFY_SOCKET"):
             self._socket = _connect(name)
 
-    def ready(self) -> None:
+    def notify_ready(self) -> None:
         self._send("READY=1")
 
-    def stopping(self) -> None:
+    def notify_stopping(self) -> None:
         self._send("STOPPING=1", "STATUS=stopping")
 
     @contextlib.contextmanager
@@ -50,18 +50,18 @@ class ServiceManager:
         finally:
             self._send("READY=1")
 
-    async def ask_for_time(self, loads: Callable[[], bool], describe: Callable[[], str]) -> None:
+    async def extend_timeout(self, is_loading: Callable[[], bool], describe: Callable[[], str]) -> None:
         """Keep extending the start timeout while the server loads its data, which can take longer than allowed."""
         while self._socket is not None:
-            await asyncio.sleep(_STATUS_S)
-            if loads():
-                self._send(f"EXTEND_TIMEOUT_USEC={_EXTENSION_S * 1_000_000}", f"STATUS={_describe_safely(describe)}")
+            await asyncio.sleep(_POLL_S)
+            if is_loading():
+                self._send(f"EXTEND_TIMEOUT_USEC={_EXTRA_TIME_S * 1_000_000}", f"STATUS={_describe_safely(describe)}")
 
-    async def keep_informed(self, describe: Callable[[], str]) -> None:
+    async def send_status_and_pings(self, describe: Callable[[], str]) -> None:
         """Send status changes and watchdog pings until cancelled. The pings stop if the event loop hangs."""
         if self._socket is None:
             return
-        period_s = _STATUS_S if self.watchdog_s is None else min(_STATUS_S, self.watchdog_s / _BEATS)
+        period_s = _POLL_S if self.watchdog_s is None else min(_POLL_S, self.watchdog_s / _PINGS_PER_TIMEOUT)
         while True:
             lines = [] if self.watchdog_s is None else ["WATCHDOG=1"]
             if (status := _describe_safely(describe)) != self._status:
@@ -107,7 +107,7 @@ def _connect(name: str) -> socket.socket:
     return connection
 
 
-def _watchdog_s(environment: Mapping[str, str]) -> float | None:
+def _watchdog_timeout_s(environment: Mapping[str, str]) -> float | None:
     usec, pid = environment.get("WATCHDOG_USEC", ""), environment.get("WATCHDOG_PID", "")
     if not usec.isdecimal() or int(usec) == 0 or (pid and pid != str(os.getpid())):
         return None

@@ -15,16 +15,16 @@ CONFLICT: Final = 4
 UNAVAILABLE: Final = 5
 UNKNOWN_OUTCOME: Final = 6
 DENIED: Final = 7
-OTHER_VERSION: Final = 8
-DAMAGED: Final = 9
+INCOMPATIBLE_FORMAT: Final = 8
+CORRUPT_DATA: Final = 9
 FSYNC_FAILED: Final = FSYNC_FAILED_EXIT
 INTERRUPTED: Final = 130
 BROKEN_PIPE: Final = 141
 
-NOT_TO_RESTART: Final = (USAGE, OTHER_VERSION, DAMAGED, FSYNC_FAILED)
+NO_RESTART_CODES: Final = (USAGE, INCOMPATIBLE_FORMAT, CORRUPT_DATA, FSYNC_FAILED)
 """For systemd's ``RestartPreventExitStatus=``: a restarted server would fail in the same way, or could lose data."""
 
-_ERRORS: Final[dict[int, tuple[type[Exception], ...]]] = {
+_ERRORS_BY_CODE: Final[dict[int, tuple[type[Exception], ...]]] = {
     UNKNOWN_OUTCOME: (errors.UnknownOutcome,),
     NOT_FOUND: (FileNotFoundError, errors.Pruned),  # errors.NotFound is a FileNotFoundError, too
     CONFLICT: (
@@ -34,12 +34,12 @@ _ERRORS: Final[dict[int, tuple[type[Exception], ...]]] = {
     UNAVAILABLE: (errors.Unavailable, errors.DeadlineExceeded),
     DENIED: (errors.Unauthorized, errors.Forbidden),
     USAGE: (errors.InvalidRequest, errors.ConfigError),
-    OTHER_VERSION: (errors.DataTooNew, errors.DataTooOld),
-    DAMAGED: (errors.CorruptData,),
+    INCOMPATIBLE_FORMAT: (errors.DataTooNew, errors.DataTooOld),
+    CORRUPT_DATA: (errors.CorruptData,),
 }  # fmt: skip
 
 
-def of_error(error: Exception) -> int:
+def for_error(error: Exception) -> int:
     if getattr(error, "outcome", None) == "unknown":
         return UNKNOWN_OUTCOME
-    return next((code for code, kinds in _ERRORS.items() if isinstance(error, kinds)), FAILURE)
+    return next((code for code, kinds in _ERRORS_BY_CODE.items() if isinstance(error, kinds)), FAILURE)

@@ -8,27 +8,27 @@ from typing import Final, Protocol
 from raftfs import paths
 from raftfs.errors import InvalidPath
 
-_STEERING: Final = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
+_UNPRINTABLE: Final = r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069\ud800-\udfff]"
 """Control characters, line separators, bidirectional text controls and lone surrogates."""
 
 
-IN_STORE: Final = "raftfs:"
+URI_PREFIX: Final = "raftfs:"
 
 
-def in_store(word: str) -> str | None:
+def to_store_path(word: str) -> str | None:
     """Return ``/a`` for ``raftfs:/a`` or the fsspec form ``raftfs:///a``, or None if ``word`` lacks the prefix. Raises
     InvalidPath if ``word`` includes a server name."""
-    if not word.startswith(IN_STORE):
+    if not word.startswith(URI_PREFIX):
         return None
-    path = word[len(IN_STORE) :]
+    path = word[len(URI_PREFIX) :]
     if path.startswith("//") and not path.startswith("///"):
         raise InvalidPath(
-            f"{word} includes a server name: write the path as {IN_STORE}/PATH, and select the server with --endpoint"
+            f"{word} includes a server name: write the path as {URI_PREFIX}/PATH, and select the server with --endpoint"
         )
     return path[2:] if path.startswith("///") else path if path.startswith("/") else f"/{path}"
 
 
-class Named(Protocol):
+class EntryLike(Protocol):
     @property
     def path(self) -> str: ...
     @property
@@ -37,17 +37,17 @@ class Named(Protocol):
     def type(self) -> str: ...
 
 
-def shown_name(entry: Named, top: str) -> str:
+def display_name(entry: EntryLike, top: str) -> str:
     """Return an entry's path relative to ``top``, a normalized path. A directory's name ends with a slash."""
-    below = paths.below(entry.path, top) or entry.name
+    below = paths.relative_to(entry.path, top) or entry.name
     return f"{below}/" if entry.type == "directory" else below
 
 
-def printable(text: str, kept: str = "\n\t") -> str:
+def printable(text: str, allowed: str = "\n\t") -> str:
     """Escape the characters with which another user's file name could control the terminal or split a line of output.
     All others are unchanged, so that a printed name can be reused as an argument."""
-    return re.sub(_STEERING, lambda found: found[0] if found[0] in kept else _escaped(found[0]), text)
+    return re.sub(_UNPRINTABLE, lambda found: found[0] if found[0] in allowed else _escape_character(found[0]), text)
 
 
-def _escaped(character: str) -> str:
+def _escape_character(character: str) -> str:
     return character.encode("unicode_escape", "surrogatepass").decode()

@@ -13,44 +13,44 @@ from typer.core import TyperCommand, TyperGroup
 
 from raftfs_cli.terminal import exit_codes, output
 
-ARGUMENTS: Final = "Arguments"
+ARGUMENTS_HEADING: Final = "Arguments"
 _PLACEHOLDERS: Final = {int: "N", float: "N", str: "TEXT", Path: "PATH"}
 
 
-class Part(NamedTuple):
+class HelpRow(NamedTuple):
     """One row of a help table: a name such as ``-e, --endpoint URL``, its description, and the table's heading."""
 
     heading: str
     name: str
-    meaning: str
+    help: str
 
 
-class _Helpful:
+class _CompactHelpMixin:
     """Replaces typer's help, whose type column leaves too little space for the descriptions."""
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         command: Any = self
         blocks = [
-            _fill(" ".join([ctx.command_path, *usage(command)]), formatter.width, "Usage: "),
-            *_paragraphs(inspect.cleandoc(command.help or ""), formatter.width),
-            *_tables(_commands(command), formatter.width),
-            *_tables((part for part in parts(command, command.get_params(ctx)) if part.meaning), formatter.width),
-            *_paragraphs(command.epilog or "", formatter.width),
+            _wrap(" ".join([ctx.command_path, *usage_words(command)]), formatter.width, "Usage: "),
+            *_wrap_paragraphs(inspect.cleandoc(command.help or ""), formatter.width),
+            *_to_tables(_command_rows(command), formatter.width),
+            *_to_tables((part for part in param_rows(command, command.get_params(ctx)) if part.help), formatter.width),
+            *_wrap_paragraphs(command.epilog or "", formatter.width),
         ]
         formatter.write("\n\n".join(blocks) + "\n")
 
 
-WORDS: Final = "raftfs.words"
+RAW_ARGS_KEY: Final = "raftfs.words"
 """The key in ``ctx.meta`` for a command's unparsed arguments, needed by options whose order matters."""
 
 
-class Command(_Helpful, TyperCommand):
+class CliCommand(_CompactHelpMixin, TyperCommand):
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        ctx.meta[WORDS] = [*args]
+        ctx.meta[RAW_ARGS_KEY] = [*args]
         return super().parse_args(ctx, args)
 
 
-class Group(_Helpful, TyperGroup):
+class CliGroup(_CompactHelpMixin, TyperGroup):
     """A command group that prints its help if no subcommand is given."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -60,8 +60,8 @@ class Group(_Helpful, TyperGroup):
         return super().parse_args(ctx, args)
 
 
-def usage(command: Any) -> list[str]:
-    arguments = [part.name for part in parts(command) if part.heading == ARGUMENTS]
+def usage_words(command: Any) -> list[str]:
+    arguments = [part.name for part in param_rows(command) if part.heading == ARGUMENTS_HEADING]
     return ["[OPTIONS]", *arguments, *(["COMMAND"] if hasattr(command, "commands") else [])]
 
 
@@ -70,7 +70,7 @@ def summary(command: Any) -> str:
     return " ".join(inspect.cleandoc(command.help or "").partition("\n\n")[0].split())
 
 
-def parts(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[Part]:
+def param_rows(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[HelpRow]:
     """Yield a row for each visible argument and option. By default, omit those added by typer, such as --help."""
     declared = inspect.signature(command.callback, eval_str=True).parameters if command.callback else {}
     for each in command.params if parameters is None else parameters:
@@ -78,26 +78,26 @@ def parts(command: Any, parameters: Iterable[Any] | None = None) -> Iterator[Par
         if each.hidden or (known is None and parameters is None):
             continue
         if each.param_type_name == "argument":
-            yield Part(ARGUMENTS, _argument(each), _meaning(each, known))
+            yield HelpRow(ARGUMENTS_HEADING, _argument_label(each), _description(each, known))
         else:
-            yield Part(_heading(each, "Options"), _option(each, known), _meaning(each, known))
+            yield HelpRow(_heading(each, "Options"), _option_label(each, known), _description(each, known))
 
 
-def _commands(group: Any) -> Iterator[Part]:
+def _command_rows(group: Any) -> Iterator[HelpRow]:
     for command in getattr(group, "commands", {}).values():
         if not command.hidden:
-            yield Part(_heading(command, "Commands"), command.name, summary(command))
+            yield HelpRow(_heading(command, "Commands"), command.name, summary(command))
 
 
-def _paragraphs(text: str, width: int) -> list[str]:
+def _wrap_paragraphs(text: str, width: int) -> list[str]:
     """Wrap each paragraph, except indented ones, which are examples and tables."""
     paragraphs = text.split("\n\n") if text else []
-    return [part if part.startswith("    ") else _fill(part, width, "  ", "  ") for part in paragraphs]
+    return [part if part.startswith("    ") else _wrap(part, width, "  ", "  ") for part in paragraphs]
 
 
-def _tables(shown: Iterable[Part], width: int) -> list[str]:
+def _to_tables(shown: Iterable[HelpRow], width: int) -> list[str]:
     """Return one table per heading, all with the same column widths."""
-    tables: dict[str, list[Part]] = {}
+    tables: dict[str, list[HelpRow]] = {}
     for part in shown:
         tables.setdefault(part.heading, []).append(part)
     column = max((len(part.name) for rows in tables.values() for part in rows), default=0)
@@ -105,25 +105,25 @@ def _tables(shown: Iterable[Part], width: int) -> list[str]:
         "\n".join(
             [
                 f"{heading}:",
-                *(_fill(row.meaning, width, f"  {row.name:{column}}  ", " " * (column + 4)) for row in rows),
+                *(_wrap(row.help, width, f"  {row.name:{column}}  ", " " * (column + 4)) for row in rows),
             ]
         )
         for heading, rows in tables.items()
     ]
 
 
-def _fill(text: str, width: int, start: str, later: str = "    ") -> str:
+def _wrap(text: str, width: int, start: str, later: str = "    ") -> str:
     """Wrap between words, and never inside an option name."""
     return textwrap.fill(
         text, width, initial_indent=start, subsequent_indent=later, break_on_hyphens=False, break_long_words=False
     )
 
 
-def _heading(shown: Any, otherwise: str) -> str:
-    return getattr(shown, "rich_help_panel", None) or otherwise
+def _heading(shown: Any, default: str) -> str:
+    return getattr(shown, "rich_help_panel", None) or default
 
 
-def _argument(argument: Any) -> str:
+def _argument_label(argument: Any) -> str:
     name = str(argument.metavar or argument.name.upper())
     if " " in name:  # a metavar for several arguments already shows how often each may occur
         return name
@@ -132,7 +132,7 @@ def _argument(argument: Any) -> str:
     return name if argument.required or name.startswith("[") else f"[{name}]"
 
 
-def _option(option: Any, declared: inspect.Parameter | None) -> str:
+def _option_label(option: Any, declared: inspect.Parameter | None) -> str:
     """Return all names of an option, short ones first, with the placeholder for its value."""
     names = sorted(option.opts, key=lambda name: name.startswith("--")) + option.secondary_opts
     value = "" if option.is_flag or declared is None else f" {option.metavar or _placeholder(declared)}"
@@ -148,7 +148,7 @@ def _placeholder(declared: inspect.Parameter) -> str:
     return "|".join(get_args(kind)) if get_origin(kind) is Literal else _PLACEHOLDERS[kind]
 
 
-def _meaning(parameter: Any, declared: inspect.Parameter | None) -> str:
+def _description(parameter: Any, declared: inspect.Parameter | None) -> str:
     if declared is None:
         return str(parameter.help)
     info, default = get_args(declared.annotation)[1], declared.default

@@ -18,7 +18,7 @@ import typer
 
 from raftfs.client.environment import ENDPOINT_DEFAULT
 from raftfs.errors import ConfigError, RaftfsError
-from raftfs.wording import decoding_problem
+from raftfs.wording import describe_decode_error
 from raftfs_cli.terminal import exit_codes
 from raftfs_cli.terminal.file_names import printable as printable
 
@@ -27,46 +27,46 @@ if TYPE_CHECKING:
 else:
     _UsageError = typer.BadParameter.__base__  # typer exports this class only since 0.27.2
 
-START_ONE: Final = "`raftfs dev up` starts a cluster on this machine"
+DEV_UP_HINT: Final = "`raftfs dev up` starts a cluster on this machine"
 
-_json_wanted = False
-_command = ""
-
-
-def want_json(value: bool) -> None:
-    global _json_wanted
-    _json_wanted = value
+_is_json_mode = False
+_command_name = ""
 
 
-def choose_json(value: bool) -> bool:
+def set_json_mode(value: bool) -> None:
+    global _is_json_mode
+    _is_json_mode = value
+
+
+def on_json_option(value: bool) -> bool:
     """Handle a command's ``--json`` option. Its absence does not cancel a ``--json`` before the command."""
     if value:
-        want_json(value)
+        set_json_mode(value)
     return value
 
 
-def begin(command: str) -> None:
+def set_command_name(command: str) -> None:
     """Set the command, such as ``put``, for which errors are reported from now on."""
-    global _command
-    _command = command
+    global _command_name
+    _command_name = command
 
 
 Json = Annotated[
-    bool, typer.Option("--json", callback=choose_json, is_eager=True, help="Print results and errors as JSON.")
+    bool, typer.Option("--json", callback=on_json_option, is_eager=True, help="Print results and errors as JSON.")
 ]
 
 
 def emit(*lines: str) -> None:
     """Print result lines with line breaks escaped. Exit quietly if the reader has closed the pipe."""
-    with reader_may_leave():
+    with exit_on_broken_pipe():
         for line in lines:
-            sys.stdout.write(printable(line, kept="\t") + "\n")
+            sys.stdout.write(printable(line, allowed="\t") + "\n")
         sys.stdout.flush()
 
 
-def emit_names(names: Iterable[str]) -> None:
+def emit_nul_terminated(names: Iterable[str]) -> None:
     """Print names unescaped, each terminated by NUL, which no name contains."""
-    with reader_may_leave():
+    with exit_on_broken_pipe():
         sys.stdout.flush()
         sys.stdout.buffer.write("".join(f"{name}\0" for name in names).encode())
         sys.stdout.buffer.flush()
@@ -75,45 +75,45 @@ def emit_names(names: Iterable[str]) -> None:
 def result(value: Any, *lines: str, to_stderr: bool = False) -> None:
     """Print ``lines``, or with --json ``value``, which may contain models and dataclasses. Pass ``to_stderr`` if
     standard output carries file content."""
-    shown = [json.dumps(value, default=_as_json)] if _json_wanted else lines
+    shown = [json.dumps(value, default=_as_json)] if _is_json_mode else lines
     if to_stderr:
         say("\n".join(shown))
     else:
         emit(*shown)
 
 
-def json_wanted() -> bool:
-    return _json_wanted
+def is_json_mode() -> bool:
+    return _is_json_mode
 
 
 def _as_json(value: Any) -> Any:
     return value.model_dump() if hasattr(value, "model_dump") else asdict(value)
 
 
-class JsonEntries:
+class JsonListPrinter:
     """Streams a JSON document of the form ``{"entries": [...], ...}`` as its entries arrive."""
 
     def __init__(self) -> None:
-        self._before = '{"entries": ['
+        self._prefix = '{"entries": ['
 
     def add(self, entries: Iterable[Any]) -> None:
         if text := ", ".join(map(json.dumps, entries)):
             self._write(text)
-            self._before = ", "
+            self._prefix = ", "
 
-    def end(self, **more: Any) -> None:
-        if self._before == ", ":
-            self._before = ""
+    def finish(self, **more: Any) -> None:
+        if self._prefix == ", ":
+            self._prefix = ""
         self._write(f"], {json.dumps(more)[1:]}\n")
 
     def _write(self, text: str) -> None:
-        with reader_may_leave():
-            sys.stdout.write(self._before + text)
+        with exit_on_broken_pipe():
+            sys.stdout.write(self._prefix + text)
             sys.stdout.flush()
 
 
 @contextlib.contextmanager
-def reader_may_leave() -> Iterator[None]:
+def exit_on_broken_pipe() -> Iterator[None]:
     try:
         yield
     except BrokenPipeError:
@@ -166,16 +166,16 @@ def recorded_time(ms: int) -> str:
     return local_time(ms) if ms else "-"
 
 
-def day(ms: int | None) -> str:
+def utc_date(ms: int | None) -> str:
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000, UTC).strftime("%Y-%m-%d")
 
 
-def report(error: BaseException) -> int:
+def report_error(error: BaseException) -> int:
     """Print an error as one line or as a JSON problem, and return its exit code."""
-    code, problem = _explain(error)
+    code, problem = _exit_code_and_problem(error)
     if problem is None:
         return code
-    if _json_wanted:
+    if _is_json_mode:
         with contextlib.suppress(BrokenPipeError):
             print(json.dumps(problem), file=sys.stderr, flush=True)
     else:
@@ -183,25 +183,25 @@ def report(error: BaseException) -> int:
     return code
 
 
-def cut_short(command: str, error: BaseException) -> int:
+def report_fast_path_error(command: str, error: BaseException) -> int:
     """Like ``report_error``, for a command that ran without typer. Also handles interrupts and broken pipes."""
     if isinstance(error, KeyboardInterrupt):
         return exit_codes.INTERRUPTED
-    begin(command)
+    set_command_name(command)
     try:
-        with reader_may_leave():
+        with exit_on_broken_pipe():
             raise error
     except Exception as left:
-        return report(left)
+        return report_error(left)
 
 
-def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
+def _exit_code_and_problem(error: BaseException) -> tuple[int, dict[str, Any] | None]:
     if isinstance(error, ImportError) and sys.platform == "win32":
         error = ConfigError(
-            f"`raftfs {_command}` requires Linux or macOS: on Windows, only the client commands are available"
+            f"`raftfs {_command_name}` requires Linux or macOS: on Windows, only the client commands are available"
         )
     if isinstance(error, RaftfsError):
-        return exit_codes.of_error(error), _problem(error)
+        return exit_codes.for_error(error), _to_problem(error)
     if isinstance(error, typer.Exit):
         return error.exit_code, None
     if isinstance(error, (typer.Abort, KeyboardInterrupt)):
@@ -214,8 +214,8 @@ def _explain(error: BaseException) -> tuple[int, dict[str, Any] | None]:
             detail = f"no space left on the local disk{where}"
         else:
             where = "" if error.filename is None else f"{error.filename}: "
-            detail = f"{where}{error.strerror or error}{_next_step('local_error')}"
-        return exit_codes.of_error(error), {
+            detail = f"{where}{error.strerror or error}{_hint_suffix('local_error')}"
+        return exit_codes.for_error(error), {
             "title": "Operating system error",
             "detail": detail,
             "code": "local_error",
@@ -234,30 +234,30 @@ def _describe_bug(error: BaseException) -> str:
     if "pydantic" in sys.modules:  # otherwise pydantic cannot be the source, and importing it is slow
         from pydantic import BaseModel, ValidationError
 
-        from raftfs.models.validation import wrong_fields
+        from raftfs.models.validation import describe_errors
 
         if isinstance(error, ValidationError):
-            return f"invalid {error.title}: {wrong_fields(error, BaseModel)}"
+            return f"invalid {error.title}: {describe_errors(error, BaseModel)}"
     if type(error).__module__.startswith("msgspec"):
-        return f"invalid data: {decoding_problem(error)}"
+        return f"invalid data: {describe_decode_error(error)}"
     return f"{type(error).__name__}: {error}"
 
 
-def _problem(error: RaftfsError) -> dict[str, Any]:
+def _to_problem(error: RaftfsError) -> dict[str, Any]:
     problem = {"type": "about:blank", "title": error.title, "status": error.status}
-    problem |= {"detail": _with_option_name(error) + _next_step(_situation(error)), "code": error.code}
+    problem |= {"detail": _detail_with_option_names(error) + _hint_suffix(_hint_key(error)), "code": error.code}
     if error.outcome is not None:
         problem["outcome"] = error.outcome
     return problem
 
 
-def _with_option_name(error: RaftfsError) -> str:
+def _detail_with_option_names(error: RaftfsError) -> str:
     """Return the error's detail, with request field names replaced by the options that set them."""
-    options = _OPTIONS.get(_command, {}) if error.code == "invalid_request" else {}
+    options = _OPTION_BY_FIELD.get(_command_name, {}) if error.code == "invalid_request" else {}
     return re.sub(r"(^|; |: )(\w+)(?=: must )", lambda found: found[1] + options.get(found[2], found[2]), error.detail)
 
 
-_OPTIONS: Final = {
+_OPTION_BY_FIELD: Final = {
     "cluster": {"copies": "--copies"},
     "quota": {"files_max": "--files", "bytes_max": "--bytes"},
     "share": {"expires_s": "--for", "password": "--password"},
@@ -268,32 +268,32 @@ _OPTIONS: Final = {
 """For each command, maps request fields to the options that set them."""
 
 
-def _situation(error: RaftfsError) -> str:
+def _hint_key(error: RaftfsError) -> str:
     """Return the key into ``_HINTS``: the error's code, or a more specific key if the code is ambiguous."""
     if error.code == "unavailable" and f"cannot reach {ENDPOINT_DEFAULT}:" in error.detail:
         return "no_answer_here"
-    if error.code == "is_a_directory" and error.outcome == "not_applied" and _command != "rm":
+    if error.code == "is_a_directory" and error.outcome == "not_applied" and _command_name != "rm":
         return "replaces_no_directory"
     return error.code
 
 
-def _next_step(code: str) -> str:
+def _hint_suffix(code: str) -> str:
     """Return a hint to append to an error. The server that wrote the error does not know the command line."""
-    step = _NEXT_STEPS.get(f"{_command} {code}") or _NEXT_STEPS.get(code)
+    step = _HINTS.get(f"{_command_name} {code}") or _HINTS.get(code)
     return f" ({step})" if step else ""
 
 
-_READERS = (
+_COMMANDS_WITH_LS_HINT = (
     "append", "cat", "compose", "cp", "diff", "du", "find", "get", "ls", "meta", "mv", "quota", "rm", "stat", "sync",
     "tree", "undelete",
 )  # fmt: skip
-_NEXT_STEPS = {
+_HINTS = {
     f"{command} not_found": "use `raftfs ls` to list files, or `raftfs history` to find deleted ones"
-    for command in _READERS
+    for command in _COMMANDS_WITH_LS_HINT
 } | {
     "append local_error": "the first argument is the local file to append, the second is the path in the store",
     "unavailable": "check the members with `raftfs cluster status`, or set another --endpoint or RAFTFS_ENDPOINTS",
-    "no_answer_here": f"{START_ONE}; to use another cluster, set --endpoint or RAFTFS_ENDPOINTS",
+    "no_answer_here": f"{DEV_UP_HINT}; to use another cluster, set --endpoint or RAFTFS_ENDPOINTS",
     "unauthorized": "pass an access token with --token or RAFTFS_TOKEN",
     "not_trusted": "pass the servers' CA with --ca or RAFTFS_CA, and your client certificate with --cert and --key",
     "replaces_no_directory": "a file cannot replace a directory: specify a path inside it",
@@ -314,7 +314,7 @@ _NEXT_STEPS = {
 def _usage_problem(error: _UsageError) -> dict[str, Any]:
     context = getattr(error, "ctx", None)
     command = context.command_path if context is not None else "raftfs"
-    message = _option_place(error) or error.format_message().rstrip(".").replace("Value error, ", "")
+    message = _misplaced_option_message(error) or error.format_message().rstrip(".").replace("Value error, ", "")
     named = "" if command == "raftfs" else f"{command.removeprefix('raftfs ')}: "
     return {
         "title": "Invalid command line",
@@ -323,7 +323,7 @@ def _usage_problem(error: _UsageError) -> dict[str, Any]:
     }
 
 
-def _option_place(error: _UsageError) -> str | None:
+def _misplaced_option_message(error: _UsageError) -> str | None:
     """Return a message if the unknown option is a global one that must precede the command, otherwise None."""
     option, context = getattr(error, "option_name", None), getattr(error, "ctx", None)
     if option is None or context is None:

@@ -10,30 +10,30 @@ from typing import Annotated
 
 import typer
 
-from raftfs.client.progress import Progress, Report, bar
+from raftfs.client.progress import Progress, ProgressCallback, progress_bar
 from raftfs.wording import plural
 from raftfs_cli.terminal import output
 
 Quiet = Annotated[bool, typer.Option("--quiet", "-q", help="Do not show progress.")]
 
 
-class Meter:
+class ProgressMeter:
     """Aggregates and displays the progress of all transfers of one command."""
 
-    def __init__(self, verb: str, show: Report | None, lines: bool, talks: bool) -> None:
+    def __init__(self, verb: str, show: ProgressCallback | None, lines: bool, verbose: bool) -> None:
         self._verb = verb
-        self._show = show
-        self._lines = lines
-        self._talks = talks
+        self._update_bar = show
+        self._prints_file_lines = lines
+        self._verbose = verbose
         self._transfers: dict[int, Progress] = {}
         self._started_s = time.monotonic()
 
     def say(self, line: str) -> None:
         """Print a message, unless --quiet is given."""
-        if self._talks:
+        if self._verbose:
             output.say(line)
 
-    def transfer(self) -> Report:
+    def add_transfer(self) -> ProgressCallback:
         """Register a transfer and return its progress callback."""
         number = len(self._transfers)
         before = resumed_bytes = 0
@@ -45,22 +45,22 @@ class Meter:
                 self.say(f"resuming {now.path}: {held} already transferred")
             resumed_bytes = now.resumed_bytes
             self._transfers[number] = now
-            if self._lines and now.done_files > before:
+            if self._prints_file_lines and now.done_files > before:
                 output.emit(f"{self._verb} {now.path}")
             before = now.done_files
-            self._refresh(now.path)
+            self._refresh_bar(now.path)
 
         self._transfers[number] = Progress("", 0, None, 0, 0)
         return report
 
-    def _refresh(self, path: str) -> None:
-        if self._show is None:
+    def _refresh_bar(self, path: str) -> None:
+        if self._update_bar is None:
             return
         all_ = self._transfers.values()
         totals = [each.total_bytes for each in all_]
         total = None if None in totals else sum(filter(None, totals))
         done_files, total_files = sum(each.done_files for each in all_), sum(each.total_files for each in all_)
-        self._show(Progress(path, sum(each.done_bytes for each in all_), total, done_files, total_files))
+        self._update_bar(Progress(path, sum(each.done_bytes for each in all_), total, done_files, total_files))
 
     def summary(self, files: int, size: int) -> str:
         seconds = max(time.monotonic() - self._started_s, 1e-3)
@@ -69,13 +69,13 @@ class Meter:
 
 
 @contextmanager
-def metering(verb: str, *, quiet: bool, to_stdout: bool = False) -> Iterator[Meter]:
+def open_meter(verb: str, *, quiet: bool, to_stdout: bool = False) -> Iterator[ProgressMeter]:
     """Yield a ``ProgressMeter``. With ``to_stdout``, standard output is reserved, so no lines are printed there."""
-    quiet = quiet or output.json_wanted()
+    quiet = quiet or output.is_json_mode()
     lines = not quiet and not to_stdout and not sys.stdout.isatty()
     if quiet or not sys.stderr.isatty():
-        yield Meter(verb, None, lines, talks=not quiet)
+        yield ProgressMeter(verb, None, lines, verbose=not quiet)
         return
     # With redirect_stdout, rich would send standard output to the terminal that shows the bar.
-    with bar(lambda path: output.printable(path.rsplit("/", 1)[-1][-40:]), redirect_stdout=False) as show:
-        yield Meter(verb, show, lines, talks=True)
+    with progress_bar(lambda path: output.printable(path.rsplit("/", 1)[-1][-40:]), redirect_stdout=False) as show:
+        yield ProgressMeter(verb, show, lines, verbose=True)

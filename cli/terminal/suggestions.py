@@ -6,7 +6,7 @@ from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Final
 
-HERE: Final = {
+EQUIVALENT_COMMANDS: Final = {
     "status": ("cluster status", "dev status"),
     "delete": ("rm",), "del": ("rm",), "remove": ("rm",), "unlink": ("rm",), "rmdir": ("rm -r",), "purge": ("rm -r",),
     "upload": ("put",), "push": ("put",), "send": ("put",), "write": ("put",),
@@ -23,12 +23,12 @@ HERE: Final = {
 }  # fmt: skip
 
 
-def explain(word: str, commands: Collection[str]) -> str:
-    said, meant = f"unknown command {word!r}", HERE.get(word.lower())
+def unknown_command_message(word: str, commands: Collection[str]) -> str:
+    message, meant = f"unknown command {word!r}", EQUIVALENT_COMMANDS.get(word.lower())
     if meant is not None:
-        return f"{said}: use {_join_commands(meant)}"
+        return f"{message}: use {_join_commands(meant)}"
     close = get_close_matches(word.lower(), commands)
-    return f"{said}; did you mean {_join_commands(close)}?" if close else said
+    return f"{message}; did you mean {_join_commands(close)}?" if close else message
 
 
 def _join_commands(commands: Collection[str]) -> str:

@@ -18,40 +18,40 @@ from raftfs.settings import FrontendSettings, NodeSettings
 
 DOCS = Path(__file__).parents[1]
 PARTS: dict[str, Callable[[], str]] = {
-    "alerts": alerts.alerts,
-    "commands": commands.commands,
-    "node keys": partial(settings.settings, NodeSettings),
-    "frontend keys": partial(settings.settings, FrontendSettings),
-    "limits": limits.limits,
-    "routes": http.routes,
-    "headers": http.headers,
-    "errors of servers": http.errors,
-    "operations": http.operations,
-    "objects": http.models,
-    "clients": partial(python.parts, "connect", "Client", "AsyncClient"),
-    "parts of files": partial(python.parts, "Slice", "Held"),
+    "alerts": alerts.render_alerts,
+    "commands": commands.render_commands,
+    "node keys": partial(settings.render_settings, NodeSettings),
+    "frontend keys": partial(settings.render_settings, FrontendSettings),
+    "limits": limits.render_limits,
+    "routes": http.render_routes,
+    "headers": http.render_headers,
+    "errors of servers": http.render_errors,
+    "operations": http.render_operations,
+    "objects": http.render_models,
+    "clients": partial(python.render_names, "connect", "Client", "AsyncClient"),
+    "parts of files": partial(python.render_names, "Slice", "Held"),
     "results of clients": partial(
-        python.parts, "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter", "BothSummary", "Change",
+        python.render_names, "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter", "BothSummary", "Change",
         "HeldLease", "Options", "Progress", "SyncSummary", "Transaction", "TreeSummary", "WatchEvent", "WritableFile",
         "WritableTextFile", level="###",
     ),
-    "objects of the library": python.objects,
-    "other types": python.aliases,
-    "backups": partial(python.module, raftfs.backup),
-    "servers": partial(python.parts, "Node", "NodeConfig", "LocalCluster"),
-    "errors of the library": python.errors,
+    "objects of the library": python.render_api_objects,
+    "other types": python.render_type_aliases,
+    "backups": partial(python.render_module, raftfs.backup),
+    "servers": partial(python.render_names, "Node", "NodeConfig", "LocalCluster"),
+    "errors of the library": python.render_errors,
     "figures": lambda: report.page(DOCS / "performance").strip(),
 }  # fmt: skip
 _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
 
 
-def pages() -> Iterator[tuple[Path, str, str]]:
+def generated_pages() -> Iterator[tuple[Path, str, str]]:
     """Yield (path, current text, regenerated text) for each page that has generated parts."""
     for path in sorted(DOCS.rglob("*.md")):
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):
-            yield path, text, renewed(text)
+            yield path, text, regenerate(text)
 
 
-def renewed(text: str) -> str:
+def regenerate(text: str) -> str:
     return _PART.sub(lambda found: f"{found[1]}\n{PARTS[found['name']]()}\n\n{found[3]}", text)

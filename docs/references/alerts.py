@@ -7,20 +7,25 @@ from pathlib import Path
 
 import yaml
 
-from docs.references.markdown import table, text
+from docs.references.markdown import escape, table
 
 RULES = Path(__file__).parents[2] / "deploy" / "prometheus" / "alerts.yml"
 
 
-def alerts() -> str:
+def render_alerts() -> str:
     rows = [
-        (f"`{rule['alert']}`", rule["labels"]["severity"], _words(rule, "summary"), _words(rule, "description"))
+        (
+            f"`{rule['alert']}`",
+            rule["labels"]["severity"],
+            _annotation_text(rule, "summary"),
+            _annotation_text(rule, "description"),
+        )
         for group in yaml.safe_load(RULES.read_text(encoding="utf-8"))["groups"]
         for rule in group["rules"]
     ]
     return table(("alert", "severity", "summary", "description"), rows)
 
 
-def _words(rule: dict[str, dict[str, str]], name: str) -> str:
+def _annotation_text(rule: dict[str, dict[str, str]], name: str) -> str:
     """Return an annotation of a rule, with an ellipsis where Prometheus inserts a name or a number."""
-    return text(re.sub(r"\{\{.*?\}\}", "…", rule["annotations"].get(name, "")))
+    return escape(re.sub(r"\{\{.*?\}\}", "…", rule["annotations"].get(name, "")))

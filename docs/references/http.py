@@ -6,89 +6,102 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from docs.references.markdown import docstring, join, link, table, text
+from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
-from raftfs.server.api.openapi import document
+from raftfs.server.api.openapi import openapi_document
 
-CLIENT_ONLY = frozenset({"bad_answer", "not_trusted", "config_error", "cluster_error"})
+CLIENT_ONLY_CODES = frozenset({"bad_answer", "not_trusted", "config_error", "cluster_error"})
 
 
-def routes() -> str:
+def render_routes() -> str:
     """Return a table with a row for each route. HEAD is omitted, because every GET route supports it."""
     rows = [
-        (link(f"{method} {path}"), text(operation["summary"]), ", ".join(f"`{name}`" for name in _queries(operation)))
-        for path, method, operation in _operations()
+        (
+            link(f"{method} {path}"),
+            escape(operation["summary"]),
+            ", ".join(f"`{name}`" for name in _query_parameter_names(operation)),
+        )
+        for path, method, operation in _iter_operations()
         if method != "HEAD"
     ]
     return table(("route", "description", "query parameters"), rows)
 
 
-def headers() -> str:
-    answers = [answer for *_, operation in _operations() for answer in operation["responses"].values()]
-    found = {name: header["description"] for answer in answers for name, header in answer.get("headers", {}).items()}
-    return table(("header", "description"), [(f"`{name}`", text(words)) for name, words in sorted(found.items())])
+def render_headers() -> str:
+    responses = [response for *_, operation in _iter_operations() for response in operation["responses"].values()]
+    found = {
+        name: header["description"] for response in responses for name, header in response.get("headers", {}).items()
+    }
+    return table(("header", "description"), [(f"`{name}`", escape(words)) for name, words in sorted(found.items())])
 
 
-def errors() -> str:
-    known = sorted((error.status, code, meaning(error)) for code, error in BY_CODE.items() if code not in CLIENT_ONLY)
+def render_errors() -> str:
+    known = sorted(
+        (error.status, code, describe_error(error)) for code, error in BY_CODE.items() if code not in CLIENT_ONLY_CODES
+    )
     return table(
         ("status", "code", "description"), [(str(status), f"`{code}`", words) for status, code, words in known]
     )
 
 
-def meaning(error: type[RaftfsError]) -> str:
+def describe_error(error: type[RaftfsError]) -> str:
     """Return the title of an error, and its docstring if it has one of its own."""
-    return text(f"{error.title}. {vars(error).get('__doc__') or ''}".strip())
+    return escape(f"{error.title}. {vars(error).get('__doc__') or ''}".strip())
 
 
-def operations() -> str:
+def render_operations() -> str:
     """Return a section for each method of each route."""
-    return join(*(join(f"### `{method} {path}`", _operation(operation)) for path, method, operation in _operations()))
+    return join(
+        *(
+            join(f"### `{method} {path}`", _render_operation(operation))
+            for path, method, operation in _iter_operations()
+        )
+    )
 
 
-def models() -> str:
+def render_models() -> str:
     """Return a section for each JSON object."""
-    schemas = document()["components"]["schemas"]
-    return join(*(join(f"### `{name}`", _model(schema)) for name, schema in sorted(schemas.items())))
+    schemas = openapi_document()["components"]["schemas"]
+    return join(*(join(f"### `{name}`", _render_model(schema)) for name, schema in sorted(schemas.items())))
 
 
-def _operations() -> Iterator[tuple[str, str, dict[str, Any]]]:
-    for path, methods in document()["paths"].items():
+def _iter_operations() -> Iterator[tuple[str, str, dict[str, Any]]]:
+    for path, methods in openapi_document()["paths"].items():
         for method, operation in methods.items():
             yield path, method.upper(), operation
 
 
-def _queries(operation: dict[str, Any]) -> list[str]:
+def _query_parameter_names(operation: dict[str, Any]) -> list[str]:
     return [parameter["name"] for parameter in operation["parameters"] if parameter["in"] == "query"]
 
 
-def _operation(operation: dict[str, Any]) -> str:
+def _render_operation(operation: dict[str, Any]) -> str:
     parameters = [
-        (f"`{one['name']}`", one["in"], text(one["description"]), schema_text(one["schema"]) + _required(one))
+        (f"`{one['name']}`", one["in"], escape(one["description"]), schema_text(one["schema"]) + _required_suffix(one))
         for one in operation["parameters"]
     ]
-    answers = [
+    responses = [
         (
             status,
-            text(answer["description"]),
-            _contents(answer),
-            ", ".join(f"`{name}`" for name in answer.get("headers", ())),
+            escape(response["description"]),
+            _render_media_types(response),
+            ", ".join(f"`{name}`" for name in response.get("headers", ())),
         )
-        for status, answer in operation["responses"].items()
+        for status, response in operation["responses"].items()
     ]
     return join(
-        docstring(f"{operation['summary']} {operation.get('description', '')}".strip()),
+        render_docstring(f"{operation['summary']} {operation.get('description', '')}".strip()),
         table(("parameter", "location", "description", "type"), parameters),
-        f"Request body: {_contents(operation['requestBody'])}." if "requestBody" in operation else "",
-        table(("status", "description", "body", "headers"), answers),
+        f"Request body: {_render_media_types(operation['requestBody'])}." if "requestBody" in operation else "",
+        table(("status", "description", "body", "headers"), responses),
     )
 
 
-def _required(parameter: dict[str, Any]) -> str:
+def _required_suffix(parameter: dict[str, Any]) -> str:
     return " (required)" if parameter.get("required") else ""
 
 
-def _contents(part: dict[str, Any]) -> str:
+def _render_media_types(part: dict[str, Any]) -> str:
     """Return the media types of a request or response body, grouped by their model."""
     by_model: dict[str, list[str]] = {}
     for media_type, content in part.get("content", {}).items():
@@ -96,7 +109,7 @@ def _contents(part: dict[str, Any]) -> str:
     return "; ".join(f"{model} as {' or '.join(types)}".removeprefix("any as ") for model, types in by_model.items())
 
 
-def _model(schema: dict[str, Any]) -> str:
+def _render_model(schema: dict[str, Any]) -> str:
     required = schema.get("required", ())
     rows = [
         (
@@ -106,7 +119,7 @@ def _model(schema: dict[str, Any]) -> str:
         )
         for name, field in schema.get("properties", {}).items()
     ]
-    return join(docstring(schema.get("description", "")), table(("field", "type", "default"), rows))
+    return join(render_docstring(schema.get("description", "")), table(("field", "type", "default"), rows))
 
 
 def schema_text(schema: dict[str, Any]) -> str:

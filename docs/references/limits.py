@@ -7,7 +7,7 @@ from typing import Any
 from docs.references.markdown import join, table
 from raftfs import limits as constants
 
-SCALES = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
+BYTE_UNITS = ((1024**4, "TiB"), (1024**3, "GiB"), (1024**2, "MiB"), (1024, "KiB"))
 
 SECTIONS = {
     "Files": {
@@ -70,22 +70,22 @@ SECTIONS = {
 }
 
 
-def limits() -> str:
-    return join(*(_section(title, rows) for title, rows in SECTIONS.items()))
+def render_limits() -> str:
+    return join(*(_render_section(title, rows) for title, rows in SECTIONS.items()))
 
 
-def _section(title: str, rows: dict[str, str]) -> str:
-    cells = [(description, readable(name, getattr(constants, name))) for name, description in rows.items()]
+def _render_section(title: str, rows: dict[str, str]) -> str:
+    cells = [(description, format_limit(name, getattr(constants, name))) for name, description in rows.items()]
     return join(f"## {title}", table(("limit", "value"), cells))
 
 
-def readable(name: str, value: Any) -> str:
+def format_limit(name: str, value: Any) -> str:
     """Format a limit's value in the unit that its name contains: 4194304 for CHUNK_BYTES is "4 MiB"."""
     words = name.split("_")
     if not isinstance(value, int | float):
         return str(value)
     if "BYTES" in words:
-        for scale, unit in SCALES:
+        for scale, unit in BYTE_UNITS:
             if value >= scale and value % scale == 0:
                 return f"{value // scale:,} {unit}"
         return f"{value:,} bytes"
@@ -95,11 +95,11 @@ def readable(name: str, value: Any) -> str:
         return f"{value} %"
     for word, seconds in (("DAYS", value * 86_400), ("S", value), ("MS", value / 1000)):
         if word in words:
-            return _readable_time(seconds)
+            return _format_duration(seconds)
     return f"{value:,}"
 
 
-def _readable_time(seconds: float) -> str:
+def _format_duration(seconds: float) -> str:
     for scale, unit in ((86_400, "d"), (3_600, "h"), (60, "min")):
         if seconds >= scale and seconds % scale == 0:
             return f"{seconds / scale:,.0f} {unit}"

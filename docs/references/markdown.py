@@ -10,7 +10,7 @@ _OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")  # set as code: some hosts tur
 _SPECIAL = re.compile(r"[*<\[\]$~\\]|(?<!\w)_|_(?!\w)")
 
 
-def text(words: str) -> str:
+def escape(words: str) -> str:
     """Escape plain text for Markdown. Text in backticks stays code."""
     parts = _CODE.split(words.replace("``", "`"))
     return "".join(
@@ -18,16 +18,16 @@ def text(words: str) -> str:
     )
 
 
-def docstring(words: str) -> str:
+def render_docstring(words: str) -> str:
     """Convert a docstring to Markdown, preserving its lists and indented examples."""
     paragraphs = words.split("\n\n")
-    return "\n\n".join(part if part.startswith("    ") else text(part).replace("::", ":") for part in paragraphs)
+    return "\n\n".join(part if part.startswith("    ") else escape(part).replace("::", ":") for part in paragraphs)
 
 
-def table(heads: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+def table(headers: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """Return a table whose cells are Markdown, or an empty string if there are no rows."""
     lines = [_row(cell.replace("|", r"\|") for cell in row) for row in rows]
-    return "\n".join([_row(heads), _row(["---"] * len(heads)), *lines]) if lines else ""
+    return "\n".join([_row(headers), _row(["---"] * len(headers)), *lines]) if lines else ""
 
 
 def _row(cells: Iterable[str]) -> str:

@@ -13,79 +13,90 @@ from types import NoneType, UnionType
 from typing import Any, Literal, Union, get_args, get_origin
 
 import raftfs
-from docs.references.http import meaning
-from docs.references.markdown import docstring, join, link, table, text
+from docs.references.http import describe_error
+from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
-from raftfs.server.api.openapi import document
+from raftfs.server.api.openapi import openapi_document
 
 CONSTRUCTORS = {"Node": "Node(config: NodeConfig)", "NodeConfig": "NodeConfig(**keys)"}
 """Shown instead of constructor signatures that only the type checker understands."""
-WIDTH = 100
+SIGNATURE_COLUMNS_MAX = 100
 
 
-def errors() -> str:
+def render_errors() -> str:
     """Return a table of the errors, with their base classes and descriptions."""
     rows = [
-        (f"`{error.__name__}`", _bases(error), f"`{error.code}`", str(error.status), meaning(error))
+        (
+            f"`{error.__name__}`",
+            _render_base_classes(error),
+            f"`{error.code}`",
+            str(error.status),
+            describe_error(error),
+        )
         for error in sorted(BY_CODE.values(), key=lambda error: error.__name__)
     ]
     return table(("error", "base classes", "code", "status", "description"), rows)
 
 
-def _bases(error: type[RaftfsError]) -> str:
+def _render_base_classes(error: type[RaftfsError]) -> str:
     """Return the base classes of an error, nearest first, without ``Exception`` and ``BaseException``."""
     known = [base for base in error.__mro__[1:] if issubclass(base, Exception) and base is not Exception]
     return ", ".join(f"`{base.__name__}`" for base in known)
 
 
-def module(shown: Any) -> str:
+def render_module(shown: Any) -> str:
     """Return a section for each public name of a module."""
-    return join(*(_part(getattr(shown, name), name, "###") for name in shown.__all__))
+    return join(*(_render_name(getattr(shown, name), name, "###") for name in shown.__all__))
 
 
-def parts(*names: str, level: str = "##") -> str:
+def render_names(*names: str, level: str = "##") -> str:
     """Return a section for each of these names of ``raftfs``."""
-    return join(*(_part(getattr(raftfs, name), name, level) for name in names))
+    return join(*(_render_name(getattr(raftfs, name), name, level) for name in names))
 
 
-def objects() -> str:
+def render_api_objects() -> str:
     """Return a table of the types of ``raftfs`` that are objects of the HTTP API."""
-    known = document()["components"]["schemas"]
+    known = openapi_document()["components"]["schemas"]
     rows = [
-        (link(name, "http.md"), text(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
+        (link(name, "http.md"), escape(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
         for name in sorted(raftfs.__all__)
         if name in known
     ]
     return table(("type", "description"), rows)
 
 
-def aliases() -> str:
+def render_type_aliases() -> str:
     found = [(name, getattr(raftfs, name)) for name in sorted(raftfs.__all__)]
-    return table(("type", "alias of"), [(f"`{name}`", f"`{_type(kind)}`") for name, kind in found if get_args(kind)])
+    return table(
+        ("type", "alias of"), [(f"`{name}`", f"`{_format_type(kind)}`") for name, kind in found if get_args(kind)]
+    )
 
 
-def _part(shown: Any, name: str, level: str) -> str:
+def _render_name(shown: Any, name: str, level: str) -> str:
     heading = f"{level} `{name}`"
     if get_origin(shown) is Literal:
-        return join(heading, f"`{_type(shown)}`")
+        return join(heading, f"`{_format_type(shown)}`")
     if not isinstance(shown, type):
-        return join(heading, _call(shown, name))
+        return join(heading, _render_callable(shown, name))
     if shown is raftfs.AsyncClient:
-        return join(heading, _async_client())
+        return join(heading, _render_async_client())
     if shown is raftfs.NodeConfig:
         return join(
             heading,
-            _constructor(shown),
+            _render_constructor(shown),
             "The keyword arguments are the settings of [the node configuration](configuration.md#node).",
         )
-    calls = (join(f"{level}# `{name}.{method}`", _call(call, method)) for method, call in _calls(shown))
-    return join(heading, _constructor(shown) if level == "##" else "", _head(shown), *calls)
+    calls = (
+        join(f"{level}# `{name}.{method}`", _render_callable(call, method))
+        for method, call in _documented_methods(shown)
+    )
+    return join(heading, _render_constructor(shown) if level == "##" else "", _render_class_intro(shown), *calls)
 
 
-def _async_client() -> str:
+def _render_async_client() -> str:
     """Return the methods in which ``AsyncClient`` differs from ``Client``."""
-    known = {name: _call(call, name) for name, call in _calls(raftfs.Client)}
-    calls = {name: _call(call, name) for name, call in _calls(raftfs.AsyncClient)}
+    known = {name: _render_callable(call, name) for name, call in _documented_methods(raftfs.Client)}
+    calls = {name: _render_callable(call, name) for name, call in _documented_methods(raftfs.AsyncClient)}
     return join(
         "It has the same arguments and methods as [`Client`](#client), except for the methods listed below.",
         "Use `await` for methods that return a value, and `async for` for methods that return an iterator.",
@@ -97,18 +108,18 @@ def _async_client() -> str:
     )
 
 
-def _head(shown: type) -> str:
+def _render_class_intro(shown: type) -> str:
     """Return a class's docstring and its table of attributes."""
-    rows = [(f"`{name}`", f"`{kind}`" if kind else "", text(words)) for name, kind, words in attributes(shown)]
-    return join(docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "description"), rows))
+    rows = [(f"`{name}`", f"`{kind}`" if kind else "", escape(words)) for name, kind, words in attributes(shown)]
+    return join(render_docstring(inspect.getdoc(shown) or ""), table(("attribute", "type", "description"), rows))
 
 
-def _constructor(shown: type) -> str:
-    made = CONSTRUCTORS.get(shown.__name__) or _signature(shown, shown.__name__).partition(" -> ")[0]
-    return f"```text\n{made}\n```"
+def _render_constructor(shown: type) -> str:
+    signature = CONSTRUCTORS.get(shown.__name__) or _format_signature(shown, shown.__name__).partition(" -> ")[0]
+    return f"```text\n{signature}\n```"
 
 
-def _calls(shown: type) -> Iterator[tuple[str, Callable[..., Any]]]:
+def _documented_methods(shown: type) -> Iterator[tuple[str, Callable[..., Any]]]:
     """Yield the public methods that have a docstring and are defined in raftfs."""
     for name, call in inspect.getmembers(shown, callable):
         if not name.startswith("_") and call.__doc__ and (getattr(call, "__module__", None) or "").startswith("raftfs"):
@@ -121,10 +132,12 @@ def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
         if not base.__module__.startswith("raftfs"):
             continue
         body = ast.parse(textwrap.dedent(inspect.getsource(base))).body[0].body
-        made = next((node.body for node in body if isinstance(node, ast.FunctionDef) and node.name == "__init__"), [])
-        for block in (body, made):
+        init_body = next(
+            (node.body for node in body if isinstance(node, ast.FunctionDef) and node.name == "__init__"), []
+        )
+        for block in (body, init_body):
             for node, following in pairwise([*block, None]):
-                words = _string(following)
+                words = _docstring_text(following)
                 if isinstance(node, ast.AnnAssign | ast.Assign) and (words or (block is body and _is_field(node))):
                     target = node.target if isinstance(node, ast.AnnAssign) else node.targets[0]
                     kind = ast.unparse(node.annotation) if isinstance(node, ast.AnnAssign) else ""
@@ -134,7 +147,7 @@ def attributes(shown: type) -> Iterator[tuple[str, str, str]]:
                 yield name, str(value.fget.__annotations__.get("return", "")), inspect.cleandoc(value.__doc__)
 
 
-def _string(node: ast.stmt | None) -> str:
+def _docstring_text(node: ast.stmt | None) -> str:
     """Return the text of a statement that is a docstring, or else an empty string."""
     value = node.value if isinstance(node, ast.Expr) else None
     return inspect.cleandoc(value.value) if isinstance(value, ast.Constant) and isinstance(value.value, str) else ""
@@ -144,21 +157,23 @@ def _is_field(node: ast.AnnAssign | ast.Assign) -> bool:
     return isinstance(node, ast.AnnAssign) and not ast.unparse(node.target).startswith("_")
 
 
-def _call(call: Callable[..., Any], name: str) -> str:
+def _render_callable(call: Callable[..., Any], name: str) -> str:
     """Return a callable's signature and docstring, with links to the models that the signature mentions."""
-    signature = _signature(call, name)
+    signature = _format_signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
     models = [
-        link(each, "http.md") for each in document()["components"]["schemas"] if re.search(rf"\b{each}\b", signature)
+        link(each, "http.md")
+        for each in openapi_document()["components"]["schemas"]
+        if re.search(rf"\b{each}\b", signature)
     ]
     return join(
         f"```python\n{start} {signature}: ...\n```",
-        docstring(inspect.getdoc(call) or ""),
+        render_docstring(inspect.getdoc(call) or ""),
         f"For the fields, see {', '.join(models)}." if models else "",
     )
 
 
-def _signature(call: Callable[..., Any], name: str) -> str:
+def _format_signature(call: Callable[..., Any], name: str) -> str:
     """Format a signature as in source code, with one parameter per line if it is long."""
     try:
         signature = inspect.signature(call, eval_str=True)
@@ -171,37 +186,45 @@ def _signature(call: Callable[..., Any], name: str) -> str:
         if each.kind is each.KEYWORD_ONLY and not star:
             arguments.append("*")
         star = star or each.kind in (each.KEYWORD_ONLY, each.VAR_POSITIONAL)
-        arguments.append(_argument(each))
-    result = "" if signature.return_annotation is signature.empty else f" -> {_type(signature.return_annotation)}"
+        arguments.append(_format_parameter(each))
+    result = (
+        "" if signature.return_annotation is signature.empty else f" -> {_format_type(signature.return_annotation)}"
+    )
     line = f"{name}({', '.join(arguments)}){result}"
     return (
-        line if len(line) <= WIDTH else "\n".join([f"{name}(", *(f"    {each}," for each in arguments), f"){result}"])
+        line
+        if len(line) <= SIGNATURE_COLUMNS_MAX
+        else "\n".join([f"{name}(", *(f"    {each}," for each in arguments), f"){result}"])
     )
 
 
-def _argument(each: inspect.Parameter) -> str:
-    stars = {each.VAR_POSITIONAL: "*", each.VAR_KEYWORD: "**"}.get(each.kind, "")
-    kind = "" if each.annotation is each.empty else f": {_type(each.annotation)}"
-    if each.default is each.empty:
-        return f"{stars}{each.name}{kind}"
+def _format_parameter(parameter: inspect.Parameter) -> str:
+    stars = {parameter.VAR_POSITIONAL: "*", parameter.VAR_KEYWORD: "**"}.get(parameter.kind, "")
+    kind = "" if parameter.annotation is parameter.empty else f": {_format_type(parameter.annotation)}"
+    if parameter.default is parameter.empty:
+        return f"{stars}{parameter.name}{kind}"
     default = (
-        each.default.name if isinstance(each.default, Enum) else "..." if callable(each.default) else repr(each.default)
+        parameter.default.name
+        if isinstance(parameter.default, Enum)
+        else "..."
+        if callable(parameter.default)
+        else repr(parameter.default)
     )
-    return f"{each.name}{kind} = {default}"
+    return f"{parameter.name}{kind} = {default}"
 
 
-def _type(kind: Any) -> str:
+def _format_type(kind: Any) -> str:
     """Format a type as in source code, identically on every Python version."""
     if isinstance(kind, str):
         return kind
     if isinstance(kind, list):
-        return f"[{', '.join(map(_type, kind))}]"
+        return f"[{', '.join(map(_format_type, kind))}]"
     if kind in (None, NoneType, ...):
         return "..." if kind is ... else "None"
     origin, inner = get_origin(kind), get_args(kind)
     if origin in (Union, UnionType):
-        return " | ".join(map(_type, inner))
+        return " | ".join(map(_format_type, inner))
     if origin is Literal:
         return f"Literal[{', '.join(map(repr, inner))}]"
     name = getattr(origin or kind, "__name__", None) or str(kind).rpartition(".")[2]
-    return f"{name}[{', '.join(map(_type, inner))}]" if inner else name
+    return f"{name}[{', '.join(map(_format_type, inner))}]" if inner else name

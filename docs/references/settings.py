@@ -10,56 +10,56 @@ from typing import Any
 
 import raftfs.settings
 from docs.references.http import schema_text
-from docs.references.markdown import join, table, text
+from docs.references.markdown import escape, join, table
 from docs.references.python import attributes
 from raftfs.config import model
 from raftfs.settings import Table
 
 
-def settings(kind: type[Table]) -> str:
+def render_settings(kind: type[Table]) -> str:
     """Return a table of the keys, followed by a section for each nested TOML table."""
     schema = model(kind).model_json_schema()
     sections = (
-        join(f"### `{head}`", text(inspect.getdoc(inner) or ""), _keys(schema["$defs"][inner.__name__], inner))
-        for head, inner in _tables(schema)
+        join(f"### `{head}`", escape(inspect.getdoc(inner) or ""), _render_keys(schema["$defs"][inner.__name__], inner))
+        for head, inner in _nested_tables(schema)
     )
-    return join(_keys(schema, kind), *sections)
+    return join(_render_keys(schema, kind), *sections)
 
 
-def _keys(schema: dict[str, Any], kind: type[Table]) -> str:
+def _render_keys(schema: dict[str, Any], kind: type[Table]) -> str:
     """Return the table of the keys, the required ones first."""
     meanings = {name: words for name, _, words in reversed([*attributes(kind)])}
     rows = [
-        (f"`{name}`", text(meanings[name]), _value(field), _default(field))
+        (f"`{name}`", escape(meanings[name]), _render_type(field), _render_default(field))
         for name, field in schema["properties"].items()
     ]
     rows.sort(key=lambda row: row[-1] != "required")
     return table(("key", "description", "type", "default"), rows)
 
 
-def _tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[Table]]]:
+def _nested_tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[Table]]]:
     """Yield (TOML header, class) for each key whose value is a table."""
     for name, field in schema["properties"].items():
-        if made_of := _model(field):
+        if made_of := _model_name(field):
             yield f"[[{name}]]" if field.get("type") == "array" else f"[{name}]", getattr(raftfs.settings, made_of)
 
 
-def _model(field: dict[str, Any]) -> str | None:
+def _model_name(field: dict[str, Any]) -> str | None:
     for one in (field, field.get("items", {}), *field.get("anyOf", ())):
         if "$ref" in one:
             return str(one["$ref"]).rpartition("/")[2]
     return None
 
 
-def _value(field: dict[str, Any]) -> str:
-    if _model(field):
+def _render_type(field: dict[str, Any]) -> str:
+    if _model_name(field):
         return "array of tables" if field.get("type") == "array" else "table"
     if re.fullmatch(r"\^\([\w|]+\)\$", field.get("pattern", "")):  # a choice of words, which the description lists
         return "string"
     return schema_text(field).removesuffix(" or null")
 
 
-def _default(field: dict[str, Any]) -> str:
+def _render_default(field: dict[str, Any]) -> str:
     if "default" not in field:
         return "required"
     value = field["default"]

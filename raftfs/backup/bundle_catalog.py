@@ -15,7 +15,7 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.backup import manifest
-from raftfs.backup.manifest import Chunk, path_key
+from raftfs.backup.manifest import BackupChunk, path_sort_key
 from raftfs.backup.store import BackupDirectory
 from raftfs.errors import CorruptData, NotFound
 
@@ -27,18 +27,18 @@ class BundleIndex:
         self._db = sqlite3.connect("", check_same_thread=False)
         self._db.execute("CREATE TABLE small (digest TEXT PRIMARY KEY, bundle TEXT, at INTEGER) WITHOUT ROWID")
 
-    def add(self, chunks: Iterable[Chunk]) -> None:
-        rows = ((chunk.digest, chunk.bundle, chunk.at) for chunk in chunks)
+    def add(self, chunks: Iterable[BackupChunk]) -> None:
+        rows = ((chunk.digest, chunk.bundle, chunk.offset) for chunk in chunks)
         self._db.executemany("INSERT OR IGNORE INTO small VALUES (?, ?, ?)", rows)
 
-    def add_existing(self, chunks: Iterable[Chunk], is_there: Callable[[str], bool]) -> None:
+    def add_existing(self, chunks: Iterable[BackupChunk], exists: Callable[[str], bool]) -> None:
         """Add the chunks whose bundles still exist, calling ``exists`` once per bundle instead of once per chunk."""
-        is_there = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(is_there)
-        self.add(chunk for chunk in chunks if is_there(chunk.bundle))
+        exists = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(exists)
+        self.add(chunk for chunk in chunks if exists(chunk.bundle))
 
-    def find(self, digest: str, length: int) -> Chunk | None:
+    def find(self, digest: str, length: int) -> BackupChunk | None:
         row = self._db.execute("SELECT bundle, at FROM small WHERE digest = ?", (digest,)).fetchone()
-        return None if row is None else Chunk(digest, length, row[0], row[1])
+        return None if row is None else BackupChunk(digest, length, row[0], row[1])
 
     def close(self) -> None:
         self._db.close()
@@ -51,50 +51,54 @@ class BundleCatalog:
         self.revision = 0  # of the newest backup; 0 without one
         self._stack = ExitStack()
         self.index = self._stack.enter_context(closing(BundleIndex()))
-        self._newest: tuple[BackupDirectory, str] | None = None  # the newest backup, until it is fully indexed
-        self._contents: Iterator[tuple[str, list[Chunk]]] = iter(())  # the rest of the newest manifest
-        self._next: tuple[str, list[Chunk]] | None = None  # the file that was read but not yet compared
-        self._matches: dict[str, Chunk] = {}  # needed chunks that the newest manifest lists at the current paths
+        self._unindexed: tuple[BackupDirectory, str] | None = None  # the newest backup, until it is fully indexed
+        self._remaining: Iterator[tuple[str, list[BackupChunk]]] = iter(())  # the rest of the newest manifest
+        self._lookahead: tuple[str, list[BackupChunk]] | None = None  # the file that was read but not yet compared
+        self._matches: dict[str, BackupChunk] = {}  # needed chunks that the newest manifest lists at the current paths
         if target is not None:
             try:
-                with suppress(FileNotFoundError), target.unfinished.open("rb") as left:
-                    self.index.add_existing(_find_undamaged(target, manifest.read_unfinished(left)), target.has_object)
-                self._open(target)
+                with suppress(FileNotFoundError), target.unfinished_manifest.open("rb") as file:
+                    self.index.add_existing(_intact_chunks(target, manifest.read_unfinished(file)), target.has_object)
+                self._open_newest_manifest(target)
             except BaseException:  # such as DataTooNew
                 self.close()
                 raise
 
-    def _open(self, target: BackupDirectory) -> None:
+    def _open_newest_manifest(self, target: BackupDirectory) -> None:
         """Open the newest manifest. A corrupt one is ignored, which only costs downloads; ``verify`` reports it."""
         names = target.names()
         if not names:
             return
         file = self._stack.enter_context(target.open_manifest(names[-1]))
         with suppress(CorruptData):
-            if manifest.is_whole(file):
-                reader = manifest.Reader(file, names[-1])
-                self.revision, self._newest = reader.head.revision, (target, names[-1])
+            if manifest.is_intact(file):
+                reader = manifest.ManifestReader(file, names[-1])
+                self.revision, self._unindexed = reader.header.revision, (target, names[-1])
                 self._has_bundle = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(target.has_object)
-                self._contents = reader.contents()
-                self._next = next(self._contents, None)
+                self._remaining = reader.chunk_lists()
+                self._lookahead = next(self._remaining, None)
 
-    def read_up_to(self, path: str, wanted: Collection[str], *, more: bool) -> None:
+    def advance_to(self, path: str, digests: Collection[str], *, more: bool) -> None:
         """Remember the chunks in ``digests`` that the newest manifest lists up to ``path``. With ``more``, further
         chunks of that file follow, so stop before it."""
-        self._matches, end = {}, path_key(path)
-        while self._next is not None and (key := path_key(self._next[0])) <= end and not (more and key == end):
-            for chunk in self._next[1]:
-                if chunk.digest in wanted and chunk.bundle and self._has_bundle(chunk.bundle):
+        self._matches, end = {}, path_sort_key(path)
+        while (
+            self._lookahead is not None
+            and (key := path_sort_key(self._lookahead[0])) <= end
+            and not (more and key == end)
+        ):
+            for chunk in self._lookahead[1]:
+                if chunk.digest in digests and chunk.bundle and self._has_bundle(chunk.bundle):
                     self._matches[chunk.digest] = chunk
-            self._next = next(self._contents, None)
+            self._lookahead = next(self._remaining, None)
 
-    def find(self, digest: str, length: int) -> Chunk | None:
+    def find(self, digest: str, length: int) -> BackupChunk | None:
         """Return a chunk with its bundle and offset, or None if the backup directory does not have it."""
         found = self._matches.get(digest) or self.index.find(digest, length)
-        if found is None and self._newest is not None:
-            (target, name), self._newest = self._newest, None
+        if found is None and self._unindexed is not None:
+            (target, name), self._unindexed = self._unindexed, None
             with target.open_manifest(name) as file:
-                self.index.add_existing(manifest.Reader(file, name).bundled(), self._has_bundle)
+                self.index.add_existing(manifest.ManifestReader(file, name).bundled_chunks(), self._has_bundle)
             found = self.index.find(digest, length)
         return found
 
@@ -102,7 +106,7 @@ class BundleCatalog:
         self._stack.close()
 
 
-def _find_undamaged(target: BackupDirectory, chunks: Iterable[Chunk]) -> Iterator[Chunk]:
+def _intact_chunks(target: BackupDirectory, chunks: Iterable[BackupChunk]) -> Iterator[BackupChunk]:
     """Yield the chunks whose data is really in their bundles. An unfinished manifest has no digest to prove that."""
     bundle, data = "", b""
     for chunk in chunks:
@@ -110,5 +114,5 @@ def _find_undamaged(target: BackupDirectory, chunks: Iterable[Chunk]) -> Iterato
             bundle, data = chunk.bundle, b""
             with suppress(NotFound, CorruptData, OSError):
                 data = target.read_object(bundle)
-        if blake3(data[chunk.at : chunk.at + chunk.length]).hexdigest() == chunk.digest:
+        if blake3(data[chunk.offset : chunk.offset + chunk.length]).hexdigest() == chunk.digest:
             yield chunk

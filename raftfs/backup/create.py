@@ -19,15 +19,15 @@ import raftfs
 from raftfs import limits
 from raftfs.backup import manifest
 from raftfs.backup.bundle_catalog import BundleCatalog
-from raftfs.backup.lineage import find_base, newest_heads
-from raftfs.backup.manifest import Chunk, Directory, File, Head, Info, Writer
+from raftfs.backup.lineage import find_base_backup, newest_headers
+from raftfs.backup.manifest import BackupChunk, DirectoryLine, FileLine, HeaderLine, Info, ManifestWriter
 from raftfs.backup.pin import pinned_revision
-from raftfs.backup.store import BackupDirectory, writing
+from raftfs.backup.store import BackupDirectory, reporting_full_disk
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
-from raftfs.client.api.transfer import each
+from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry, TreePage
-from raftfs.client.progress import Report, Tally
+from raftfs.client.progress import ProgressCallback, Tally
 from raftfs.disk import fsync
 from raftfs.disk.private_files import open_private
 from raftfs.errors import AlreadyExists, BadAnswer, CorruptData, Diverged, InvalidRequest, NotFound, Pruned
@@ -52,7 +52,7 @@ async def create(
     client: AsyncClient,
     directory: Path,
     *,
-    report: Report | None = None,
+    report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
     """Add a point-in-time backup of the whole file tree to a backup directory, which is created if necessary.
@@ -69,13 +69,13 @@ async def create(
     rolled back or replaced during the backup, OSError, and any error from reading the cluster.
     """
     cluster_id = (await client.cluster_status()).cluster_id
-    target = await asyncio.to_thread(BackupDirectory.prepare, directory, cluster_id)
-    with closing(target), closing(await asyncio.to_thread(BundleCatalog, target)) as known:
-        earlier = await asyncio.to_thread(newest_heads, target)
+    target = await asyncio.to_thread(BackupDirectory.open_or_create, directory, cluster_id)
+    with closing(target), closing(await asyncio.to_thread(BundleCatalog, target)) as catalog:
+        earlier = await asyncio.to_thread(newest_headers, target)
         await asyncio.to_thread(target.clear_unfinished)
         # ``reporting_full_disk`` also covers the manifest, because closing the file flushes its buffer.
-        with writing(directory), open_private(target.unfinished, "w+b") as file:
-            done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, file, earlier)
+        with reporting_full_disk(directory), open_private(target.unfinished_manifest, "w+b") as file:
+            done = await _BackupRun(client, target, catalog, report, concurrency).run(cluster_id, file, earlier)
             await asyncio.to_thread(target.finish, file, done.backup.name)
         return done
 
@@ -85,7 +85,7 @@ async def create_tar(
     stream: IO[bytes],
     *,
     where: str = "the stream",
-    report: Report | None = None,
+    report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
     """Write a full point-in-time backup of the whole file tree to a binary stream, in tar format.
@@ -95,8 +95,8 @@ async def create_tar(
     """
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(TarWriter, stream, cluster_id, Path(where))
-    with closing(target), closing(BundleCatalog()) as known:
-        done = await _BackupRun(client, target, known, report, concurrency).run(cluster_id, target.manifest, [])
+    with closing(target), closing(BundleCatalog()) as catalog:
+        done = await _BackupRun(client, target, catalog, report, concurrency).run(cluster_id, target.manifest, [])
         await asyncio.to_thread(target.finish, done.backup.name)
         return done
 
@@ -105,7 +105,7 @@ async def create_tar_file(
     client: AsyncClient,
     path: Path,
     *,
-    report: Report | None = None,
+    report: ProgressCallback | None = None,
     concurrency: int = limits.BACKUP_CHUNKS_AT_ONCE_DEFAULT,
 ) -> Created:
     """Like ``create_tar``, but write to a file that only its owner can read. The file appears at ``path`` only when it
@@ -114,7 +114,7 @@ async def create_tar_file(
         raise AlreadyExists(f"{path} already exists, and a tar file can hold only one backup", outcome="not_applied")
     temporary = path.with_name(path.name + ".part")
     try:
-        with writing(path), open_private(temporary, "wb") as stream:
+        with reporting_full_disk(path), open_private(temporary, "wb") as stream:
             done = await create_tar(client, stream, where=str(path), report=report, concurrency=concurrency)
             fsync.sync_data(stream.fileno(), temporary)
         temporary.rename(path)
@@ -141,21 +141,21 @@ class _BackupRun:
         self,
         client: AsyncClient,
         target: BackupDirectory | TarWriter,
-        known: BundleCatalog,
-        report: Report | None,
+        catalog: BundleCatalog,
+        report: ProgressCallback | None,
         concurrency: int,
     ) -> None:
-        self._client, self._target, self._catalog = client, target, known
+        self._client, self._target, self._catalog = client, target, catalog
         self._tally, self._concurrency = Tally(report, None, 0), concurrency
         self._revision = 0
         self._new_objects = self._new_bytes = 0
 
-    async def run(self, cluster_id: str, file: BinaryIO, earlier: list[Head]) -> Created:
+    async def run(self, cluster_id: str, file: BinaryIO, earlier: list[HeaderLine]) -> Created:
         """Write all data to the target and the manifest to ``file``. ``earlier`` is the result of
         ``newest_headers``."""
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.bookmark()
-            base = await find_base(self._client, earlier)
+            base = await find_base_backup(self._client, earlier)
             diverged = bool(earlier) and base is None
             now_ms = time.time_ns() // 1_000_000
             if earlier and base is not earlier[0] and now_ms // 1000 == earlier[0].created_ms // 1000:
@@ -163,27 +163,27 @@ class _BackupRun:
                 now_ms += 1000
             name = f"{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime(now_ms / 1000))}-r{self._revision}"
             history = name if diverged else "" if base is None else base.history
-            head = Head(
+            head = HeaderLine(
                 manifest.FORMAT, cluster_id, self._revision, now_ms, f"raftfs {raftfs.__version__}", history,
                 (mark.revision, mark.timeline),
             )  # fmt: skip
-            writer = Writer(file, head)
+            writer = ManifestWriter(file, head)
             try:
                 await self._add_tree(writer, 0 if base is None else min(base.revision, self._catalog.revision))
             except (CorruptData, InvalidRequest, NotFound, Pruned):  # a rollback can look like any of these
-                await self._require_history(mark)
+                await self._check_not_diverged(mark)
                 raise
-            await self._require_history(mark)
-            await asyncio.to_thread(writer.end)
-        info = manifest.describe(name, head, writer.files, writer.directories, writer.size)
+            await self._check_not_diverged(mark)
+            await asyncio.to_thread(writer.finish)
+        info = manifest.build_info(name, head, writer.files, writer.directories, writer.size)
         return Created(info, self._new_objects, self._new_bytes, diverged)
 
-    async def _add_tree(self, writer: Writer, data_since: int) -> None:
+    async def _add_tree(self, writer: ManifestWriter, data_since: int) -> None:
         async with aclosing(self._client.export_pages(revision=self._revision, data_since=data_since)) as pages:
             async for page in pages:
                 await self._add_page(page, writer)
 
-    async def _require_history(self, mark: Bookmark) -> None:
+    async def _check_not_diverged(self, mark: Bookmark) -> None:
         """Raise Diverged if the pages may have come from different histories."""
         try:
             await self._client.bookmark(mark)
@@ -192,27 +192,27 @@ class _BackupRun:
                 "the store was rolled back or replaced during the backup, so no backup was added: run it again"
             ) from None
 
-    async def _add_page(self, page: TreePage, writer: Writer) -> None:
+    async def _add_page(self, page: TreePage, writer: ManifestWriter) -> None:
         """Add one export page to the backup: first its data, then its manifest lines."""
         if page.revision != self._revision:
             raise BadAnswer(f"the pages of one export have different revisions: {self._revision} and {page.revision}")
-        large, small = await asyncio.to_thread(self._find_missing, page)
-        await each(large, self._store_chunk, self._concurrency)
+        large, small = await asyncio.to_thread(self._find_missing_chunks, page)
+        await for_each(large, self._store_chunk, self._concurrency)
         while small:
-            await self._fetch_bundle(small)
-        await asyncio.to_thread(self._write_lines, page, writer)
+            await self._bundle_next_chunks(small)
+        await asyncio.to_thread(self._write_manifest_lines, page, writer)
         if page.entries:
             size = sum(length for entry in page.entries for _, length in entry.chunks)
             files = sum(entry.type == "file" and not entry.more for entry in page.entries)
             self._tally.add(page.entries[-1].path, size, files)
 
-    def _find_missing(self, page: TreePage) -> tuple[list[_MissingChunk], list[_MissingChunk]]:
+    def _find_missing_chunks(self, page: TreePage) -> tuple[list[_MissingChunk], list[_MissingChunk]]:
         """Return the distinct chunks of a page that the target lacks: the large ones, and the small ones to bundle."""
         large: dict[str, _MissingChunk] = {}
         small: dict[str, _MissingChunk] = {}
         if page.entries:
-            last, wanted = page.entries[-1], {digest for entry in page.entries for digest, _ in entry.chunks}
-            self._catalog.read_up_to(last.path, wanted, more=last.more)
+            last, digests = page.entries[-1], {digest for entry in page.entries for digest, _ in entry.chunks}
+            self._catalog.advance_to(last.path, digests, more=last.more)
         for entry in page.entries:
             offset = entry.offset
             for digest, length in entry.chunks:
@@ -225,10 +225,10 @@ class _BackupRun:
         return list(large.values()), list(reversed(small.values()))
 
     async def _store_chunk(self, part: _MissingChunk) -> None:
-        data = await self._fetch(part)
+        data = await self._fetch_chunk(part)
         await asyncio.to_thread(self._store_object, part.digest, data)
 
-    async def _fetch_bundle(self, small: list[_MissingChunk]) -> None:
+    async def _bundle_next_chunks(self, small: list[_MissingChunk]) -> None:
         """Pop enough chunks from ``small`` to fill one bundle, then download and store them."""
         taken: list[_MissingChunk] = []
         size = 0
@@ -238,9 +238,9 @@ class _BackupRun:
         found: dict[str, bytes] = {}
 
         async def fetch(part: _MissingChunk) -> None:
-            found[part.digest] = await self._fetch(part)
+            found[part.digest] = await self._fetch_chunk(part)
 
-        await each(taken, fetch, self._concurrency)
+        await for_each(taken, fetch, self._concurrency)
         await asyncio.to_thread(self._store_bundle, [(part.digest, found[part.digest]) for part in taken])
 
     def _store_bundle(self, contents: list[tuple[str, bytes]]) -> None:
@@ -250,7 +250,7 @@ class _BackupRun:
         at = 0
         chunks = []
         for digest, content in contents:
-            chunks.append(Chunk(digest, len(content), bundle, at))
+            chunks.append(BackupChunk(digest, len(content), bundle, at))
             at += len(content)
         self._catalog.index.add(chunks)
 
@@ -259,7 +259,7 @@ class _BackupRun:
         self._new_objects += 1
         self._new_bytes += len(data)
 
-    async def _fetch(self, part: _MissingChunk) -> bytes:
+    async def _fetch_chunk(self, part: _MissingChunk) -> bytes:
         """Return the data of a chunk. Raises CorruptData if the data does not match its digest."""
         if (data := part.data) is not None:
             hashed = blake3(data)
@@ -274,27 +274,27 @@ class _BackupRun:
             )
         return data
 
-    def _write_lines(self, page: TreePage, writer: Writer) -> None:
+    def _write_manifest_lines(self, page: TreePage, writer: ManifestWriter) -> None:
         for entry in page.entries:
             if entry.type == "directory":
-                line = Directory(entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata)
-                writer.directory(line)
+                line = DirectoryLine(entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.metadata)
+                writer.add_directory(line)
             elif entry.offset:
-                writer.chunks(self._chunks(entry), more=entry.more)
+                writer.add_chunks(self._locate_chunks(entry), more=entry.more)
             else:
-                writer.file(
-                    File(
+                writer.add_file(
+                    FileLine(
                         entry.path, entry.revision, entry.created_ms, entry.modified_ms, entry.size,
-                        entry.content_type, entry.metadata, self._chunks(entry), entry.more,
+                        entry.content_type, entry.metadata, self._locate_chunks(entry), entry.more,
                     )
                 )  # fmt: skip
         writer.flush()
 
-    def _chunks(self, entry: TreeEntry) -> list[Chunk]:
+    def _locate_chunks(self, entry: TreeEntry) -> list[BackupChunk]:
         chunks = []
         for digest, length in entry.chunks:
             small = length <= limits.BACKUP_BUNDLED_BYTES_MAX
-            chunk = self._catalog.find(digest, length) if small else Chunk(digest, length)
+            chunk = self._catalog.find(digest, length) if small else BackupChunk(digest, length)
             if chunk is None:
                 raise RuntimeError(f"chunk {digest} is not in the backup and was not downloaded")
             chunks.append(chunk)

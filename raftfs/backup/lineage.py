@@ -8,24 +8,24 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from raftfs.backup.manifest import Head, Reader
+from raftfs.backup.manifest import HeaderLine, ManifestReader
 from raftfs.backup.store import BackupDirectory
 from raftfs.client import AsyncClient
 from raftfs.errors import CorruptData, Diverged
 from raftfs.models import Bookmark
 
 
-def newest_heads(target: BackupDirectory) -> list[Head]:
+def newest_headers(target: BackupDirectory) -> list[HeaderLine]:
     """Return the header of each history's newest backup, newest first. Skips corrupt manifests. Blocks."""
-    heads: dict[str, Head] = {}
+    heads: dict[str, HeaderLine] = {}
     for name in reversed(target.names()):
         with suppress(CorruptData), target.open_manifest(name) as file:
-            head = Reader(file, name).head
+            head = ManifestReader(file, name).header
             heads.setdefault(head.history, head)
     return list(heads.values())
 
 
-async def find_base(client: AsyncClient, heads: list[Head]) -> Head | None:
+async def find_base_backup(client: AsyncClient, heads: list[HeaderLine]) -> HeaderLine | None:
     """Return the header of the first backup that is part of the store's current history, or None."""
     for head in heads:
         revision, timeline = head.bookmark or (head.revision, None)

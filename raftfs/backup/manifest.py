@@ -13,23 +13,23 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.errors import CorruptData, DataTooNew, InvalidPath
-from raftfs.wording import decoding_problem
+from raftfs.wording import describe_decode_error
 
 FORMAT: Final = 1
-_HEX: Final = frozenset("0123456789abcdef")
-_MISMATCH: Final = "does not match the preceding lines: some of them are corrupt or missing"
+_HEX_DIGITS: Final = frozenset("0123456789abcdef")
+_TRAILER_MISMATCH: Final = "does not match the preceding lines: some of them are corrupt or missing"
 
 
-class Chunk(NamedTuple):
+class BackupChunk(NamedTuple):
     """A chunk of a file, stored either as its own object (named by its digest) or in a bundle of small chunks."""
 
     digest: str  # BLAKE3, hexadecimal
     length: int  # in bytes
     bundle: str = ""  # digest of the bundle; empty if the chunk is stored as its own object
-    at: int = 0  # within the bundle
+    offset: int = 0  # within the bundle
 
     @property
-    def object(self) -> str:
+    def object_digest(self) -> str:
         """The digest of the object that contains the chunk."""
         return self.bundle or self.digest
 
@@ -38,7 +38,7 @@ class _Line(msgspec.Struct, frozen=True, tag_field="type", omit_defaults=True):
     """Base class of all manifest lines."""
 
 
-class Head(_Line, frozen=True, tag="raftfs-backup"):
+class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
     """The first line of a manifest. ``created_ms`` is by the clock of the machine that ran the backup. For ``history``,
     see ``Info``. ``bookmark`` is the store's revision and timeline just after ``revision`` was chosen; older releases
     omit it."""
@@ -52,7 +52,7 @@ class Head(_Line, frozen=True, tag="raftfs-backup"):
     bookmark: tuple[int, str | None] | None = None
 
 
-class Directory(_Line, frozen=True, tag="directory"):
+class DirectoryLine(_Line, frozen=True, tag="directory"):
     """The manifest line of a directory. The root directory comes first."""
 
     path: str
@@ -62,7 +62,7 @@ class Directory(_Line, frozen=True, tag="directory"):
     metadata: dict[str, str] = {}
 
 
-class File(_Line, frozen=True, tag="file"):
+class FileLine(_Line, frozen=True, tag="file"):
     """The manifest line of a file. With ``more``, its chunk list continues on the next line."""
 
     path: str
@@ -72,18 +72,18 @@ class File(_Line, frozen=True, tag="file"):
     size: int
     content_type: str | None
     metadata: dict[str, str] = {}
-    chunks: list[Chunk] = []
+    chunks: list[BackupChunk] = []
     more: bool = False
 
 
-class More(_Line, frozen=True, tag="chunks"):
+class ChunksLine(_Line, frozen=True, tag="chunks"):
     """A continuation of the preceding file's chunk list. With ``more``, another such line follows."""
 
-    chunks: list[Chunk]
+    chunks: list[BackupChunk]
     more: bool = False
 
 
-class Tail(_Line, frozen=True, tag="end"):
+class TrailerLine(_Line, frozen=True, tag="end"):
     """The last line of a manifest. ``size`` is the total of all files, ``digest`` the BLAKE3 of all earlier lines."""
 
     files: int
@@ -92,27 +92,27 @@ class Tail(_Line, frozen=True, tag="end"):
     digest: str
 
 
-Item: TypeAlias = Directory | File
-Line: TypeAlias = Head | Directory | File | More | Tail
+EntryLine: TypeAlias = DirectoryLine | FileLine
+Line: TypeAlias = HeaderLine | DirectoryLine | FileLine | ChunksLine | TrailerLine
 
 
-class _Contents(msgspec.Struct):
+class _PathAndChunks(msgspec.Struct):
     """The fields of a manifest line that locate file data. Decoding only these fields is faster."""
 
     path: str = ""
-    chunks: list[Chunk] = []
+    chunks: list[BackupChunk] = []
 
 
 _encoder: Final = msgspec.json.Encoder()
-_decode: Final = msgspec.json.Decoder(Line).decode
-_decode_contents: Final = msgspec.json.Decoder(_Contents).decode_lines
+_decode_line: Final = msgspec.json.Decoder(Line).decode
+_decode_chunk_lists: Final = msgspec.json.Decoder(_PathAndChunks).decode_lines
 
 
 def encode_line(line: Line) -> bytes:
     return _encoder.encode(line) + b"\n"
 
 
-def path_key(path: str) -> str:
+def path_sort_key(path: str) -> str:
     """Return a sort key that orders a directory, then its descendants, then its next sibling, comparing names bytewise.
     NUL replaces the slash because it sorts before every character of a name."""
     return path.replace("/", "\0")
@@ -138,24 +138,24 @@ class Info:
     replaced; after that, it is the name of the first backup of the new history."""
 
 
-def describe(name: str, head: Head, files: int, directories: int, size: int) -> Info:
+def build_info(name: str, head: HeaderLine, files: int, directories: int, size: int) -> Info:
     return Info(name, head.cluster_id, head.revision, head.created_ms, files, directories, size, head.history)
 
 
-class Writer:
+class ManifestWriter:
     """Writes a manifest to an open file, buffering lines until ``flush``. Methods raise OSError."""
 
-    def __init__(self, file: BinaryIO, head: Head) -> None:
+    def __init__(self, file: BinaryIO, head: HeaderLine) -> None:
         self._file = file
         self._hash = blake3()
         self._lines: list[Line] = [head]
         self.files = self.directories = self.size = 0
 
-    def directory(self, line: Directory) -> None:
+    def add_directory(self, line: DirectoryLine) -> None:
         self.directories += 1
         self._lines.append(line)
 
-    def file(self, line: File) -> None:
+    def add_file(self, line: FileLine) -> None:
         """Add a file with any number of chunks. If ``line.more`` is set, ``add_chunks`` must add the rest."""
         self.files += 1
         self.size += line.size
@@ -164,12 +164,12 @@ class Writer:
             self._lines.append(line)
         else:
             self._lines.append(msgspec.structs.replace(line, chunks=line.chunks[:step], more=True))
-            self.chunks(line.chunks[step:], more=line.more)
+            self.add_chunks(line.chunks[step:], more=line.more)
 
-    def chunks(self, chunks: list[Chunk], *, more: bool) -> None:
+    def add_chunks(self, chunks: list[BackupChunk], *, more: bool) -> None:
         step = limits.MANIFEST_LINE_CHUNKS_MAX
         for at in range(0, len(chunks), step):
-            self._lines.append(More(chunks[at : at + step], more or at + step < len(chunks)))
+            self._lines.append(ChunksLine(chunks[at : at + step], more or at + step < len(chunks)))
 
     def flush(self) -> None:
         data = _encoder.encode_lines(self._lines)
@@ -177,140 +177,140 @@ class Writer:
         self._hash.update(data)
         self._file.write(data)
 
-    def end(self) -> None:
+    def finish(self) -> None:
         """Write the buffered lines and the trailer."""
         self.flush()
-        self._file.write(encode_line(Tail(self.files, self.directories, self.size, self._hash.hexdigest())))
+        self._file.write(encode_line(TrailerLine(self.files, self.directories, self.size, self._hash.hexdigest())))
 
 
-class Reader:
+class ManifestReader:
     """Reads and validates a manifest. Methods raise CorruptData, which names the invalid line, or DataTooNew."""
 
     def __init__(self, file: BinaryIO, name: str) -> None:
         self._file = file
         self._name = name
-        self._line = 0  # of the most recently read line, starting at 1
+        self._line_number = 0  # of the most recently read line, starting at 1
         self._hash = blake3()
         self._files = self._directories = self._size = 0
-        self._above: list[str] = []  # path components of the current directory
+        self._parent_names: list[str] = []  # path components of the current directory
         self._last_key: str | None = None  # sort key of the previous path; the next key must be greater
-        self._missing = 0  # bytes of the current file whose chunks have not been read yet
-        first = self._next()
-        if not isinstance(first, Head):
-            raise self._damage("is not a backup header")
+        self._bytes_left = 0  # bytes of the current file whose chunks have not been read yet
+        first = self._read_line()
+        if not isinstance(first, HeaderLine):
+            raise self._corruption_error("is not a backup header")
         if first.format < 1:
-            raise self._damage("has an invalid format number")
+            raise self._corruption_error("has an invalid format number")
         if first.format > FORMAT:
             raise DataTooNew(
                 f"backup {name} has format {first.format}, but this release supports formats up to {FORMAT}: "
                 "upgrade raftfs"
             )
-        self.head = first
+        self.header = first
 
     def info(self) -> Info:
         """Return the summary of the backup, once the whole manifest has been read."""
-        head = self.head
-        return describe(self._name, head, self._files, self._directories, self._size)
+        head = self.header
+        return build_info(self._name, head, self._files, self._directories, self._size)
 
-    def lines(self) -> Iterator[Directory | File | More]:
+    def lines(self) -> Iterator[DirectoryLine | FileLine | ChunksLine]:
         """Yield all lines between the header and the trailer, then check the trailer against them."""
         more = False
-        while not isinstance(line := self._next(), Tail):
-            if isinstance(line, Head) or isinstance(line, More) != more:
-                raise self._damage("is not expected at this position")
-            more = self._check(line)
+        while not isinstance(line := self._read_line(), TrailerLine):
+            if isinstance(line, HeaderLine) or isinstance(line, ChunksLine) != more:
+                raise self._corruption_error("is not expected at this position")
+            more = self._check_line(line)
             yield line
-        counted = Tail(self._files, self._directories, self._size, self._hash.hexdigest())
+        counted = TrailerLine(self._files, self._directories, self._size, self._hash.hexdigest())
         if more or not self._directories or self._raw != encode_line(counted):
-            raise self._damage(_MISMATCH)
+            raise self._corruption_error(_TRAILER_MISMATCH)
         if self._file.read(1):
-            raise self._damage("should be the last line, but is not")
+            raise self._corruption_error("should be the last line, but is not")
 
-    def contents(self) -> Iterator[tuple[str, list[Chunk]]]:
+    def chunk_lists(self) -> Iterator[tuple[str, list[BackupChunk]]]:
         """Yield the path and the chunks of each file, repeatedly for a file with many chunks. Validation is skipped
         because it would take most of the time, so the manifest must have passed ``is_intact``."""
         path = ""
         while block := _read_lines(self._file):
-            for line in _decode_contents(block):
+            for line in _decode_chunk_lists(block):
                 path = line.path or path
                 if line.chunks:
                     yield path, line.chunks
 
-    def bundled(self) -> Iterator[Chunk]:
+    def bundled_chunks(self) -> Iterator[BackupChunk]:
         """Yield the chunks that are stored in bundles. The manifest must have passed ``is_intact``."""
-        for _, chunks in self.contents():
+        for _, chunks in self.chunk_lists():
             yield from (chunk for chunk in chunks if chunk.bundle)
 
-    def items(self) -> Iterator[Item]:
+    def entries(self) -> Iterator[EntryLine]:
         """Yield the directories and files, each file with its complete chunk list."""
-        waiting: File | None = None
+        pending: FileLine | None = None
         for line in self.lines():
-            if isinstance(line, More):
-                assert waiting is not None, "lines() lets no other one begin with chunks"
-                waiting.chunks.extend(line.chunks)
+            if isinstance(line, ChunksLine):
+                assert pending is not None, "lines() lets no other one begin with chunks"
+                pending.chunks.extend(line.chunks)
                 if not line.more:
-                    yield msgspec.structs.replace(waiting, more=False)
-            elif isinstance(line, File) and line.more:
-                waiting = line
+                    yield msgspec.structs.replace(pending, more=False)
+            elif isinstance(line, FileLine) and line.more:
+                pending = line
             else:
                 yield line
 
-    def _next(self) -> Line:
-        self._line += 1
+    def _read_line(self) -> Line:
+        self._line_number += 1
         self._raw = self._file.readline(limits.MANIFEST_LINE_BYTES_MAX)
         if not self._raw.endswith(b"\n"):
-            raise self._damage("is truncated: the manifest is incomplete")
+            raise self._corruption_error("is truncated: the manifest is incomplete")
         try:
-            line: Line = _decode(self._raw)
+            line: Line = _decode_line(self._raw)
         except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-            raise self._damage(f"is corrupt: {decoding_problem(error)}") from None
-        if not isinstance(line, Tail):
+            raise self._corruption_error(f"is corrupt: {describe_decode_error(error)}") from None
+        if not isinstance(line, TrailerLine):
             self._hash.update(self._raw)
         return line
 
-    def _check(self, line: Directory | File | More) -> bool:
+    def _check_line(self, line: DirectoryLine | FileLine | ChunksLine) -> bool:
         """Validate a line against the preceding ones. Return True if more chunks of its file must follow."""
-        if isinstance(line, Directory | File):
+        if isinstance(line, DirectoryLine | FileLine):
             self._check_path(line)
-        if isinstance(line, Directory):
+        if isinstance(line, DirectoryLine):
             self._directories += 1
             return False
-        if isinstance(line, File):
+        if isinstance(line, FileLine):
             self._files += 1
             self._size += line.size
-            self._missing = line.size
+            self._bytes_left = line.size
         for chunk in line.chunks:
-            if not (is_digest(chunk.digest) and chunk.length > 0 and chunk.at >= 0):
-                raise self._damage("refers to an invalid chunk")
+            if not (is_digest(chunk.digest) and chunk.length > 0 and chunk.offset >= 0):
+                raise self._corruption_error("refers to an invalid chunk")
             if chunk.bundle and not is_digest(chunk.bundle):
-                raise self._damage("refers to an invalid object")
-            self._missing -= chunk.length
-        if (line.more and self._missing <= 0) or (not line.more and self._missing != 0):
-            raise self._damage("has chunks that do not add up to its size")
+                raise self._corruption_error("refers to an invalid object")
+            self._bytes_left -= chunk.length
+        if (line.more and self._bytes_left <= 0) or (not line.more and self._bytes_left != 0):
+            raise self._corruption_error("has chunks that do not add up to its size")
         return line.more
 
-    def _check_path(self, line: Item) -> None:
+    def _check_path(self, line: EntryLine) -> None:
         """Check that a path is valid, sorts after the previous path, and has its parent directory in the manifest."""
         try:
-            fits = paths.normalize(line.path) == line.path
+            is_valid = paths.normalize(line.path) == line.path
         except InvalidPath:
-            fits = False
-        if not fits:
-            raise self._damage("has an invalid path")
-        names, key = paths.components(line.path), path_key(line.path)
+            is_valid = False
+        if not is_valid:
+            raise self._corruption_error("has an invalid path")
+        names, key = paths.components(line.path), path_sort_key(line.path)
         if (self._last_key is None) != (not names) or (self._last_key is not None and key <= self._last_key):
-            raise self._damage("is not sorted by path")
-        if names[:-1] != self._above[: max(len(names) - 1, 0)]:
-            raise self._damage("is in a directory that the manifest does not list")
+            raise self._corruption_error("is not sorted by path")
+        if names[:-1] != self._parent_names[: max(len(names) - 1, 0)]:
+            raise self._corruption_error("is in a directory that the manifest does not list")
         self._last_key = key
-        self._above = names if isinstance(line, Directory) else names[:-1]
+        self._parent_names = names if isinstance(line, DirectoryLine) else names[:-1]
 
-    def _damage(self, what: str) -> CorruptData:
-        return CorruptData(f"manifest of backup {self._name}: line {self._line} {what}")
+    def _corruption_error(self, what: str) -> CorruptData:
+        return CorruptData(f"manifest of backup {self._name}: line {self._line_number} {what}")
 
 
 def is_digest(text: str) -> bool:
-    return len(text) == 64 and _HEX.issuperset(text)
+    return len(text) == 64 and _HEX_DIGITS.issuperset(text)
 
 
 def _read_lines(file: BinaryIO) -> bytes:
@@ -318,7 +318,7 @@ def _read_lines(file: BinaryIO) -> bytes:
     return file.read(limits.MANIFEST_LINE_BYTES_MAX) + file.readline(limits.MANIFEST_LINE_BYTES_MAX)
 
 
-def is_whole(file: BinaryIO) -> bool:
+def is_intact(file: BinaryIO) -> bool:
     """Return True if the manifest matches the digest in its trailer. The file must be at offset 0, and is rewound."""
     digest, held = blake3(), b""
     while block := _read_lines(file):
@@ -328,28 +328,28 @@ def is_whole(file: BinaryIO) -> bool:
     above, end, last = held.removesuffix(b"\n").rpartition(b"\n")
     digest.update(above + end)
     with suppress(msgspec.MsgspecError, UnicodeDecodeError):
-        return msgspec.json.decode(last, type=Tail).digest == digest.hexdigest()
+        return msgspec.json.decode(last, type=TrailerLine).digest == digest.hexdigest()
     return False
 
 
-def quick_info(file: BinaryIO, name: str) -> Info:
+def peek_info(file: BinaryIO, name: str) -> Info:
     """Return the summary of a backup, reading only its manifest's header and trailer. Raises CorruptData."""
-    head = Reader(file, name).head
+    head = ManifestReader(file, name).header
     size = file.seek(0, 2)
     file.seek(max(0, size - limits.MANIFEST_TAIL_BYTES_MAX))
     try:
-        tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=Tail)
+        tail = msgspec.json.decode(file.read().rstrip(b"\n").rpartition(b"\n")[2], type=TrailerLine)
     except (msgspec.MsgspecError, UnicodeDecodeError):
         raise CorruptData(f"the manifest of backup {name} is truncated or corrupt") from None
-    return describe(name, head, tail.files, tail.directories, tail.size)
+    return build_info(name, head, tail.files, tail.directories, tail.size)
 
 
-def read_unfinished(file: BinaryIO) -> Iterator[Chunk]:
+def read_unfinished(file: BinaryIO) -> Iterator[BackupChunk]:
     """Yield the bundled chunks that an unfinished manifest lists, up to its first incomplete line."""
     while (raw := file.readline(limits.MANIFEST_LINE_BYTES_MAX)).endswith(b"\n"):
         try:
-            line: Line = _decode(raw)
+            line: Line = _decode_line(raw)
         except (msgspec.MsgspecError, UnicodeDecodeError):
             return
-        if isinstance(line, File | More):
+        if isinstance(line, FileLine | ChunksLine):
             yield from (chunk for chunk in line.chunks if chunk.bundle)

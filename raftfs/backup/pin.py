@@ -25,7 +25,7 @@ async def pinned_revision(client: AsyncClient, revision: int | None = None) -> A
     """
     name = f"{HOLD_PREFIX}{uuid.uuid4().hex[:12]}"
     revision = (await client.snapshot_create(name, revision=revision, expires_s=limits.HOLD_S)).revision
-    renewing = asyncio.create_task(_renew(client, name, revision))
+    renewing = asyncio.create_task(_keep_renewing(client, name, revision))
     try:
         yield revision
     finally:
@@ -37,7 +37,7 @@ async def pinned_revision(client: AsyncClient, revision: int | None = None) -> A
             log.info("could not delete snapshot %s, which will expire automatically: %s", name, error.detail)
 
 
-async def _renew(client: AsyncClient, name: str, revision: int) -> None:
+async def _keep_renewing(client: AsyncClient, name: str, revision: int) -> None:
     while True:
         await asyncio.sleep(limits.HOLD_S / 3)
         try:

@@ -11,7 +11,7 @@ from pathlib import Path
 from raftfs.backup import manifest
 from raftfs.backup.manifest import Info
 from raftfs.backup.store import BackupDirectory
-from raftfs.backup.verify import References
+from raftfs.backup.verify import ObjectReferences
 from raftfs.errors import InvalidRequest
 
 
@@ -58,7 +58,7 @@ def list_backups(directory: Path) -> list[Info]:
     """Return the completed backups in a directory, oldest first. Raises NotFound, InvalidRequest, Conflict,
     CorruptData."""
     with closing(BackupDirectory(directory, exclusive=False)) as target:
-        return target.infos()
+        return target.list_backups()
 
 
 def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_histories: bool = False) -> Pruned:
@@ -75,8 +75,8 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
     """
     if max(policy.last, policy.daily, policy.weekly, policy.monthly) < 1:
         raise InvalidRequest("cannot prune backups: specify how many backups to keep")
-    with closing(BackupDirectory(directory, exclusive=True)) as target, closing(References()) as references:
-        infos = target.infos()
+    with closing(BackupDirectory(directory, exclusive=True)) as target, closing(ObjectReferences()) as references:
+        infos = target.list_backups()
         groups: dict[str, list[Info]] = {}
         for info in infos:
             groups.setdefault("" if across_histories else info.history, []).append(info)
@@ -85,13 +85,13 @@ def prune(directory: Path, policy: Policy, *, dry_run: bool = False, across_hist
         removed = [info for info in infos if info.name not in keep]
         for info in kept:
             with target.open_manifest(info.name) as file:
-                references.add_manifest(manifest.Reader(file, info.name))
+                references.add_manifest(manifest.ManifestReader(file, info.name))
         if not dry_run:
             target.remove_backups(info.name for info in removed)
             target.clear_unfinished()
         objects = size = 0
         for digest in target.objects():
-            if not references.has(digest):
+            if not references.is_referenced(digest):
                 objects += 1
                 size += target.object_size(digest)
                 if not dry_run:

@@ -16,17 +16,17 @@ from typing import BinaryIO, Final, Protocol
 import msgspec
 
 from raftfs import limits
-from raftfs.backup.manifest import FORMAT, Info, is_digest, quick_info
+from raftfs.backup.manifest import FORMAT, Info, is_digest, peek_info
 from raftfs.disk import fsync
-from raftfs.disk.space import no_room
+from raftfs.disk.space import is_out_of_space
 from raftfs.errors import Conflict, CorruptData, DataTooNew, InvalidRequest, NotFound, StorageFull
-from raftfs.wording import decoding_problem
+from raftfs.wording import describe_decode_error
 
-MARKER: Final = "raftfs-backups.json"
-OBJECTS: Final = "objects"
-BACKUPS: Final = "backups"
-UNFINISHED: Final = "unfinished"
-SUFFIX: Final = ".jsonl"
+MARKER_FILE: Final = "raftfs-backups.json"
+OBJECTS_DIR: Final = "objects"
+BACKUPS_DIR: Final = "backups"
+UNFINISHED_DIR: Final = "unfinished"
+MANIFEST_SUFFIX: Final = ".jsonl"
 
 
 class DirectoryMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -68,29 +68,29 @@ class Source(Protocol):
 
 
 @contextmanager
-def writing(path: Path) -> Iterator[None]:
+def reporting_full_disk(path: Path) -> Iterator[None]:
     """Convert an out-of-space OSError in the block into a StorageFull error that names the local disk."""
     try:
         yield
     except OSError as error:
-        if isinstance(error, StorageFull) or not no_room(error):  # StorageFull already names the full disk
+        if isinstance(error, StorageFull) or not is_out_of_space(error):  # StorageFull already names the full disk
             raise
         raise StorageFull(
             f"no space left on the local disk: {path}; free some space and run the backup again to resume it"
         ) from error
 
 
-def object_name(digest: str) -> str:
+def object_path(digest: str) -> str:
     """Return the path of an object, relative to the backup directory."""
-    return f"{OBJECTS}/{digest[:2]}/{digest}"
+    return f"{OBJECTS_DIR}/{digest[:2]}/{digest}"
 
 
-def parse_mark(data: bytes, where: str) -> DirectoryMarker:
+def parse_marker_file(data: bytes, where: str) -> DirectoryMarker:
     """Decode and validate the marker file of a backup directory. Raises CorruptData, DataTooNew."""
     try:
         mark = msgspec.json.decode(data, type=DirectoryMarker)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise CorruptData(f"{where} is corrupt: {decoding_problem(error)}") from None
+        raise CorruptData(f"{where} is corrupt: {describe_decode_error(error)}") from None
     if mark.raftfs_backups > FORMAT:
         raise DataTooNew(f"{where} has format {mark.raftfs_backups}, but this release supports formats up to {FORMAT}")
     if mark.raftfs_backups < 1 or mark.encode() != data:
@@ -104,31 +104,33 @@ class BackupDirectory:
     def __init__(self, path: Path, *, exclusive: bool) -> None:
         """Raises NotFound, InvalidRequest if ``path`` is not a backup directory, Conflict if locked, CorruptData."""
         self.path = path
-        marker = path / MARKER
+        marker = path / MARKER_FILE
         if not path.exists():
             raise NotFound(f"{path} does not exist")
         if not marker.exists():
-            raise InvalidRequest(f"{path} is not a raftfs backup directory: {MARKER} is missing")
-        self._lock = os.open(marker, os.O_RDWR if exclusive else os.O_RDONLY)  # NFS needs O_RDWR for an exclusive lock
+            raise InvalidRequest(f"{path} is not a raftfs backup directory: {MARKER_FILE} is missing")
+        self._lock_fd = os.open(
+            marker, os.O_RDWR if exclusive else os.O_RDONLY
+        )  # NFS needs O_RDWR for an exclusive lock
         try:
-            fcntl.flock(self._lock, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
-            self.mark = parse_mark(marker.read_bytes(), str(marker))
+            fcntl.flock(self._lock_fd, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
+            self.mark = parse_marker_file(marker.read_bytes(), str(marker))
         except BaseException as error:
-            os.close(self._lock)
+            os.close(self._lock_fd)
             if isinstance(error, BlockingIOError | PermissionError):
                 raise Conflict(f"{path} is in use by another backup, restore, verify or prune") from None
             raise
 
     @classmethod
-    def prepare(cls, path: Path, cluster_id: str) -> BackupDirectory:
+    def open_or_create(cls, path: Path, cluster_id: str) -> BackupDirectory:
         """Open a backup directory for writing, creating it if necessary. Raises InvalidRequest if it contains unrelated
         files, Conflict if it is locked or holds backups of another cluster, StorageFull."""
-        marker = path / MARKER
-        with writing(path):
+        marker = path / MARKER_FILE
+        with reporting_full_disk(path):
             fsync.make_directory(path)
             if not marker.exists():
                 # An interrupted first attempt leaves the marker under its temporary name.
-                if any(name != f"{MARKER}.new" for name in os.listdir(path)):
+                if any(name != f"{MARKER_FILE}.new" for name in os.listdir(path)):
                     raise InvalidRequest(
                         f"{path} is not empty and is not a raftfs backup directory: choose another directory"
                     )
@@ -140,46 +142,46 @@ class BackupDirectory:
                     f"{path} holds backups of cluster {found.mark.cluster_id}, not of {cluster_id}: choose "
                     "another directory"
                 )
-            for folder in (OBJECTS, BACKUPS, UNFINISHED):
-                fsync.make_directory(path / folder)
+            for subdir in (OBJECTS_DIR, BACKUPS_DIR, UNFINISHED_DIR):
+                fsync.make_directory(path / subdir)
         return found
 
     def __repr__(self) -> str:
         return f"<BackupDirectory {self.path}>"
 
     def close(self) -> None:
-        os.close(self._lock)
+        os.close(self._lock_fd)
 
     # Reading
 
     def names(self) -> list[str]:
         with suppress(FileNotFoundError):
-            found = os.listdir(self.path / BACKUPS)
-            return sorted(name.removesuffix(SUFFIX) for name in found if name.endswith(SUFFIX))
+            found = os.listdir(self.path / BACKUPS_DIR)
+            return sorted(name.removesuffix(MANIFEST_SUFFIX) for name in found if name.endswith(MANIFEST_SUFFIX))
         return []
 
     def open_manifest(self, name: str) -> BinaryIO:
-        path = self.path / BACKUPS / (name + SUFFIX)
+        path = self.path / BACKUPS_DIR / (name + MANIFEST_SUFFIX)
         if "/" in name or not path.exists():
             raise NotFound(f"there is no backup {name} in {self.path}")
         return path.open("rb")
 
-    def infos(self) -> list[Info]:
+    def list_backups(self) -> list[Info]:
         """Return the summaries of all backups, oldest first. Raises CorruptData."""
         found = []
         for name in self.names():
             with self.open_manifest(name) as file:
-                found.append(quick_info(file, name))
+                found.append(peek_info(file, name))
         return found
 
     def objects(self) -> Iterator[str]:
-        for folder in self._folders():
-            for name in sorted(os.listdir(folder)):
-                if _is_object(folder, name):
+        for shard in self._shard_directories():
+            for name in sorted(os.listdir(shard)):
+                if _is_object_name(shard, name):
                     yield name
 
     def read_object(self, digest: str) -> bytes:
-        path = self.path / object_name(digest)
+        path = self.path / object_path(digest)
         try:
             with path.open("rb") as file:
                 if os.fstat(file.fileno()).st_size > limits.BACKUP_OBJECT_BYTES_MAX:
@@ -191,39 +193,47 @@ class BackupDirectory:
     def has_object(self, digest: str, length: int | None = None) -> bool:
         """Return True if an object exists and has ``length``, if given. Only ``verify`` checks the content."""
         with suppress(OSError):
-            found = os.stat(f"{self.path}/{object_name(digest)}")  # creating a Path takes longer than this call
+            found = os.stat(f"{self.path}/{object_path(digest)}")  # creating a Path takes longer than this call
             return length is None or found.st_size == length
         return False
 
     def strange(self) -> Iterator[str]:
-        known = {MARKER, OBJECTS, BACKUPS, UNFINISHED}
+        known = {MARKER_FILE, OBJECTS_DIR, BACKUPS_DIR, UNFINISHED_DIR}
         yield from (name for name in sorted(os.listdir(self.path)) if name not in known)
         with suppress(FileNotFoundError):
-            yield from (f"{BACKUPS}/{n}" for n in sorted(os.listdir(self.path / BACKUPS)) if not n.endswith(SUFFIX))
-        with suppress(FileNotFoundError):
-            yield from (f"{OBJECTS}/{n}" for n in sorted(os.listdir(self.path / OBJECTS)) if not _is_folder(n))
-        for folder in self._folders():
             yield from (
-                f"{OBJECTS}/{folder.name}/{name}" for name in sorted(os.listdir(folder)) if not _is_object(folder, name)
+                f"{BACKUPS_DIR}/{n}"
+                for n in sorted(os.listdir(self.path / BACKUPS_DIR))
+                if not n.endswith(MANIFEST_SUFFIX)
+            )
+        with suppress(FileNotFoundError):
+            yield from (
+                f"{OBJECTS_DIR}/{n}" for n in sorted(os.listdir(self.path / OBJECTS_DIR)) if not _is_shard_name(n)
+            )
+        for shard in self._shard_directories():
+            yield from (
+                f"{OBJECTS_DIR}/{shard.name}/{name}"
+                for name in sorted(os.listdir(shard))
+                if not _is_object_name(shard, name)
             )
 
     def notes(self) -> Iterator[str]:
         with suppress(FileNotFoundError):
-            if os.listdir(self.path / UNFINISHED):
+            if os.listdir(self.path / UNFINISHED_DIR):
                 yield "a backup was interrupted: the next backup will reuse its data"
 
-    def _folders(self) -> list[Path]:
+    def _shard_directories(self) -> list[Path]:
         with suppress(FileNotFoundError):
-            return [folder for folder in sorted((self.path / OBJECTS).iterdir()) if _is_folder(folder.name)]
+            return [shard for shard in sorted((self.path / OBJECTS_DIR).iterdir()) if _is_shard_name(shard.name)]
         return []
 
     # Writing
 
     def put_object(self, digest: str, data: bytes) -> None:
         """Write and fsync an object. Its name is durable only after ``finish``. Raises StorageFull, OSError."""
-        target = self.path / object_name(digest)
-        temporary = self.path / UNFINISHED / f"{digest}.part"
-        with writing(self.path):
+        target = self.path / object_path(digest)
+        temporary = self.path / UNFINISHED_DIR / f"{digest}.part"
+        with reporting_full_disk(self.path):
             target.parent.mkdir(mode=0o700, exist_ok=True)
             try:
                 fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -238,43 +248,43 @@ class BackupDirectory:
                 raise
 
     @property
-    def unfinished(self) -> Path:
+    def unfinished_manifest(self) -> Path:
         """The path of the manifest of a running or interrupted backup."""
-        return self.path / UNFINISHED / f"manifest{SUFFIX}"
+        return self.path / UNFINISHED_DIR / f"manifest{MANIFEST_SUFFIX}"
 
     def finish(self, manifest: BinaryIO, name: str) -> None:
         """Complete a backup: fsync everything, then rename ``manifest``, the open file at ``unfinished_manifest``."""
-        with writing(self.path):
+        with reporting_full_disk(self.path):
             manifest.flush()
-            fsync.sync_data(manifest.fileno(), self.unfinished)
-            for folder in self._folders():
-                fsync.sync_directory(folder)
-            fsync.sync_directory(self.path / OBJECTS)
-            os.replace(self.unfinished, self.path / BACKUPS / (name + SUFFIX))
-            fsync.sync_directory(self.path / BACKUPS)
+            fsync.sync_data(manifest.fileno(), self.unfinished_manifest)
+            for shard in self._shard_directories():
+                fsync.sync_directory(shard)
+            fsync.sync_directory(self.path / OBJECTS_DIR)
+            os.replace(self.unfinished_manifest, self.path / BACKUPS_DIR / (name + MANIFEST_SUFFIX))
+            fsync.sync_directory(self.path / BACKUPS_DIR)
         self.clear_unfinished()
 
     def clear_unfinished(self) -> None:
         """Delete the leftovers of an interrupted backup, except its objects."""
-        for left in list((self.path / UNFINISHED).iterdir()):
-            left.unlink()
+        for leftover in list((self.path / UNFINISHED_DIR).iterdir()):
+            leftover.unlink()
 
     def remove_backups(self, names: Iterable[str]) -> None:
         for name in names:
-            (self.path / BACKUPS / (name + SUFFIX)).unlink()
-        fsync.sync_directory(self.path / BACKUPS)
+            (self.path / BACKUPS_DIR / (name + MANIFEST_SUFFIX)).unlink()
+        fsync.sync_directory(self.path / BACKUPS_DIR)
 
     def object_size(self, digest: str) -> int:
-        return (self.path / object_name(digest)).stat().st_size
+        return (self.path / object_path(digest)).stat().st_size
 
     def remove_object(self, digest: str) -> None:
-        (self.path / object_name(digest)).unlink()
+        (self.path / object_path(digest)).unlink()
 
 
-def _is_folder(name: str) -> bool:
+def _is_shard_name(name: str) -> bool:
     """Return True for a valid name of a subdirectory of ``objects``: the first two hex digits of a digest."""
     return len(name) == 2 and set(name) <= set("0123456789abcdef")
 
 
-def _is_object(folder: Path, name: str) -> bool:
-    return is_digest(name) and name.startswith(folder.name)
+def _is_object_name(shard: Path, name: str) -> bool:
+    return is_digest(name) and name.startswith(shard.name)

@@ -11,8 +11,8 @@ from typing import Literal
 from blake3 import blake3
 
 from raftfs.backup import manifest
-from raftfs.backup.manifest import Chunk, Info
-from raftfs.backup.store import MARKER, Source, object_name
+from raftfs.backup.manifest import BackupChunk, Info
+from raftfs.backup.store import MARKER_FILE, Source, object_path
 from raftfs.errors import CorruptData, NotFound
 from raftfs.wording import plural
 
@@ -46,7 +46,7 @@ class Report:
     """The size of these objects in bytes."""
 
 
-class References:
+class ObjectReferences:
     """The objects and bundled chunks that manifests reference, in a temporary database that spills to disk."""
 
     def __init__(self) -> None:
@@ -59,23 +59,24 @@ class References:
             " WITHOUT ROWID"
         )
 
-    def add_manifest(self, reader: manifest.Reader) -> None:
+    def add_manifest(self, reader: manifest.ManifestReader) -> None:
         """Add all objects that a manifest references, validating the manifest while reading it."""
         path = ""
         for line in reader.lines():
-            if not isinstance(line, manifest.Directory):
-                path = line.path if isinstance(line, manifest.File) else path
+            if not isinstance(line, manifest.DirectoryLine):
+                path = line.path if isinstance(line, manifest.FileLine) else path
                 for chunk in line.chunks:
                     self._add_chunk(chunk, path)
 
-    def _add_chunk(self, chunk: Chunk, path: str) -> None:
+    def _add_chunk(self, chunk: BackupChunk, path: str) -> None:
         self._db.execute(
             "INSERT INTO object VALUES (?, ?, ?, 0) ON CONFLICT DO UPDATE SET end = max(end, excluded.end)",
-            (chunk.object, chunk.at + chunk.length, path),
+            (chunk.object_digest, chunk.offset + chunk.length, path),
         )
         if chunk.bundle:
             self._db.execute(
-                "INSERT OR IGNORE INTO part VALUES (?, ?, ?, ?)", (chunk.bundle, chunk.at, chunk.length, chunk.digest)
+                "INSERT OR IGNORE INTO part VALUES (?, ?, ?, ?)",
+                (chunk.bundle, chunk.offset, chunk.length, chunk.digest),
             )
 
     def mark_seen(self, digest: str) -> tuple[int, str] | None:
@@ -84,15 +85,15 @@ class References:
         self._db.execute("UPDATE object SET seen = 1 WHERE digest = ?", (digest,))
         return None if row is None else (row[0], row[1])
 
-    def parts(self, bundle: str) -> Iterator[tuple[int, int, str]]:
+    def chunks_in_bundle(self, bundle: str) -> Iterator[tuple[int, int, str]]:
         """Yield (offset, length, digest) for each referenced chunk in a bundle."""
         yield from self._db.execute("SELECT at, length, digest FROM part WHERE bundle = ?", (bundle,))
 
-    def unseen(self) -> Iterator[tuple[str, str]]:
+    def missing_objects(self) -> Iterator[tuple[str, str]]:
         """Yield (digest, path) for each referenced object for which ``mark_seen`` was not called."""
         yield from self._db.execute("SELECT digest, path FROM object WHERE seen = 0")
 
-    def has(self, digest: str) -> bool:
+    def is_referenced(self, digest: str) -> bool:
         return self._db.execute("SELECT 1 FROM object WHERE digest = ?", (digest,)).fetchone() is not None
 
     def close(self) -> None:
@@ -106,28 +107,28 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
     because an interrupted backup leaves them behind. Raises DataTooNew, OSError.
     """
     report = Report(notes=list(source.notes()))
-    with closing(References()) as references:
+    with closing(ObjectReferences()) as references:
         names = source.names()
         if not names:
             report.findings.append(Finding("missing", "backups", "no completed backup was found"))
         for name in names:
             _check_manifest(source, name, references, report)
         _check_objects(source, references, report, moved)
-        for digest, path in references.unseen():
-            report.findings.append(Finding("missing", object_name(digest), f"required by {path}"))
+        for digest, path in references.missing_objects():
+            report.findings.append(Finding("missing", object_path(digest), f"required by {path}"))
         for what in source.strange():
             report.findings.append(Finding("extra", what, "not part of any backup"))
     return report
 
 
-def _check_manifest(source: Source, name: str, references: References, report: Report) -> None:
+def _check_manifest(source: Source, name: str, references: ObjectReferences, report: Report) -> None:
     """Validate a manifest, and add the objects that it references to ``references``."""
     try:
         with source.open_manifest(name) as file:
-            reader = manifest.Reader(file, name)
-            if reader.head.cluster_id != source.mark.cluster_id:
+            reader = manifest.ManifestReader(file, name)
+            if reader.header.cluster_id != source.mark.cluster_id:
                 raise CorruptData(
-                    f"it belongs to cluster {reader.head.cluster_id}, but {MARKER} names cluster "
+                    f"it belongs to cluster {reader.header.cluster_id}, but {MARKER_FILE} names cluster "
                     f"{source.mark.cluster_id}"
                 )
             references.add_manifest(reader)
@@ -137,16 +138,16 @@ def _check_manifest(source: Source, name: str, references: References, report: R
 
 
 def _check_objects(
-    source: Source, references: References, report: Report, moved: Callable[[int], object] | None
+    source: Source, references: ObjectReferences, report: Report, moved: Callable[[int], object] | None
 ) -> None:
     unused = 0
     for digest in source.objects():
         needed = references.mark_seen(digest)
         unused += needed is None
-        fault = _find_damage(source, digest, needed[0] if needed else 0, references, report)
+        fault = _describe_corruption(source, digest, needed[0] if needed else 0, references, report)
         if fault:
             use = f"required by {needed[1]}" if needed else "not required by any backup"
-            report.findings.append(Finding("damaged", object_name(digest), f"{fault}; {use}"))
+            report.findings.append(Finding("damaged", object_path(digest), f"{fault}; {use}"))
         if moved is not None:
             moved(report.size)
     if unused:
@@ -155,7 +156,9 @@ def _check_objects(
         )
 
 
-def _find_damage(source: Source, digest: str, end: int, references: References, report: Report) -> str | None:
+def _describe_corruption(
+    source: Source, digest: str, end: int, references: ObjectReferences, report: Report
+) -> str | None:
     """Read an object and describe its corruption, or return None if it is intact. ``end`` is its minimum size."""
     try:
         data = source.read_object(digest)
@@ -167,7 +170,7 @@ def _find_damage(source: Source, digest: str, end: int, references: References, 
         return "its content does not match the digest in its name"
     if len(data) < end:
         return f"it has {len(data)} bytes, but {end} are required"
-    for at, length, content in references.parts(digest):
+    for at, length, content in references.chunks_in_bundle(digest):
         if blake3(memoryview(data)[at : at + length]).hexdigest() != content:
             return f"bytes {at} to {at + length} do not match the checksum recorded in the backup"
     return None

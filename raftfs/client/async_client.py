@@ -17,22 +17,22 @@ from raftfs.client.api.compose import ComposeCalls
 from raftfs.client.api.files import Ack, FileCalls
 from raftfs.client.api.history import HistoryCalls
 from raftfs.client.api.leases import HeldLease, LeaseCalls
-from raftfs.client.api.listing import pages
+from raftfs.client.api.listing import iter_pages
 from raftfs.client.api.shares import ShareCalls
 from raftfs.client.api.transactions import Transaction, TransactionCalls
 from raftfs.client.api.transfer import BothSummary, LocalFile, OnError, SyncSummary, TreeSummary
 from raftfs.client.api.watching import WatchCalls
 from raftfs.client.http import encoding
-from raftfs.client.http.body import Body, PathBody, local_body, make_body
-from raftfs.client.http.download import deadline, open_download
-from raftfs.client.http.responses import helping
-from raftfs.client.http.resume import find
+from raftfs.client.http.body import Body, PathBody, make_body, open_local_body
+from raftfs.client.http.download import call_timeout, open_download
+from raftfs.client.http.responses import error_hints
+from raftfs.client.http.resume import find_or_create_upload
 from raftfs.client.local import names as local_names
 from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
-from raftfs.client.progress import Report, Tally, reporting
+from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.time_parsing import Moment
-from raftfs.disk.file_attributes import kept_of
+from raftfs.disk.file_attributes import metadata_for_mode
 from raftfs.errors import DeadlineExceeded, Forbidden, RaftfsError, Unauthorized, Unavailable
 from raftfs.models import Consistency, Entry
 from raftfs.paths import StorePath
@@ -84,10 +84,10 @@ class AsyncClient(
     def let_go(self) -> None:
         """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
         owns the connections has stopped."""
-        self._transport.abandon()
+        self._transport.close_from_finalizer()
 
     async def __aenter__(self) -> Self:
-        self._transport.session()
+        self._transport.get_session()
         return self
 
     async def __aexit__(self, *exc: object) -> None:
@@ -98,7 +98,7 @@ class AsyncClient(
         local: StrPath | IO[bytes],
         remote: StorePath,
         *,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         if_absent: bool = False,
         if_match: int | None = None,
         content_type: str | None = None,
@@ -126,16 +126,18 @@ class AsyncClient(
         read, and InvalidRequest if it is modified during the upload.
         """
         name = paths.normalize(remote)
-        body = await asyncio.to_thread(local_body, local) if isinstance(local, (str, PathLike)) else make_body(local)
-        with reporting(progress, name) as report:
+        body = (
+            await asyncio.to_thread(open_local_body, local) if isinstance(local, (str, PathLike)) else make_body(local)
+        )
+        with progress_reporter(progress, name) as report:
             tally = Tally(report, body.size, 1)
-            return await self._send(
+            return await self._upload_file(
                 name, body, tally, timeout,
                 if_absent=if_absent, if_match=if_match, content_type=content_type, metadata=metadata,
                 parents=parents, ack=ack, checksum=checksum, lease=lease,
             )  # fmt: skip
 
-    async def _send(
+    async def _upload_file(
         self,
         name: str,
         body: Body,
@@ -147,18 +149,18 @@ class AsyncClient(
     ) -> Entry:
         """Upload one local file. For a large file, send only the chunks that differ from the stored version, or resume
         an upload that an earlier process left unfinished."""
-        options |= {"content_type": content_type or encoding.guess_type(name), "timeout": timeout}
-        options["metadata"] = kept_of(body.mode) | dict(metadata or {})
-        body.moved = tally.file(name)
+        options |= {"content_type": content_type or encoding.guess_content_type(name), "timeout": timeout}
+        options["metadata"] = metadata_for_mode(body.mode) | dict(metadata or {})
+        body.on_progress = tally.file_callback(name)
         try:
             entry = None
             if isinstance(body, PathBody) and body.size >= limits.CLIENT_COMPARED_BYTES_MIN:
-                from raftfs.client.synchronization.delta_upload import put_changes  # few programs need to hash chunks
+                from raftfs.client.synchronization.delta_upload import upload_delta  # few programs need to hash chunks
 
-                entry = await put_changes(self, name, body, tally.resume, **options)
+                entry = await upload_delta(self, name, body, tally.add_resumed_bytes, **options)
             if entry is None:
-                with await asyncio.to_thread(find, body, name) as upload:
-                    upload.on_found, body.upload = tally.resume, upload
+                with await asyncio.to_thread(find_or_create_upload, body, name) as upload:
+                    upload.on_resume, body.upload = tally.add_resumed_bytes, upload
                     entry = await self.write(name, body, **options)
         finally:
             body.close()
@@ -170,7 +172,7 @@ class AsyncClient(
         remote: StorePath,
         local: StrPath | IO[bytes],
         *,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         consistency: Consistency = "linearizable",
         max_staleness: float | None = None,
         revision: int | None = None,
@@ -187,27 +189,27 @@ class AsyncClient(
         ``progress`` is the same as for ``put``. Raises the same errors as ``read``, OSError for the local file, and
         Conflict or Pruned if the version becomes unavailable during the download.
         """
-        name, revision = paths.normalize(remote), await self._find_revision(revision, at, timeout)
+        name, revision = paths.normalize(remote), await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
-        target = _local_target(local, name) if isinstance(local, (str, PathLike)) else local
-        with reporting(progress, name) as report:
+        target = _download_destination(local, name) if isinstance(local, (str, PathLike)) else local
+        with progress_reporter(progress, name) as report:
             tally = Tally(report, None, 1)
-            with helping(is_a_directory="use get_tree to download a directory"):
-                async with deadline(timeout):
-                    return await self._download(name, target, query, tally, timeout)
+            with error_hints(is_a_directory="use get_tree to download a directory"):
+                async with call_timeout(timeout):
+                    return await self._download_file(name, target, query, tally, timeout)
 
-    async def _download(
+    async def _download_file(
         self, name: str, local: Path | IO[bytes], query: Mapping[str, str], tally: Tally, timeout: float | None,
         changed_ns: int | None = None,
     ) -> int:  # fmt: skip
         """Download one file and return its size. ``changed_ns``: the modification time to set, or None for now."""
         download = await open_download(self._transport, name, query, timeout)
-        tally.announce(download.stop)
+        tally.set_total_if_unknown(download.stop)
         try:
             if isinstance(local, Path):
-                await transfer.save(download, local, tally.file(name), changed_ns)
+                await transfer.save_to_path(download, local, tally.file_callback(name), changed_ns)
             else:
-                await transfer.write_download(download, local, tally.file(name))
+                await transfer.save_to_file(download, local, tally.file_callback(name))
         finally:
             await download.aclose()
         tally.add(name, 0, 1)
@@ -218,7 +220,7 @@ class AsyncClient(
         local: StrPath,
         remote: StorePath,
         *,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         ack: Ack = "quorum",
         on_error: OnError | None = None,
@@ -237,20 +239,20 @@ class AsyncClient(
         store; and InvalidRequest, before anything is uploaded, for devices, sockets and symbolic link loops.
         """
         top = paths.normalize(remote)
-        tree = await asyncio.to_thread(transfer.scan, Path(local), top)
-        for path, error in tree.refused:
+        tree = await asyncio.to_thread(transfer.scan_local_tree, Path(local), top)
+        for path, error in tree.rejected:
             if on_error is None:
                 raise error
             on_error(path, error)
-        with reporting(progress, top) as report:
+        with progress_reporter(progress, top) as report:
             if top != paths.ROOT:
                 await self.mkdir(top, parents=True, exist_ok=True)
-            sent = await self.send_files(tree.files, tree.empty, report, concurrency, ack, on_error)
-        return TreeSummary(len(sent), tree.directories, sum(sent.values()))
+            sent = await self.send_files(tree.files, tree.empty_directories, report, concurrency, ack, on_error)
+        return TreeSummary(len(sent), tree.directory_count, sum(sent.values()))
 
     async def send_files(
-        self, files: list[LocalFile], empty: list[str], report: Report | None, concurrency: int, ack: Ack,
-        on_error: OnError | None, keep: transfer.Keep = lambda found: kept_of(found.st_mode), *,
+        self, files: list[LocalFile], empty: list[str], report: ProgressCallback | None, concurrency: int, ack: Ack,
+        on_error: OnError | None, keep: transfer.MetadataFromStat = lambda found: metadata_for_mode(found.st_mode), *,
         conditions: Mapping[str, Mapping[str, Any]] | None = None, on_sent: Callable[[str, int], object] | None = None,
     ) -> dict[str, int]:  # fmt: skip
         """Upload files of a local tree and create its empty directories. Returns the size of each uploaded file, keyed
@@ -264,47 +266,55 @@ class AsyncClient(
         conditions = conditions or {}
         sent: dict[str, int] = {}
         tally = Tally(report, sum(size for _, _, size in files), len(files))
-        bundles, time_s = transfer.Bundles(files), asyncio.get_running_loop().time
+        batcher, time_s = transfer.FileBatcher(files), asyncio.get_running_loop().time
 
-        def note(name: str, made: Entry | OperationResult) -> None:
-            sent[name] = made.size
+        def record_sent(name: str, result: Entry | OperationResult) -> None:
+            sent[name] = result.size
             if on_sent is not None:
-                on_sent(name, made.revision)
+                on_sent(name, result.revision)
 
         async def send(item: LocalFile) -> None:
             path, name, _ = item
             try:
-                kept = keep(await asyncio.to_thread(os.stat, path))
-                body = await asyncio.to_thread(local_body, path)
+                metadata = keep(await asyncio.to_thread(os.stat, path))
+                body = await asyncio.to_thread(open_local_body, path)
                 options = conditions.get(name, {})
-                entry = await self._send(name, body, tally, None, metadata=kept, parents=True, ack=ack, **options)
+                entry = await self._upload_file(
+                    name, body, tally, None, metadata=metadata, parents=True, ack=ack, **options
+                )
             except Exception as error:
-                is_expected = transfer.is_about_local(error) or (conditions and isinstance(error, transfer.UNMET))
+                is_expected = transfer.is_local_error(error) or (
+                    conditions and isinstance(error, transfer.CONDITION_ERRORS)
+                )
                 if on_error is None or not is_expected:
                     raise
                 on_error(path, error)
             else:
-                note(name, entry)
+                record_sent(name, entry)
 
-        async def send_all(files: list[LocalFile]) -> None:
+        async def send_batch(files: list[LocalFile]) -> None:
             if len(files) > 1 and ack == "quorum":
-                begun_s = time_s()
-                for name, made in (await self._send_bundle(files, tally, keep, conditions)).items():
-                    note(name, made)
-                bundles.adapt(time_s() - begun_s)
+                started_s = time_s()
+                for name, result in (await self._upload_batch(files, tally, keep, conditions)).items():
+                    record_sent(name, result)
+                batcher.adapt_batch_size(time_s() - started_s)
             for file in files:
                 if file[1] not in sent:
                     await send(file)
 
-        async def make(name: str) -> None:
+        async def create_directory(name: str) -> None:
             await self.mkdir(name, parents=True, exist_ok=True)
 
-        await transfer.each(empty, make, concurrency)
-        await transfer.each(bundles, send_all, concurrency)
+        await transfer.for_each(empty, create_directory, concurrency)
+        await transfer.for_each(batcher, send_batch, concurrency)
         return sent
 
-    async def _send_bundle(
-        self, files: list[LocalFile], tally: Tally, keep: transfer.Keep, conditions: Mapping[str, Mapping[str, Any]]
+    async def _upload_batch(
+        self,
+        files: list[LocalFile],
+        tally: Tally,
+        get_metadata: transfer.MetadataFromStat,
+        conditions: Mapping[str, Mapping[str, Any]],
     ) -> dict[str, OperationResult]:
         """Upload small files and create their parents in one transaction. Return the results by store path.
 
@@ -312,15 +322,17 @@ class AsyncClient(
         the offending file fails. Raise if no server is reachable or the outcome is unknown, because retrying would not
         help.
         """
-        contents = await asyncio.to_thread(transfer.read_contents, files, keep)
+        contents = await asyncio.to_thread(transfer.read_small_files, files, get_metadata)
         if not contents:
             return {}
-        changes = Transaction()
-        for name, (data, kept) in contents.items():
+        tx = Transaction()
+        for name, (data, metadata) in contents.items():
             options = conditions.get(name, {})
-            changes.write(name, data, content_type=encoding.guess_type(name), metadata=kept, parents=True, **options)
+            tx.write(
+                name, data, content_type=encoding.guess_content_type(name), metadata=metadata, parents=True, **options
+            )
         try:
-            results = (await self.commit(changes)).results
+            results = (await self.commit(tx)).results
         except RaftfsError as error:
             if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
                 raise
@@ -339,7 +351,7 @@ class AsyncClient(
         exclude: Iterable[str] = (),
         max_delete: float | None = None,
         dry_run: bool = False,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         on_error: OnError | None = None,
     ) -> SyncSummary:
@@ -360,13 +372,13 @@ class AsyncClient(
         before anything is uploaded, if a file would replace a directory or vice versa without ``delete``; and
         InvalidRequest if ``delete`` would exceed ``max_delete`` or ``local`` looks like an unmounted disk.
         """
-        from raftfs.client.local.filters import Excluded
+        from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization import local_sync  # few programs need to hash files
 
         options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, Excluded(exclude), None, max_delete
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), None, max_delete
         )
-        return await local_sync.put(self, Path(local), paths.normalize(remote), options, on_error)
+        return await local_sync.sync_to_store(self, Path(local), paths.normalize(remote), options, on_error)
 
     async def sync_get(
         self,
@@ -380,7 +392,7 @@ class AsyncClient(
         dry_run: bool = False,
         revision: int | None = None,
         at: Moment | None = None,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     ) -> SyncSummary:
         """Synchronize the local directory ``local`` with the directory ``remote`` (one-way). Only differences are
@@ -391,14 +403,14 @@ class AsyncClient(
         represent: sockets, devices, broken symbolic links and names that are not UTF-8. It deletes a symbolic link
         rather than its target, and replaces a link with a real directory if anything below it differs.
         """
-        from raftfs.client.local.filters import Excluded
+        from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization import local_sync
 
-        shown = await self._find_revision(revision, at)
+        resolved = await self._resolve_revision(revision, at)
         options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, Excluded(exclude), shown, max_delete
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
         )
-        return await local_sync.get(self, paths.normalize(remote), Path(local), options)
+        return await local_sync.sync_from_store(self, paths.normalize(remote), Path(local), options)
 
     async def sync_copy(
         self,
@@ -413,7 +425,7 @@ class AsyncClient(
         dry_run: bool = False,
         revision: int | None = None,
         at: Moment | None = None,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     ) -> SyncSummary:
         """Synchronize the directory ``target`` with ``source`` (one-way), including content types and metadata.
@@ -425,14 +437,14 @@ class AsyncClient(
         """
         if not isinstance(to, Configured | None):
             raise TypeError(f"`to` must be a client, such as raftfs.connect(url), not {to!r}")
-        from raftfs.client.local.filters import Excluded
+        from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization import local_sync, remote_sync
 
-        shown = await self._find_revision(revision, at)
+        resolved = await self._resolve_revision(revision, at)
         options = local_sync.SyncOptions(
-            delete, update, dry_run, progress, concurrency, Excluded(exclude), shown, max_delete
+            delete, update, dry_run, progress, concurrency, ExcludeRules(exclude), resolved, max_delete
         )
-        return await remote_sync.copy(self, paths.normalize(source), to, paths.normalize(target), options)
+        return await remote_sync.sync_remote(self, paths.normalize(source), to, paths.normalize(target), options)
 
     async def sync_both(
         self,
@@ -444,7 +456,7 @@ class AsyncClient(
         resync: bool = False,
         trash_days: float = limits.SYNC_TRASH_DAYS_DEFAULT,
         dry_run: bool = False,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         on_error: OnError | None = None,
     ) -> BothSummary:
@@ -465,12 +477,15 @@ class AsyncClient(
         many files would be deleted or a disk appears to be unmounted; Diverged if the store is rolled back during the
         call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
         """
-        from raftfs.client.local.filters import Excluded
+        from raftfs.client.local.filters import ExcludeRules
         from raftfs.client.synchronization.two_way import both
 
-        own = [*temporary_files.private_patterns(Path(local)), *temporary_files.PARTIAL_PATTERNS]
+        internal_patterns = [
+            *temporary_files.internal_path_patterns(Path(local)),
+            *temporary_files.PARTIAL_FILE_PATTERNS,
+        ]
         return await both(
-            self, Path(local), paths.normalize(remote), Excluded(exclude).after(own), dry_run=dry_run,
+            self, Path(local), paths.normalize(remote), ExcludeRules(exclude).preceded_by(internal_patterns), dry_run=dry_run,
             progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete, resync=resync,
             trash_days=trash_days,
         )  # fmt: skip
@@ -480,7 +495,7 @@ class AsyncClient(
         remote: StorePath,
         local: StrPath,
         *,
-        progress: bool | Report | None = None,
+        progress: bool | ProgressCallback | None = None,
         concurrency: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
         consistency: Consistency = "linearizable",
         revision: int | None = None,
@@ -492,29 +507,29 @@ class AsyncClient(
         raised. Raises NotFound, NotADirectory, OSError; and InvalidPath, before anything is written, for names that are
         invalid or collide on the local file system, as ``a`` and ``A`` do on macOS and Windows.
         """
-        top, revision = paths.normalize(remote), await self._find_revision(revision, at)
+        top, revision = paths.normalize(remote), await self._resolve_revision(revision, at)
         entries: list[Entry] = []
-        with helping(not_a_directory="use get to download a file"):
-            async for listed in pages(self, top, recursive=True, consistency=consistency, revision=revision):
+        with error_hints(not_a_directory="use get to download a file"):
+            async for listed in iter_pages(self, top, recursive=True, consistency=consistency, revision=revision):
                 entries += listed.entries
                 revision = listed.revision
-        folders = [entry.path for entry in entries if entry.type == "directory"]
+        directories = [entry.path for entry in entries if entry.type == "directory"]
         files = [entry for entry in entries if entry.type == "file"]
 
-        def place(path: str) -> Path:
-            return local_names.local_path(Path(local), paths.below(path, top))
+        def to_local(path: str) -> Path:
+            return local_names.local_path(Path(local), paths.relative_to(path, top))
 
-        names = dict.fromkeys(paths.below(entry.path, top) for entry in entries)
-        await asyncio.to_thread(local_names.check, Path(local), names)
-        await asyncio.to_thread(transfer.make_folders, map(place, [top, *folders]))
-        abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(place, [top, *folders]))
-        with reporting(progress, top) as report:
+        names = dict.fromkeys(paths.relative_to(entry.path, top) for entry in entries)
+        await asyncio.to_thread(local_names.check_collisions, Path(local), names)
+        await asyncio.to_thread(transfer.create_directories, map(to_local, [top, *directories]))
+        abandoned = await asyncio.to_thread(temporary_files.find_abandoned, map(to_local, [top, *directories]))
+        with progress_reporter(progress, top) as report:
             sizes = {entry.path: entry.size for entry in files}
             tally = Tally(report, sum(sizes.values()), len(sizes))
-            await self.fetch_files(top, sizes, place, tally, concurrency, revision=revision, consistency=consistency)
+            await self.fetch_files(top, sizes, to_local, tally, concurrency, revision=revision, consistency=consistency)
         abandoned = [path for path in abandoned if path.relative_to(local).as_posix() not in names]
         await asyncio.to_thread(temporary_files.remove_abandoned, abandoned)
-        return TreeSummary(len(files), len(folders) + 1, sum(sizes.values()))
+        return TreeSummary(len(files), len(directories) + 1, sum(sizes.values()))
 
     async def fetch_files(
         self, top: str, sizes: dict[str, int], place: Callable[[str], Path], tally: Tally, concurrency: int,
@@ -530,20 +545,20 @@ class AsyncClient(
         - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
         """
         times = changed_ns or {}
-        alone, query = set(sizes), encoding.read_query(consistency, None, revision)
+        remaining, query = set(sizes), encoding.read_query(consistency, None, revision)
 
         async def save(entries: list[TreeEntry]) -> None:
-            for path, length in await asyncio.to_thread(transfer.write_contents, entries, place, times):
+            for path, length in await asyncio.to_thread(transfer.write_small_files, entries, place, times):
                 tally.add(path, length, 1)
-                alone.discard(path)
+                remaining.discard(path)
 
         async def fetch(path: str) -> None:
-            await self._download(path, place(path), query, tally, None, times.get(path))
+            await self._download_file(path, place(path), query, tally, None, times.get(path))
 
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
         if together and len(small) > 1:
             exported = self.export_pages(
-                top, revision=revision, data_since=0, limit=transfer.page_entries(small), consistency=consistency
+                top, revision=revision, data_since=0, limit=transfer.entries_per_page(small), consistency=consistency
             )
             step = limits.CLIENT_BUNDLE_FILES_MAX
             # Public paths can be listed and read without a token, but not exported.
@@ -552,11 +567,11 @@ class AsyncClient(
                     async for page in exported:
                         found = [entry for entry in page.entries if entry.data is not None and entry.path in sizes]
                         groups = (found[at : at + step] for at in range(0, len(found), step))
-                        await transfer.each(groups, save, concurrency)
-        await transfer.each([path for path in sizes if path in alone], fetch, concurrency)
+                        await transfer.for_each(groups, save, concurrency)
+        await transfer.for_each([path for path in sizes if path in remaining], fetch, concurrency)
 
 
-def _local_target(local: StrPath, remote: str) -> Path:
+def _download_destination(local: StrPath, remote: str) -> Path:
     """Return ``local``, or the path of the downloaded file inside ``local`` if that is a directory."""
     path = Path(local)
     return local_names.local_path(path, paths.split(remote)[1]) if path.is_dir() else path

@@ -30,10 +30,10 @@ if TYPE_CHECKING:
 
 Severity = Literal["critical", "warning"]
 
-_JUDGED_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
+_REDUNDANT_CHECKS: Final = ("leader", "lag", "format", "disk", "whole", "members")
 """Readiness checks that are not reported, because ``find_problems`` covers them using all members' responses."""
 
-_PASSING: Final = frozenset(
+_TRANSIENT_KINDS: Final = frozenset(
     {"member", "endpoint", "peer", "leader", "quorum", "lag", "chunks", "slots", "ready", "states"}
 )
 
@@ -49,122 +49,130 @@ class Finding:
     do: str  # the recommended action
 
 
-class Kind(NamedTuple):
+class FindingKind(NamedTuple):
     """A template for findings: all fields except the location and the description."""
 
     severity: Severity
-    about: str
-    do: str
+    topic: str
+    advice: str
 
-    def at(self, where: str, what: str) -> Finding:
-        return Finding(self.severity, self.about, where, what, self.do)
+    def finding(self, where: str, what: str) -> Finding:
+        return Finding(self.severity, self.topic, where, what, self.advice)
 
 
-_ENDPOINT: Final = Kind(
+_ENDPOINT_DOWN: Final = FindingKind(
     "warning", "endpoint", "start the node or frontend at this URL, or remove the URL from the client's endpoints"
 )
-_SILENT: Final = Kind(
+_MEMBER_DOWN: Final = FindingKind(
     "warning",
     "member",
     "check its host, its service and its log; if its disk is lost, replace the member with `raftfs cluster replace`",
 )
-_WRONG_NODE: Final = Kind(
+_WRONG_NODE: Final = FindingKind(
     "critical", "member", "correct the addresses: each member's url must point to that member's own node"
 )
-_QUORUM: Final = Kind(
+_NO_QUORUM: Final = FindingKind(
     "critical",
     "quorum",
     "start members until a majority is running; only if their disks are permanently lost, run `raftfs recover "
     "--dry-run`",
 )
-_NO_LEADER: Final = Kind(
+_NO_LEADER: Final = FindingKind(
     "critical",
     "leader",
     "make sure that a majority of the members is running and that they can reach each other's peer ports",
 )
-_TWO_LEADERS: Final = Kind(
+_TWO_LEADERS: Final = FindingKind(
     "critical",
     "leader",
     "stop all but one of these leaders and preserve all data directories: this should never happen",
 )
-_HEARS_NO_LEADER: Final = Kind(
+_NO_LEADER_CONTACT: Final = FindingKind(
     "warning",
     "leader",
     "check that it can reach the peer ports of the other members, and that they can reach its peer port",
 )
-_ALONE: Final = Kind("warning", "redundancy", "add two members with `raftfs cluster add`")
-_EVEN: Final = Kind("warning", "redundancy", "add or remove a member to get an odd number of voters")
-_LEARNER: Final = Kind("warning", "learner", "wait for it to catch up; `raftfs cluster status` shows its progress")
-_REFUSED: Final = Kind("warning", "refused", "follow the advice in the message above")
-_REJOINING: Final = Kind(
+_SINGLE_MEMBER: Final = FindingKind("warning", "redundancy", "add two members with `raftfs cluster add`")
+_EVEN_VOTERS: Final = FindingKind("warning", "redundancy", "add or remove a member to get an odd number of voters")
+_LEARNER: Final = FindingKind(
+    "warning", "learner", "wait for it to catch up; `raftfs cluster status` shows its progress"
+)
+_REJECTED_NODE: Final = FindingKind("warning", "refused", "follow the advice in the message above")
+_REJOINING: Final = FindingKind(
     "warning", "rejoining", "wait, and keep all other members running; if the cause was corruption, check its disk"
 )
-_CLONE: Final = Kind(
+_CLONE: Final = FindingKind(
     "critical",
     "clone",
     "stop the raftfs node on that host and delete its data directory; a new member needs an empty data directory "
     "and its own id",
 )
-_OUTDATED: Final = Kind(
+_STALE_MEMBER_LIST: Final = FindingKind(
     "warning",
     "members",
     "follow the advice in the message above; do not run a recovery from this node, and connect to another node instead",
 )
-_LAG: Final = Kind("warning", "lag", "wait until it has caught up; if the lag grows, its disk or network is too slow")
-_DAMAGED: Final = Kind(
+_LAGGING: Final = FindingKind(
+    "warning", "lag", "wait until it has caught up; if the lag grows, its disk or network is too slow"
+)
+_CORRUPT_FILES: Final = FindingKind(
     "critical",
     "damaged",
     "run `raftfs fsck` to list the affected files. Start any members that are down; if no member has an intact "
     "replica, restore or delete the files, and delete their old versions with `raftfs history PATH --forget N`",
 )
-_LOST: Final = Kind(
+_LOST_CHUNKS: Final = FindingKind(
     "critical", "lost", "its log lists the affected files; restore them from a backup, or upload them again"
 )
-_CHUNKS: Final = Kind(
+_MISSING_CHUNKS: Final = FindingKind(
     "warning", "chunks", "wait until it has fetched them; if the number does not fall, check its log for the reason"
 )
-_SLOTS: Final = Kind(
+_UNDER_REPLICATED: Final = FindingKind(
     "warning",
     "slots",
     "start any members that are down, and wait until all have fetched their missing chunks; if a member is "
     "permanently lost, drain it with `raftfs cluster place --without`",
 )
-_STATES: Final = Kind(
+_STATE_MISMATCH: Final = FindingKind(
     "critical",
     "states",
     "start any members that are down; if the problem persists, stop writing, preserve all data directories and "
     "report a bug",
 )
-_FORMING: Final = Kind(
+_BOOTSTRAPPING: Final = FindingKind(
     "critical", "format", "start every member: all members must be running at least once to bootstrap a new cluster"
 )
-_FORMAT: Final = Kind("warning", "format", "finish the upgrade: install the same release on every member")
-_VERSION: Final = Kind("warning", "version", _FORMAT.do)
-_CLOCK: Final = Kind("warning", "clock", "check its time synchronization (chrony, systemd-timesyncd)")
-_CLUSTER_TIME: Final = Kind(
+_OLD_DATA_FORMAT: Final = FindingKind(
+    "warning", "format", "finish the upgrade: install the same release on every member"
+)
+_MIXED_RELEASES: Final = FindingKind("warning", "version", _OLD_DATA_FORMAT.advice)
+_CLOCK_SKEW: Final = FindingKind("warning", "clock", "check its time synchronization (chrony, systemd-timesyncd)")
+_CLUSTER_TIME_AHEAD: Final = FindingKind(
     "warning",
     "clock",
     "check the time synchronization of all members; if their clocks are correct, wait for the leader to set the "
     "cluster time back",
 )
-_FULL: Final = Kind(
+_DISK_FULL: Final = FindingKind(
     "critical", "disk", "delete files and reduce history retention (raftfs cluster settings), or enlarge the disk"
 )
-_NEARLY_FULL: Final = Kind("warning", "disk", "free some space or enlarge the disk before it fills up")
-_FSYNC: Final = Kind(
+_DISK_NEARLY_FULL: Final = FindingKind("warning", "disk", "free some space or enlarge the disk before it fills up")
+_SLOW_FSYNC: Final = FindingKind(
     "warning",
     "fsync",
     "check what else is using the disk and whether it is failing (the node's log, smartctl); otherwise use a "
     "faster disk",
 )
-_DIVERGED: Final = Kind(
+_STANDBY_DIVERGED: Final = FindingKind(
     "critical",
     "replication",
     "`raftfs follow --status` with --from and --to shows how to keep or discard the changes that only the standby has",
 )
-_ERASURE: Final = Kind("warning", "erasure", "fix the cause; `raftfs cluster wait --erased` shows the progress")
-_READY: Final = Kind("warning", "ready", "check its log")
-_CERTIFICATE: Final = Kind(
+_ERASURE_BLOCKED: Final = FindingKind(
+    "warning", "erasure", "fix the cause; `raftfs cluster wait --erased` shows the progress"
+)
+_NOT_READY: Final = FindingKind("warning", "ready", "check its log")
+_CERT_EXPIRY: Final = FindingKind(
     "warning",
     "certificate",
     "replace the certificate file, which the node reloads automatically; if systemd passes it as a credential "
@@ -173,15 +181,15 @@ _CERTIFICATE: Final = Kind(
 
 
 @dataclass(frozen=True, slots=True)
-class View:
+class MemberProbe:
     """The result of querying one member at its own URL."""
 
     id: str
     url: str
     status: ClusterStatus | None  # None if the member did not respond
     error: str  # the reason why it did not respond
-    asked_ms: float  # by the local clock
-    answered_ms: float  # by the local clock
+    requested_ms: float  # by the local clock
+    responded_ms: float  # by the local clock
     peer_error: str = ""  # why connecting to the peer port from this machine failed; empty on success
 
     @property
@@ -189,11 +197,11 @@ class View:
         return None if self.status is None else self.status.node
 
     @property
-    def ahead_ms(self) -> tuple[float, float] | None:
+    def clock_offset_ms(self) -> tuple[float, float] | None:
         """The bounds of how far the member's clock is ahead of the local one, given the unknown one-way latency."""
         if self.report is None:
             return None
-        return self.report.time_ms - self.answered_ms, self.report.time_ms + 1 - self.asked_ms
+        return self.report.time_ms - self.responded_ms, self.report.time_ms + 1 - self.requested_ms
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,7 +210,7 @@ class Diagnosis:
 
     cluster_id: str
     findings: tuple[Finding, ...]
-    views: tuple[View, ...]
+    probes: tuple[MemberProbe, ...]
 
     def as_json(self) -> dict[str, Any]:
         """Return the output of ``raftfs doctor --json``."""
@@ -215,64 +223,66 @@ class Diagnosis:
                 "peer_error": view.peer_error or None,
                 "node": None if view.report is None else view.report.model_dump(),
             }
-            for view in self.views
+            for view in self.probes
         ]
         findings = [asdict(finding) for finding in self.findings]
         return {"cluster_id": self.cluster_id, "ok": not findings, "findings": findings, "members": members}
 
 
-async def diagnose(client: AsyncClient, known: Sequence[Finding] = ()) -> Diagnosis:
+async def diagnose(client: AsyncClient, extra: Sequence[Finding] = ()) -> Diagnosis:
     """Diagnose the client's cluster. ``extra`` are findings from other sources to include in the result.
 
     Repeat the diagnosis a few times if a finding may be transient. If the only transient finding is missing chunks,
     wait longer, until the members have the chunks that were referenced during the first attempt. Raises Unavailable or
     DeadlineExceeded if none of the client's endpoints responds.
     """
-    begin, goal, looks = time.monotonic(), None, 0
+    start, goal, attempts = time.monotonic(), None, 0
     while True:
-        found, applied = await _examine_once(client, goal, known)
-        goal, looks = applied if goal is None else goal, looks + 1
-        passing = {finding.about for finding in found.findings} & _PASSING
-        fetching = passing == {"chunks"} and time.monotonic() - begin < limits.DOCTOR_CHUNKS_S_MAX
-        if not passing or not (looks < limits.DOCTOR_LOOKS_MAX or fetching):
+        found, applied = await _diagnose_once(client, goal, extra)
+        goal, attempts = applied if goal is None else goal, attempts + 1
+        transient = {finding.about for finding in found.findings} & _TRANSIENT_KINDS
+        fetching = transient == {"chunks"} and time.monotonic() - start < limits.DOCTOR_CHUNKS_S_MAX
+        if not transient or not (attempts < limits.DOCTOR_LOOKS_MAX or fetching):
             return found
         await asyncio.sleep(limits.DOCTOR_LOOK_PAUSE_S)
 
 
-async def _examine_once(client: AsyncClient, goal: int | None, known: Sequence[Finding]) -> tuple[Diagnosis, int]:
+async def _diagnose_once(client: AsyncClient, goal: int | None, extra: Sequence[Finding]) -> tuple[Diagnosis, int]:
     """Return one diagnosis, and the highest log index that a member has applied."""
     first = await client.cluster_status()
-    views = await look(client, first.members)
+    probes = await probe_members(client, first.members)
     endpoints = await _check_endpoints(client) if len(client.options.endpoints) > 1 else []
     replication = await _check_replication(client) if first.quorum else []
-    findings = [*known, *endpoints, *replication, *examine(first, views, goal)]
+    findings = [*extra, *endpoints, *replication, *find_problems(first, probes, goal)]
     findings.sort(key=lambda finding: finding.severity)  # "critical" comes before "warning"
     applied = max((member.applied_index or 0 for member in first.members), default=0)
-    return Diagnosis(first.cluster_id, tuple(findings), tuple(views)), applied
+    return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
 
 
 async def _check_replication(client: AsyncClient) -> list[Finding]:
     """Return a finding for each standby whose replication has stopped because its source has lost changes."""
     try:
-        status = await client._json(Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX), FollowStatus)
+        status = await client._fetch_json(Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX), FollowStatus)
     except RaftfsError:  # an older release, or a problem that another finding reports
         return []
     return [
-        _DIVERGED.at("cluster", f"replication to {one.target} has stopped, because {one.source} has lost changes")
+        _STANDBY_DIVERGED.finding(
+            "cluster", f"replication to {one.target} has stopped, because {one.source} has lost changes"
+        )
         for one in status.lags
         if one.lag.is_diverged
     ]
 
 
-async def look(client: AsyncClient, members: Iterable[Member]) -> list[View]:
+async def probe_members(client: AsyncClient, members: Iterable[Member]) -> list[MemberProbe]:
     """Query every member at its own URL and test its peer port, all concurrently."""
     members = list(members)
-    views = asyncio.gather(*(_ask(client, member.id, member.url) for member in members))
-    peer_errors = await asyncio.gather(*(_test_port(member.peer) for member in members))
-    return [replace(view, peer_error=error) for view, error in zip(await views, peer_errors, strict=True)]
+    probes = asyncio.gather(*(_probe_server(client, member.id, member.url) for member in members))
+    peer_errors = await asyncio.gather(*(_connection_error(member.peer) for member in members))
+    return [replace(view, peer_error=error) for view, error in zip(await probes, peer_errors, strict=True)]
 
 
-async def _test_port(address: str) -> str:
+async def _connection_error(address: str) -> str:
     """Try to connect to an address. Return the error message, or an empty string on success."""
     try:
         host, port = split_address(address)
@@ -285,48 +295,50 @@ async def _test_port(address: str) -> str:
     return ""
 
 
-async def _ask(client: AsyncClient, name: str, url: str) -> View:
+async def _probe_server(client: AsyncClient, name: str, url: str) -> MemberProbe:
     """Request the cluster status from exactly one server, without failover."""
     seconds = min(limits.DOCTOR_ASK_S_MAX, client.options.deadline_s)
     options = replace(client.options, endpoints=(url,), deadline_s=seconds, attempt_s=seconds)
     with suppress(OSError, ValueError):  # the request fails with the same error
         await RESOLVER.resolve(urlsplit(url).hostname or "")  # slow DNS must not look like an unresponsive member
-    asked_ms = time.time() * 1000
+    requested_ms = time.time() * 1000
     try:
         async with type(client).from_options(options) as own:
-            asked_ms = time.time() * 1000
+            requested_ms = time.time() * 1000
             status, error = await own.cluster_status(), ""
     except RaftfsError as problem:
         status, error = None, problem.detail
-    return View(name, url, status, error, asked_ms, time.time() * 1000)
+    return MemberProbe(name, url, status, error, requested_ms, time.time() * 1000)
 
 
 async def _check_endpoints(client: AsyncClient) -> list[Finding]:
     """Return a finding for each unresponsive endpoint of the client, including frontends."""
-    views = await asyncio.gather(*(_ask(client, url, url) for url in client.options.endpoints))
+    probes = await asyncio.gather(*(_probe_server(client, url, url) for url in client.options.endpoints))
     return [
-        _ENDPOINT.at(one.url, f"this endpoint does not respond: {one.error}") for one in views if one.status is None
+        _ENDPOINT_DOWN.finding(one.url, f"this endpoint does not respond: {one.error}")
+        for one in probes
+        if one.status is None
     ]
 
 
-def examine(first: ClusterStatus, views: list[View], goal: int | None = None) -> list[Finding]:
+def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | None = None) -> list[Finding]:
     """Return the problems that the probes reveal. ``first`` is the status from the first server queried. ``goal`` is
     the log index up to which members must have every chunk; None means all currently referenced chunks."""
     if outdated := list(_check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
         return outdated
-    findings = [*_check_reachable(first, views), *_check_leader(views), *_check_redundancy(first)]
-    best = _choose_answer(first, views)
+    findings = [*_check_reachable(first, probes), *_check_leader(probes), *_check_redundancy(first)]
+    best = _best_status(first, probes)
     findings += [
-        *_check_members(best, views, goal),
-        *_check_clones(views),
-        *_check_states(views),
+        *_check_members(best, probes, goal),
+        *_check_clones(probes),
+        *_check_states(probes),
         *_check_formats(best),
-        *_check_versions(views),
-        *_check_clocks(views),
+        *_check_releases(probes),
+        *_check_clocks(probes),
     ]
     if best.slots_short:
         findings.append(
-            _SLOTS.at(
+            _UNDER_REPLICATED.finding(
                 "cluster",
                 f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)",
             )
@@ -334,32 +346,32 @@ def examine(first: ClusterStatus, views: list[View], goal: int | None = None) ->
     if best.time_ahead_ms:
         ahead = timedelta(seconds=best.time_ahead_ms // 1000)
         findings.append(
-            _CLUSTER_TIME.at(
+            _CLUSTER_TIME_AHEAD.finding(
                 "cluster", f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"
             )
         )
-    for view in views:
+    for view in probes:
         findings += _check_node(view)
     return findings
 
 
-def _choose_answer(first: ClusterStatus, views: list[View]) -> ClusterStatus:
+def _best_status(first: ClusterStatus, probes: list[MemberProbe]) -> ClusterStatus:
     """Return the leader's status, which is the most complete, or else the status with the highest term."""
-    answers = [first, *(view.status for view in views if view.status is not None)]
-    leading = [a for a in answers if a.leader is not None and a.node is not None and a.leader.id == a.node.id]
-    return max(leading or answers, key=lambda answer: (answer.quorum, answer.term))
+    statuses = [first, *(view.status for view in probes if view.status is not None)]
+    leading = [a for a in statuses if a.leader is not None and a.node is not None and a.leader.id == a.node.id]
+    return max(leading or statuses, key=lambda answer: (answer.quorum, answer.term))
 
 
 def _voters(status: ClusterStatus) -> list[Member]:
     return [member for member in status.members if member.role != "learner"]
 
 
-def _check_reachable(first: ClusterStatus, views: list[View]) -> Iterator[Finding]:
+def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[Finding]:
     """Report unresponsive members, wrong addresses and a lost quorum."""
     voters = {member.id for member in _voters(first)}
-    up = {view.id for view in views if view.status is not None} & voters
+    up = {view.id for view in probes if view.status is not None} & voters
     majority = len(voters) // 2 + 1
-    for view in views:
+    for view in probes:
         if view.status is None:
             spare = len(up) - majority
             rest = (
@@ -369,116 +381,118 @@ def _check_reachable(first: ClusterStatus, views: list[View]) -> Iterator[Findin
                 if spare
                 else "; the cluster cannot tolerate another failure"
             )
-            yield _SILENT.at(view.id, f"does not respond at {view.url}: {view.error}; {_describe_port(view)}{rest}")
+            yield _MEMBER_DOWN.finding(
+                view.id, f"does not respond at {view.url}: {view.error}; {_describe_peer_port(view)}{rest}"
+            )
         elif view.report is not None and (view.report.id, view.status.cluster_id) != (view.id, first.cluster_id):
             who = f"{view.report.id} of cluster {view.status.cluster_id}"
-            yield _WRONG_NODE.at(view.id, f"{view.url} is served by a different node: {who}")
+            yield _WRONG_NODE.finding(view.id, f"{view.url} is served by a different node: {who}")
         elif len({view.status.identity, first.identity} - {None}) > 1:
-            yield _WRONG_NODE.at(view.id, f"{view.url} belongs to a different cluster with the same name")
+            yield _WRONG_NODE.finding(view.id, f"{view.url} belongs to a different cluster with the same name")
     if len(up) < majority:
-        yield _QUORUM.at(
+        yield _NO_QUORUM.finding(
             "cluster",
             f"no quorum: only {len(up)} of {len(voters)} voting members respond, so writes fail and only stale "
             "reads are served",
         )
 
 
-def _describe_port(view: View) -> str:
+def _describe_peer_port(probe: MemberProbe) -> str:
     """Describe whether an unresponsive member's peer port is reachable. A firewall may block it for non-members."""
     return (
-        f"its peer port is also unreachable: {view.peer_error}"
-        if view.peer_error
+        f"its peer port is also unreachable: {probe.peer_error}"
+        if probe.peer_error
         else "its peer port accepts connections"
     )
 
 
-def _check_leader(views: list[View]) -> Iterator[Finding]:
+def _check_leader(probes: list[MemberProbe]) -> Iterator[Finding]:
     """Report a missing leader, two leaders, and members that have no contact with the leader. A member keeps naming an
     unresponsive leader, so the check relies on ``quorum``, which indicates recent contact."""
     claims = {
         (view.status.term, view.status.leader.id)
-        for view in views
+        for view in probes
         if view.status is not None and view.status.leader is not None and view.status.quorum
     }
     if not claims:
-        yield _NO_LEADER.at("cluster", "none of the responding members is in contact with a leader")
+        yield _NO_LEADER.finding("cluster", "none of the responding members is in contact with a leader")
         return
     newest = max(term for term, _ in claims)
     leaders = sorted(leader for term, leader in claims if term == newest)
     if len(leaders) > 1:
-        yield _TWO_LEADERS.at("cluster", f"two leaders in term {newest}: {', '.join(leaders)}")
-    for view in views:
+        yield _TWO_LEADERS.finding("cluster", f"two leaders in term {newest}: {', '.join(leaders)}")
+    for view in probes:
         status = view.status
         if status is not None and (status.leader is None or not status.quorum or status.term < newest):
-            yield _HEARS_NO_LEADER.at(view.id, "is not in contact with the leader, although other members are")
+            yield _NO_LEADER_CONTACT.finding(view.id, "is not in contact with the leader, although other members are")
 
 
 def _check_redundancy(first: ClusterStatus) -> Iterator[Finding]:
     """Report a single member (no replication) or an even number of voters (no gain in fault tolerance)."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
-        yield _ALONE.at("cluster", "the cluster has a single member, so the data is not replicated")
+        yield _SINGLE_MEMBER.finding("cluster", "the cluster has a single member, so the data is not replicated")
     elif count % 2 == 0:
-        yield _EVEN.at(
+        yield _EVEN_VOTERS.finding(
             "cluster", f"a cluster of {count} voters tolerates no more failures than a cluster of {count - 1}"
         )
 
 
-def _unreached_by(views: list[View]) -> dict[str, list[str]]:
+def _unreachable_from(probes: list[MemberProbe]) -> dict[str, list[str]]:
     """Map each member ID to the IDs of the members that cannot reach it."""
     found: dict[str, list[str]] = {}
-    for view in views:
+    for view in probes:
         for member in () if view.status is None else view.status.members:
             if not member.reachable:
                 found.setdefault(member.id, []).append(view.id)
     return found
 
 
-def _outages(views: list[View], target: str) -> list[str]:
+def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
     """Return the errors that the responding members report for their connections to ``target``."""
-    own = (member for view in views if view.status for member in view.status.members if member.id == view.id)
+    own = (member for view in probes if view.status for member in view.status.members if member.id == view.id)
     return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
 
 
-def _check_members(best: ClusterStatus, views: list[View], goal: int | None) -> Iterator[Finding]:
+def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[Finding]:
     """Report the problems of individual members, according to the most complete status."""
-    answering, unheard = {view.id for view in views if view.status is not None}, _unreached_by(views)
+    responding, unheard = {view.id for view in probes if view.status is not None}, _unreachable_from(probes)
     for member in best.members:
-        if member.id in answering and member.id in unheard and not member.refused:
+        if member.id in responding and member.id in unheard and not member.refused:
             do = f"check that the other members can reach {member.peer} (address, firewall, certificates)"
             what = f"responds on its client port, but {', '.join(unheard[member.id])} cannot reach its peer port"
-            yield Finding("warning", "peer", member.id, "; ".join([what, *_outages(views, member.id)]), do)
+            yield Finding("warning", "peer", member.id, "; ".join([what, *_peer_connect_errors(probes, member.id)]), do)
         if member.role == "learner":
-            yield _LEARNER.at(
+            yield _LEARNER.finding(
                 member.id, "is a learner and does not vote yet: it is still receiving the Raft log and chunks"
             )
         if member.refused:
-            yield _REFUSED.at(member.id, f"rejects a node: {member.refused}")
+            yield _REJECTED_NODE.finding(member.id, f"rejects a node: {member.refused}")
         if member.rejoining:
-            yield _REJOINING.at(
+            yield _REJOINING.finding(
                 member.id,
                 "is rejoining, and does not vote until it has recovered its data from the other members: "
                 f"{member.rejoining}",
             )
         elif member.lag is not None and member.lag > limits.DOCTOR_LAG_ENTRIES_MAX:
-            yield _LAG.at(member.id, f"is {member.lag} log entries behind")
+            yield _LAGGING.finding(member.id, f"is {member.lag} log entries behind")
         if member.erasure_blocked:
-            yield _ERASURE.at(member.id, f"cannot erase permanently deleted versions: {member.erasing}")
+            yield _ERASURE_BLOCKED.finding(member.id, f"cannot erase permanently deleted versions: {member.erasing}")
         if member.lost_chunks:
-            yield _LOST.at(
+            yield _LOST_CHUNKS.finding(
                 member.id, f"is missing {plural(member.lost_chunks, 'chunk')} of which no member has an intact replica"
             )
         if member.damaged_contents:
-            yield _DAMAGED.at(
+            yield _CORRUPT_FILES.finding(
                 member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"
             )
-        if member.missing_chunks and not _has_chunks(member, goal):
-            yield _CHUNKS.at(
+        if member.missing_chunks and not _lacks_only_new_chunks(member, goal):
+            yield _MISSING_CHUNKS.finding(
                 member.id, f"is missing {plural(member.missing_chunks, 'chunk')}, so some data is under-replicated"
             )
 
 
-def _has_chunks(member: Member, goal: int | None) -> bool:
+def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     """Return True if all chunks that a member lacks are newer than ``goal``. While clients write, some chunk is always
     in transit. But a member that has checked all applied entries lacks chunks that no other member could provide."""
     if goal is None or member.complete_index is None or member.applied_index is None:
@@ -486,38 +500,42 @@ def _has_chunks(member: Member, goal: int | None) -> bool:
     return goal <= member.complete_index < member.applied_index
 
 
-def _check_clones(views: list[View]) -> Iterator[Finding]:
-    members = [member for view in views if view.status is not None for member in view.status.members]
+def _check_clones(probes: list[MemberProbe]) -> Iterator[Finding]:
+    members = [member for view in probes if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
-        yield _CLONE.at(
+        yield _CLONE.finding(
             name, f"a clone with a copy of its data directory is running on {host}; the members reject the clone"
         )
 
 
 def _check_member_list(report: NodeReport | None) -> Iterator[Finding]:
     if report is not None:
-        yield from (_OUTDATED.at(report.id, one.text) for one in report.checks if one.name == "members" and not one.ok)
+        yield from (
+            _STALE_MEMBER_LIST.finding(report.id, one.text)
+            for one in report.checks
+            if one.name == "members" and not one.ok
+        )
 
 
-def _check_states(views: list[View]) -> Iterator[Finding]:
+def _check_states(probes: list[MemberProbe]) -> Iterator[Finding]:
     """Report members whose state databases differ. A member that differs from a majority detects that itself and
     rejoins, so a persistent difference means that there is no majority."""
     hashes: dict[int, dict[str, str]] = {}
     differing = {
         name
-        for view in views
+        for view in probes
         for member in (() if view.status is None else view.status.members)
         if member.differs
         for name in (view.id, member.id)
     }
-    for view in views:
+    for view in probes:
         if view.status is not None and view.status.applied_index and view.status.state_hash:
             hashes.setdefault(view.status.applied_index, {})[view.id] = view.status.state_hash
     for by_member in hashes.values():
         if len(set(by_member.values())) > 1:
             differing |= by_member.keys()
     if differing:
-        yield _STATES.at(
+        yield _STATE_MISMATCH.finding(
             ",".join(sorted(differing)),
             "their state databases differ, and there is no majority to decide which is correct",
         )
@@ -529,31 +547,33 @@ def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
     if not understood or best.format is None:
         return
     if best.format == 0:
-        yield _FORMING.at("cluster", "the cluster is still bootstrapping: not all members have connected yet")
+        yield _BOOTSTRAPPING.finding(
+            "cluster", "the cluster is still bootstrapping: not all members have connected yet"
+        )
     elif best.format < (newest := max(formats.max for formats in understood)):
-        behind = [member.id for member in best.members if member.formats is None or member.formats.max < newest]
+        outdated = [member.id for member in best.members if member.formats is None or member.formats.max < newest]
         held_by = (
-            f"these members run an older release or are down: {', '.join(behind)}"
-            if behind
+            f"these members run an older release or are down: {', '.join(outdated)}"
+            if outdated
             else "auto_switch may be false"
         )
-        yield _FORMAT.at(
+        yield _OLD_DATA_FORMAT.finding(
             "cluster",
             f"the cluster uses data format {best.format}, although some members support format {newest}; {held_by}",
         )
 
 
-def _check_versions(views: list[View]) -> Iterator[Finding]:
-    versions = {view.id: view.report.version for view in views if view.report is not None}
+def _check_releases(probes: list[MemberProbe]) -> Iterator[Finding]:
+    versions = {view.id: view.report.version for view in probes if view.report is not None}
     if len(set(versions.values())) > 1:
         shown = ", ".join(f"{name} {version}" for name, version in versions.items())
-        yield _VERSION.at("cluster", f"the members run different releases: {shown}")
+        yield _MIXED_RELEASES.finding("cluster", f"the members run different releases: {shown}")
 
 
-def _check_clocks(views: list[View]) -> Iterator[Finding]:
+def _check_clocks(probes: list[MemberProbe]) -> Iterator[Finding]:
     """Report clocks that deviate from the median of all clocks by more than the request latency can explain. With fewer
     than three members, the local clock is included in the median."""
-    spans = {view.id: span for view in views if (span := view.ahead_ms) is not None}
+    spans = {view.id: span for view in probes if (span := view.clock_offset_ms) is not None}
     middles, here_ms = [sum(span) / 2 for span in spans.values()], 0.0
     middle_ms = here_ms if len(middles) < 2 else median([*middles, here_ms] if len(middles) == 2 else middles)
     others = "the other members' clocks" if len(middles) > 1 else "this machine's clock"
@@ -562,28 +582,30 @@ def _check_clocks(views: list[View]) -> Iterator[Finding]:
         if apart_ms > limits.CLOCKS_APART_MS_MAX:
             side = "ahead of" if least_ms > middle_ms else "behind"
             apart = f"{apart_ms / 1000:.1f} s" if apart_ms < 60_000 else timedelta(seconds=apart_ms // 1000)
-            yield _CLOCK.at(name, f"its clock is {apart} {side} {others}")
+            yield _CLOCK_SKEW.finding(name, f"its clock is {apart} {side} {others}")
 
 
-def _check_node(view: View) -> Iterator[Finding]:
+def _check_node(probe: MemberProbe) -> Iterator[Finding]:
     """Report problems with a member's disk, certificates and readiness."""
-    report = view.report
+    report = probe.report
     if report is None:
         return
     where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
     if report.full:
-        yield _FULL.at(view.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data")
+        yield _DISK_FULL.finding(
+            probe.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data"
+        )
     elif report.free_bytes * 100 < report.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
-        yield _NEARLY_FULL.at(view.id, where)
+        yield _DISK_NEARLY_FULL.finding(probe.id, where)
     if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
-        yield _FSYNC.at(view.id, took)
+        yield _SLOW_FSYNC.finding(probe.id, took)
     for certificate in report.certificates:
-        yield from _check_certificate(view.id, certificate)
+        yield from _check_certificate(probe.id, certificate)
     yield from _check_member_list(report)
     for check in report.checks:
-        if not check.ok and check.name not in _JUDGED_CHECKS:
-            yield _READY.at(view.id, f"is not ready ({check.name}): {check.text}")
+        if not check.ok and check.name not in _REDUNDANT_CHECKS:
+            yield _NOT_READY.finding(probe.id, f"is not ready ({check.name}): {check.text}")
 
 
 def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[Finding]:
@@ -593,5 +615,5 @@ def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[F
     left_s = certificate.expires_ms / 1000 - time.time()
     if left_s < limits.CERTIFICATE_WARNING_S:
         when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
-        found = _CERTIFICATE.at(where, f"its certificate ({certificate.name}) {when}")
+        found = _CERT_EXPIRY.finding(where, f"its certificate ({certificate.name}) {when}")
         yield replace(found, severity="critical") if left_s < 0 else found

@@ -6,14 +6,14 @@ from raftfs.errors import UpgradeUnfinished
 from raftfs.models import ClusterStatus
 
 
-class ErasureWatch:
+class ErasureTracker:
     """Tracks the erasure of the versions that were permanently deleted before all members were first seen reachable.
     Later deletions are ignored, so waiting also ends in a cluster that deletes versions continuously."""
 
     def __init__(self) -> None:
-        self._goal: int | None = None  # in the Raft log
+        self._target_index: int | None = None  # in the Raft log
 
-    def unfinished(self, status: ClusterStatus) -> list[str]:
+    def describe_pending(self, status: ClusterStatus) -> list[str]:
         """Return a line for each member that is still erasing. Raises UpgradeUnfinished if the cluster cannot erase."""
         members = status.members
         if status.format and all(member.erased_index is None for member in members):
@@ -21,9 +21,9 @@ class ErasureWatch:
                 f"the cluster uses data format {status.format}, which does not erase permanently deleted "
                 "versions: finish upgrading all members, and erasure will start automatically"
             )
-        if self._goal is None and all(member.reachable for member in members):
-            self._goal = max(member.applied_index or 0 for member in members)
-        if self._goal is None:
+        if self._target_index is None and all(member.reachable for member in members):
+            self._target_index = max(member.applied_index or 0 for member in members)
+        if self._target_index is None:
             return [f"{member.id}: unreachable" for member in members if not member.reachable]
-        behind = [member for member in members if (member.erased_index or 0) < self._goal]
-        return [f"{one.id}: {one.erasing or ('checking' if one.reachable else 'unreachable')}" for one in behind]
+        lagging = [member for member in members if (member.erased_index or 0) < self._target_index]
+        return [f"{one.id}: {one.erasing or ('checking' if one.reachable else 'unreachable')}" for one in lagging]

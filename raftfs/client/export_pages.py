@@ -7,7 +7,7 @@ from typing import Final, Literal, TypeVar
 import msgspec
 
 from raftfs.errors import BadAnswer
-from raftfs.wording import decoding_problem
+from raftfs.wording import describe_decode_error
 
 T = TypeVar("T")
 
@@ -37,25 +37,27 @@ class TreePage(msgspec.Struct):
     revision: int
 
 
-class _End(msgspec.Struct):
+class _CursorOnly(msgspec.Struct):
     next: str | None
 
 
-_page: Final = msgspec.json.Decoder(TreePage)
-_end: Final = msgspec.json.Decoder(_End)
+_page_decoder: Final = msgspec.json.Decoder(TreePage)
+_cursor_decoder: Final = msgspec.json.Decoder(_CursorOnly)
 
 
 def next_cursor(body: bytes, url: str) -> str | None:
     """Return the cursor of the next page, which is much faster than decoding the entries. Raises BadAnswer."""
-    return _decode(_end, body, url).next
+    return _decode(_cursor_decoder, body, url).next
 
 
 def decode_page(body: bytes, url: str) -> TreePage:
-    return _decode(_page, body, url)
+    return _decode(_page_decoder, body, url)
 
 
 def _decode(decoder: msgspec.json.Decoder[T], body: bytes, url: str) -> T:
     try:
         return decoder.decode(body)
     except (msgspec.MsgspecError, UnicodeDecodeError) as error:
-        raise BadAnswer(f"the response from {url} is not a valid export page ({decoding_problem(error)})") from None
+        raise BadAnswer(
+            f"the response from {url} is not a valid export page ({describe_decode_error(error)})"
+        ) from None

@@ -8,42 +8,47 @@ from functools import cached_property
 from typing import Final, TypeVar
 
 from raftfs import limits, paths
-from raftfs.client.api.staging import drop_upload
+from raftfs.client.api.staging import delete_upload
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.http import encoding
 from raftfs.client.http.body import StreamBody
-from raftfs.client.http.download import Download, open_entry
-from raftfs.client.http.multiplexed_transport import LinkedTransport
-from raftfs.client.http.pending_read import BegunRead, Tell
+from raftfs.client.http.download import Download, open_download_with_entry
+from raftfs.client.http.multiplexed_transport import MultiplexedTransport
+from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_answer
+from raftfs.client.http.responses import read_response
 from raftfs.models import Entry, EntryList, UploadList, VersionList
-from raftfs.outgoing.sessions import Answer
+from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 
 T = TypeVar("T")
 
 _CREATED: Final = frozenset({201})
-_EMPTY: Final = frozenset({204})
+_NO_CONTENT: Final = frozenset({204})
 
 
-class _OpenTransport(LinkedTransport):
-    async def send(self, request: Request, consume: Callable[[Answer], Awaitable[T]]) -> T:
+class _AnonymousTransport(MultiplexedTransport):
+    async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
         return await super().send(replace(request, query={**request.query, "public": "true"}), consume)
 
-    def begin(self, target: str, tell: Tell) -> BegunRead | None:
+    def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
         return None  # the request would lack the "public" parameter
 
 
-class DoorClient(AsyncClient):
+class GatewayClient(AsyncClient):
     """An ``AsyncClient`` that also relays downloads, lists in S3 key order and manages unfinished uploads."""
 
     @cached_property
-    def _transport(self) -> LinkedTransport:
-        return LinkedTransport(self.options)
+    def _transport(self) -> MultiplexedTransport:
+        return MultiplexedTransport(self.options)
 
     async def open_version(
-        self, path: StorePath, *, part: str | None = None, revision: int | None = None, begun: BegunRead | None = None
+        self,
+        path: StorePath,
+        *,
+        byte_range: str | None = None,
+        revision: int | None = None,
+        pending: PendingRead | None = None,
     ) -> tuple[Entry, Download]:
         """Return a file's entry and a download of its contents, using one request. Read the download fully or close it.
 
@@ -51,63 +56,66 @@ class DoorClient(AsyncClient):
         cannot be combined with ``byte_range`` or ``revision``.
         """
         query = encoding.read_query("linearizable", None, revision)
-        return await open_entry(self._transport, paths.normalize(path), query, part, begun)
+        return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
-    def begin_read(self, target: str, tell: Tell) -> BegunRead | None:
+    def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
         """Send a GET for ``target`` (see ``encoding.file_target``) to the leader, or return None if that would require
         waiting. ``on_response`` receives the response, unless ``open_version`` takes over the read first."""
-        return self._transport.begin(target, tell)
+        return self._transport.start_read(target, on_response)
 
-    async def keys_page(
+    async def list_keys_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, recursive: bool = False, prefix: str = "",
         after: str | None = None,
     ) -> EntryList:  # fmt: skip
         """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
-        query = {"order": "keys", "limit": str(limit), "prefix": prefix, **encoding.flags(recursive=recursive)}
+        query = {"order": "keys", "limit": str(limit), "prefix": prefix, **encoding.flag_query(recursive=recursive)}
         query |= {} if after is None else {"after": after}
-        return await self._json(Request("GET", encoding.directory_target(path), query=query), EntryList)
+        return await self._fetch_json(Request("GET", encoding.directory_target(path), query=query), EntryList)
 
-    async def key_history(
+    async def list_versions_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",
         before: int | None = None,
     ) -> VersionList:  # fmt: skip
         """Return one page of the versions of all files below a directory, sorted by path and then newest first. To
         continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""
-        query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.flags(recursive=True)}
+        query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.flag_query(recursive=True)}
         query |= {} if before is None else {"before": str(before)}
-        return await self._json(Request("GET", f"/v1/history{encoding.quoted(path)}", query=query), VersionList)
-
-    async def begin_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
-        """Create an empty upload for ``path``. It expires after ``upload_expiry_s``."""
-        query = {"upload": name, "path": paths.normalize(path), **encoding.flags(parents=True)}
-        headers = {"Upload-Length": "1", **encoding.content(None, metadata)}
-        await self._transport.send(
-            Request("POST", "/v1/uploads", _CREATED, query=query, headers=headers, mutation=True), read_answer
+        return await self._fetch_json(
+            Request("GET", f"/v1/history{encoding.quote_path(path)}", query=query), VersionList
         )
 
-    async def hold(self, name: str, path: StorePath, pieces: AsyncIterator[bytes], size: int | None) -> None:
+    async def create_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
+        """Create an empty upload for ``path``. It expires after ``upload_expiry_s``."""
+        query = {"upload": name, "path": paths.normalize(path), **encoding.flag_query(parents=True)}
+        headers = {"Upload-Length": "1", **encoding.content_headers(None, metadata)}
+        await self._transport.send(
+            Request("POST", "/v1/uploads", _CREATED, query=query, headers=headers, mutation=True), read_response
+        )
+
+    async def stage_upload(self, name: str, path: StorePath, pieces: AsyncIterator[bytes], size: int | None) -> None:
         """Store data for the file at ``path`` as the upload ``name``. Exceptions raised by ``pieces`` propagate."""
         query = {"upload": name, "path": paths.normalize(path)}
         body = StreamBody(pieces, size)
         await self._transport.send(
-            Request("PUT", "/v1/uploads", _EMPTY, query=query, body=body, mutation=True, transfer=True), read_answer
+            Request("PUT", "/v1/uploads", _NO_CONTENT, query=query, body=body, mutation=True, is_transfer=True),
+            read_response,
         )
 
-    async def drop(self, name: str) -> None:
+    async def discard_upload(self, name: str) -> None:
         """Delete an upload, ignoring errors: it will expire anyway."""
-        await drop_upload(self._transport, name)
+        await delete_upload(self._transport, name)
 
-    async def uploads_page(
-        self, path: StorePath, *, beginning: str = "", after: str = "", limit: int = limits.PAGE_ENTRIES_MAX
+    async def list_uploads_page(
+        self, path: StorePath, *, name_prefix: str = "", after: str = "", limit: int = limits.PAGE_ENTRIES_MAX
     ) -> UploadList:
         """Return one page of the uploads at or below ``path``. Pass its ``next`` as ``after`` to continue."""
-        query = {"path": paths.normalize(path), "beginning": beginning, "after": after, "limit": str(limit)}
-        return await self._json(Request("GET", "/v1/uploads", query=query), UploadList)
+        query = {"path": paths.normalize(path), "beginning": name_prefix, "after": after, "limit": str(limit)}
+        return await self._fetch_json(Request("GET", "/v1/uploads", query=query), UploadList)
 
 
-class OpenClient(DoorClient):
+class AnonymousClient(GatewayClient):
     """A client that reads only public paths, even in a cluster without access control."""
 
     @cached_property
-    def _transport(self) -> LinkedTransport:
-        return _OpenTransport(self.options)
+    def _transport(self) -> MultiplexedTransport:
+        return _AnonymousTransport(self.options)

@@ -20,13 +20,13 @@ from raftfs.client.environment import (
 )
 from raftfs.errors import ConfigError, InvalidRequest
 from raftfs.net.addresses import in_the_clear
-from raftfs.net.tokens import anywhere, read_token
+from raftfs.net.tokens import absolute_token_reference, read_token
 
 StrPath: TypeAlias = str | os.PathLike[str]
 C = TypeVar("C", bound="Configured")
 
 
-def check_time(name: str, seconds: object, error: type[InvalidRequest | ConfigError] = InvalidRequest) -> None:
+def check_duration(name: str, seconds: object, error: type[InvalidRequest | ConfigError] = InvalidRequest) -> None:
     """Raise ``error`` unless ``seconds``, the value of the argument ``name``, is a positive number."""
     if not (isinstance(seconds, int | float) and seconds > 0):
         raise error(f"{name} must be a positive number of seconds, not {seconds!r}")
@@ -51,7 +51,7 @@ class Options:
         if self.key is not None and self.cert is None:
             raise ConfigError("key requires cert: pass the client certificate that the key belongs to")
         for name in ("deadline_s", "attempt_s", "connect_s"):
-            check_time(name, getattr(self, name), ConfigError)
+            check_duration(name, getattr(self, name), ConfigError)
         if self.token is not None:
             self.read_token()
             for endpoint in self.endpoints:
@@ -91,9 +91,9 @@ class Configured:
             token = os.environ.get(TOKEN_VARIABLE) or None
         if not isinstance(token, str | None):
             raise ConfigError(f"token must be a str, not {type(token).__name__}")
-        token = None if token is None else anywhere(token)
-        found = resolve_endpoints(endpoints)
-        self.options = Options(found, deadline_s, attempt_s, connect_s, ca, cert, key, token, direct)
+        token = None if token is None else absolute_token_reference(token)
+        urls = resolve_endpoints(endpoints)
+        self.options = Options(urls, deadline_s, attempt_s, connect_s, ca, cert, key, token, direct)
 
     @classmethod
     def from_options(cls, options: Options) -> Self:
@@ -107,11 +107,11 @@ class Configured:
         return f"{type(self).__name__}({list(self.options.endpoints)!r})"
 
 
-def exactly(kind: type[C], options: Options) -> C:
+def create_ignoring_env(kind: type[C], options: Options) -> C:
     """Create a client from ``options`` alone, because the environment may hold the token of another cluster."""
-    made = kind.__new__(kind)
-    made.options = options
-    return made
+    client = kind.__new__(kind)
+    client.options = options
+    return client
 
 
 def resolve_endpoints(endpoints: str | Iterable[str] | None) -> tuple[str, ...]:
@@ -122,14 +122,14 @@ def resolve_endpoints(endpoints: str | Iterable[str] | None) -> tuple[str, ...]:
     if isinstance(endpoints, str):
         endpoints = [part for part in endpoints.split(",") if part.strip()]
     given: object = endpoints
-    several = endpoints if isinstance(given, Iterable) and not isinstance(given, bytes) else [given]
-    found = tuple(dict.fromkeys(map(_check, several)))
-    if not found:
+    candidates = endpoints if isinstance(given, Iterable) and not isinstance(given, bytes) else [given]
+    urls = tuple(dict.fromkeys(map(_normalize_endpoint, candidates)))
+    if not urls:
         raise ConfigError("no endpoint given: pass at least one URL, such as http://127.0.0.1:7400")
-    return found
+    return urls
 
 
-def _check(given: object) -> str:
+def _normalize_endpoint(given: object) -> str:
     if not isinstance(given, str):
         raise ConfigError(f"an endpoint must be a str such as 'http://127.0.0.1:7400', not {given!r}")
     endpoint = given.strip()
@@ -143,8 +143,8 @@ def _check(given: object) -> str:
     except ValueError as error:
         raise ConfigError(f"endpoint {endpoint!r} is not a URL: {error}") from None
     if url.scheme not in ("http", "https") or not url.host or port is None:
-        meant = "http://host:port" if "://" in endpoint else f"http://{endpoint}"
-        raise ConfigError(f"endpoint {endpoint!r} must look like {meant}")
+        suggestion = "http://host:port" if "://" in endpoint else f"http://{endpoint}"
+        raise ConfigError(f"endpoint {endpoint!r} must look like {suggestion}")
     if url.user or url.password or url.raw_query_string or url.raw_fragment:
         raise ConfigError(f"endpoint {endpoint!r} must be a plain URL: no user, query or fragment")
     return str(url).rstrip("/")

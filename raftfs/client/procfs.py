@@ -29,24 +29,24 @@ class Stat(NamedTuple):
         if sys.platform == "darwin":
             state, parent, started = ask_ps(pid, "state=,ppid=,lstart=").split(maxsplit=2) or ("", "0", "")
             return cls(state[0], int(parent), 1, calendar.timegm(time.strptime(started))) if state else None
-        return cls._read(_PROC / str(pid) / "stat")
+        return cls._read_file(_PROC / str(pid) / "stat")
 
     @classmethod
-    def of_threads(cls, pid: int) -> list[Self]:
+    def read_threads(cls, pid: int) -> list[Self]:
         """Return the status of each thread of a process (just one on macOS), or an empty list if it has exited."""
         if sys.platform == "darwin":
             return [stat for stat in [cls.read(pid)] if stat is not None]
-        found = (cls._read(file) for file in _PROC.joinpath(str(pid), "task").glob("*/stat"))
+        found = (cls._read_file(file) for file in _PROC.joinpath(str(pid), "task").glob("*/stat"))
         return [stat for stat in found if stat is not None]
 
     @classmethod
-    def of_all(cls) -> dict[int, Self]:
+    def read_all(cls) -> dict[int, Self]:
         """Return the status of all processes, keyed by PID."""
-        found = {int(file.parent.name): cls._read(file) for file in _PROC.glob("[0-9]*/stat")}
+        found = {int(file.parent.name): cls._read_file(file) for file in _PROC.glob("[0-9]*/stat")}
         return {pid: stat for pid, stat in found.items() if stat is not None}
 
     @classmethod
-    def _read(cls, file: Path) -> Self | None:
+    def _read_file(cls, file: Path) -> Self | None:
         try:
             text = file.read_text(encoding="utf-8", errors="replace")
         except (FileNotFoundError, ProcessLookupError):

@@ -27,61 +27,61 @@ class Progress:
     version."""
 
 
-Report: TypeAlias = Callable[[Progress], object]
+ProgressCallback: TypeAlias = Callable[[Progress], object]
 """Called frequently on the client's event loop (a separate thread for ``Client``), so it should return quickly."""
 
 
 class Tally:
     """Sums the progress of all files of a transfer, and reports the total to a callback."""
 
-    def __init__(self, report: Report | None, total_bytes: int | None, total_files: int) -> None:
+    def __init__(self, report: ProgressCallback | None, total_bytes: int | None, total_files: int) -> None:
         self._report = report
-        self._now = Progress("", 0, total_bytes, 0, total_files)
+        self._progress = Progress("", 0, total_bytes, 0, total_files)
 
-    def announce(self, total_bytes: int) -> None:
+    def set_total_if_unknown(self, total_bytes: int) -> None:
         """Set the total size for a single-file download, which is known only once the download has started."""
-        if self._now.total_bytes is None:
-            self._now = replace(self._now, total_bytes=total_bytes)
+        if self._progress.total_bytes is None:
+            self._progress = replace(self._progress, total_bytes=total_bytes)
 
-    def file(self, path: str) -> Callable[[int], None]:
+    def file_callback(self, path: str) -> Callable[[int], None]:
         """Return a callback that takes the number of bytes of this file transferred so far. If the file's transfer
         restarts, that number decreases, and so does the total."""
         before = 0
 
-        def moved(done: int) -> None:
+        def on_bytes(done: int) -> None:
             nonlocal before
             step_bytes, before = done - before, done
             self.add(path, step_bytes, 0)
 
-        return moved
+        return on_bytes
 
-    def resume(self, found_bytes: int) -> None:
+    def add_resumed_bytes(self, found_bytes: int) -> None:
         """Record that the store already has ``found_bytes`` of a file that is being uploaded."""
-        self._now = replace(self._now, resumed_bytes=self._now.resumed_bytes + found_bytes)
+        self._progress = replace(self._progress, resumed_bytes=self._progress.resumed_bytes + found_bytes)
 
     def add(self, path: str, step_bytes: int, step_files: int) -> None:
         """Add transferred bytes and completed files to the total, and report it with ``path`` as the current file."""
-        now = self._now
+        now = self._progress
         done_files = now.done_files + step_files
-        self._now = replace(now, path=path, done_bytes=now.done_bytes + step_bytes, done_files=done_files)
+        self._progress = replace(now, path=path, done_bytes=now.done_bytes + step_bytes, done_files=done_files)
         if self._report is not None:
-            self._report(self._now)
+            self._report(self._progress)
 
 
 @contextmanager
-def reporting(progress: bool | Report | None, title: str) -> Iterator[Report | None]:
+def progress_reporter(progress: bool | ProgressCallback | None, title: str) -> Iterator[ProgressCallback | None]:
     """Yield the callback for a ``progress`` argument: the caller's function, or for True a bar if stderr is a TTY."""
     if callable(progress):
         yield progress
     elif progress and sys.stderr.isatty():
-        with bar(lambda _: title) as report:
+        with progress_bar(lambda _: title) as report:
             yield report
     else:
         yield None
 
 
 @contextmanager
-def bar(name: Callable[[str], str], *, redirect_stdout: bool = True) -> Iterator[Report]:
+def progress_bar(name: Callable[[str], str], *, redirect_stdout: bool = True) -> Iterator[ProgressCallback]:
     """Show a progress bar on the terminal, and yield the callback that updates it. ``name`` returns the label for the
     current path. With ``redirect_stdout``, other output is printed above the bar, even if stdout is not a terminal."""
     from rich.console import Console

@@ -12,18 +12,18 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-def look_like(made: Callable[..., Any], call: Callable[..., Any], returns: Any = None) -> None:
+def copy_signature(wrapper: Callable[..., Any], call: Callable[..., Any], returns: Any = None) -> None:
     """Copy the signature and docstring of ``call`` to ``wrapper``. ``returns`` overrides the return type."""
     signature = inspect.signature(call, eval_str=True)  # the wrapper's module may not import the annotated types
     if returns is not None:
         signature = signature.replace(return_annotation=returns)
     types = {name: parameter.annotation for name, parameter in signature.parameters.items() if name != "self"}
-    made.__doc__ = call.__doc__
-    made.__annotations__ = types | {"return": signature.return_annotation}
-    made.__signature__ = signature  # type: ignore[attr-defined]
+    wrapper.__doc__ = call.__doc__
+    wrapper.__annotations__ = types | {"return": signature.return_annotation}
+    wrapper.__signature__ = signature  # type: ignore[attr-defined]
 
 
-def started(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def call_with_usage_hint(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function. If the arguments do not match its signature, add the valid parameter names to the TypeError."""
     try:
         return call(*args, **kwargs)
@@ -36,7 +36,7 @@ def started(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         raise TypeError(f"{name}() {wrong}; it takes {known}") from None
 
 
-def one_by_one(groups: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
+def flatten_batches(groups: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
     """Wrap an async generator function that yields lists in one that yields their items. ``inspect.unwrap`` returns the
     original function, which the blocking client uses."""
 
@@ -48,5 +48,5 @@ def one_by_one(groups: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, Async
                     yield item
 
     (group,) = get_args(inspect.signature(groups, eval_str=True).return_annotation)
-    look_like(items, groups, AsyncIterator[get_args(group)])  # type: ignore[misc]
+    copy_signature(items, groups, AsyncIterator[get_args(group)])  # type: ignore[misc]
     return items

@@ -14,18 +14,20 @@ Moment: TypeAlias = datetime | str
 
 TIME_EXAMPLES: Final = '1h30m, "2 hours ago", "yesterday 14:00", 14:30 or "2026-12-01 14:30"'
 
-_UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
-_AMOUNT: Final = re.compile(
+_UNIT_NAMES: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
+_DURATION_PART: Final = re.compile(
     r"(\d{1,9}|\ban?(?=\s))\s*(seconds?|secs?|minutes?|mins?|hours?|hrs?|days?|weeks?|[smhdw])(?![a-z])"
 )
-_AGO: Final = re.compile(rf"{_AMOUNT.pattern}(?:,?\s*(?:and\s+)?{_AMOUNT.pattern}){{0,4}}(?:\s+ago)?")
-_CLOCK: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?::\d\d)?)")
+_RELATIVE_TIME: Final = re.compile(
+    rf"{_DURATION_PART.pattern}(?:,?\s*(?:and\s+)?{_DURATION_PART.pattern}){{0,4}}(?:\s+ago)?"
+)
+_TIME_OF_DAY: Final = re.compile(r"(?:(today|yesterday)\s+(?:at\s+)?)?(\d{1,2}:\d\d(?::\d\d)?)")
 
 
 def to_datetime(moment: Moment, now: datetime) -> datetime:
     """Convert a moment to a timezone-aware datetime. ``now`` must be in the local time zone. Raises InvalidRequest for
     an invalid string or a time in the future."""
-    found = _read(moment, now) if isinstance(moment, str) else moment
+    found = _parse_time(moment, now) if isinstance(moment, str) else moment
     if found is None:
         raise InvalidRequest(f"{moment!r} is not a valid time: use one such as {TIME_EXAMPLES}", outcome="not_applied")
     found = found.astimezone()  # a naive datetime is interpreted as local time
@@ -36,18 +38,18 @@ def to_datetime(moment: Moment, now: datetime) -> datetime:
 
 def is_time(text: str) -> bool:
     """Return True if a string parses as a time, whether in the past or in the future."""
-    return _read(text, datetime.now().astimezone()) is not None
+    return _parse_time(text, datetime.now().astimezone()) is not None
 
 
-def _read(text: str, now: datetime) -> datetime | None:
+def _parse_time(text: str, now: datetime) -> datetime | None:
     text = text.strip().lower()
     if text in ("now", "today", "yesterday"):
         midnight = now.replace(hour=0, minute=0, second=0, microsecond=0)
         return {"now": now, "today": midnight, "yesterday": now - timedelta(days=1)}[text]
     try:
-        if _AGO.fullmatch(text):
-            return now - sum((_duration(*amount) for amount in _AMOUNT.findall(text)), timedelta())
-        if clock := _CLOCK.fullmatch(text):
+        if _RELATIVE_TIME.fullmatch(text):
+            return now - sum((_parse_duration(*amount) for amount in _DURATION_PART.findall(text)), timedelta())
+        if clock := _TIME_OF_DAY.fullmatch(text):
             day, shown = clock[1], datetime.strptime(clock[2], "%H:%M:%S" if clock[2].count(":") == 2 else "%H:%M")
             today = datetime.combine(now.date(), shown.time()).astimezone()
             if day == "today" or (day is None and today <= now):  # without a day, use the most recent occurrence
@@ -58,5 +60,5 @@ def _read(text: str, now: datetime) -> datetime | None:
         return None
 
 
-def _duration(number: str, unit: str) -> timedelta:
-    return timedelta(**{_UNITS[unit[0]]: 1 if number in ("a", "an") else int(number)})
+def _parse_duration(number: str, unit: str) -> timedelta:
+    return timedelta(**{_UNIT_NAMES[unit[0]]: 1 if number in ("a", "an") else int(number)})

@@ -60,7 +60,7 @@ ALIASES: Final = {
 """Maps former module names to current ones, relative to ``raftfs``. A package's alias also covers its modules."""
 
 
-def current_name(name: str) -> str | None:
+def resolve_alias(name: str) -> str | None:
     """Return the name of the module that an alias stands for, or None if ``name`` is not an alias."""
     package, *parts = name.split(".")
     for length in range(len(parts), 0, -1) if package == "raftfs" else ():
@@ -76,12 +76,12 @@ class AliasFinder(MetaPathFinder, Loader):
     def find_spec(
         self, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
-        return None if current_name(fullname) is None else ModuleSpec(fullname, self)
+        return None if resolve_alias(fullname) is None else ModuleSpec(fullname, self)
 
     def exec_module(self, module: ModuleType) -> None:
-        sys.modules[module.__name__] = import_module(str(current_name(module.__name__)))
+        sys.modules[module.__name__] = import_module(str(resolve_alias(module.__name__)))
 
     def get_code(self, fullname: str) -> CodeType:
         """Return the code that ``python -m ALIAS`` runs."""
-        source = f"import runpy; runpy.run_module({current_name(fullname)!r}, run_name='__main__', alter_sys=True)"
+        source = f"import runpy; runpy.run_module({resolve_alias(fullname)!r}, run_name='__main__', alter_sys=True)"
         return compile(source, fullname, "exec")

@@ -8,18 +8,18 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.errors import NoSuchRoute
-from raftfs.http.header_names import PAGE_PREFIX
+from raftfs.http.header_names import DASHBOARD_PREFIX
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 
-_FOLDER: Final = Path(__file__).with_name("static")
-_TYPES: Final = {
+_STATIC_DIRECTORY: Final = Path(__file__).with_name("static")
+_CONTENT_TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".css": "text/css; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
     ".svg": "image/svg+xml",
 }
-_HEADERS: Final = {
+_COMMON_HEADERS: Final = {
     # Forbid inline code and other hosts. Trusted Types keep text, such as a file name, from becoming markup.
     "Content-Security-Policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; media-src 'self'; frame-src 'self'; "
@@ -33,18 +33,21 @@ _HEADERS: Final = {
 }
 
 
-def _load() -> dict[str, tuple[bytes, dict[str, str]]]:
+def _load_assets() -> dict[str, tuple[bytes, dict[str, str]]]:
     """Return the body and headers of each static file, keyed by URL path."""
-    found = {}
-    for file in _FOLDER.iterdir():
+    assets = {}
+    for file in _STATIC_DIRECTORY.iterdir():
         body = file.read_bytes()
-        own = {"Content-Type": _TYPES[file.suffix], "ETag": f'"{hashlib.sha256(body).hexdigest()[:32]}"'}
-        path = "/" if file.name == "index.html" else PAGE_PREFIX + file.name
-        found[path] = body, {**_HEADERS, **own}
-    return found
+        file_headers = {
+            "Content-Type": _CONTENT_TYPES[file.suffix],
+            "ETag": f'"{hashlib.sha256(body).hexdigest()[:32]}"',
+        }
+        path = "/" if file.name == "index.html" else DASHBOARD_PREFIX + file.name
+        assets[path] = body, {**_COMMON_HEADERS, **file_headers}
+    return assets
 
 
-_ASSETS: Final = _load()
+_ASSETS: Final = _load_assets()
 
 
 def page_response(request: Request) -> Response:

@@ -36,22 +36,22 @@ distinguishes it from every mode that a client stores; a cluster before format 5
 
 S3_SUMS: Final = ("s3:sums", "s3:parts", "s3:partsums", "s3:upload")
 """Metadata keys that the S3 gateway derives from a file's contents."""
-_OF_CONTENTS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
-_PACKED: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value: "gid:0/mode:33188/mtime:1700000000"
-_PACKED_OF_CONTENTS: Final = ("mtime:", "ctime:", "md5:")
-_SET_ID: Final = stat.S_ISUID | stat.S_ISGID
+_CONTENT_KEYS: Final = frozenset({MTIME, CTIME, *S3_SUMS, "md5chksum", "mm-source-mtime"})  # the last two: rclone, mc
+_PACKED_KEYS: Final = ("mc-attrs", "s3cmd-attrs")  # all attributes in one value: "gid:0/mode:33188/mtime:1700000000"
+_PACKED_CONTENT_PREFIXES: Final = ("mtime:", "ctime:", "md5:")
+_SET_ID_BITS: Final = stat.S_ISUID | stat.S_ISGID
 _RFC_3339: Final = re.compile(
     r"([1-9]\d{3})-(0[1-9]|1[0-2])-(0[1-9]|[12]\d|3[01])T([01]\d|2[0-3]):([0-5]\d):([0-5]\d)(?:\.(\d+))?"
     r"(?:Z|([+-])([01]\d|2[0-3]):([0-5]\d))",
     re.ASCII,
 )
-_SHOWN_MS: Final = range(-30_610_137_600_000, 253_402_214_400_000)  # the years 1000 to 9999, in every time zone
+_DISPLAYABLE_MS: Final = range(-30_610_137_600_000, 253_402_214_400_000)  # the years 1000 to 9999, in every time zone
 
-_KINDS: Final = frozenset({
+_FILE_TYPES: Final = frozenset({
     stat.S_IFREG, stat.S_IFDIR, stat.S_IFLNK, stat.S_IFIFO, stat.S_IFSOCK, stat.S_IFCHR, stat.S_IFBLK,
 })  # fmt: skip
 _SECOND_NS: Final = 10**9
-_NOBODY: Final = 2**32 - 1
+_INVALID_ID: Final = 2**32 - 1
 
 
 class FileAttributes(NamedTuple):
@@ -82,22 +82,24 @@ def read_attributes(metadata: Mapping[str, str]) -> FileAttributes:
 def modification_ms(metadata: Mapping[str, str], stored_ms: int) -> int:
     """Return the modification time to display: the preserved mtime if it is a valid date, otherwise ``stored_ms``."""
     time_ns = _read_mtime(metadata) if metadata else None
-    return time_ns // 10**6 if time_ns is not None and time_ns // 10**6 in _SHOWN_MS else stored_ms
+    return time_ns // 10**6 if time_ns is not None and time_ns // 10**6 in _DISPLAYABLE_MS else stored_ms
 
 
 def for_new_contents(metadata: Mapping[str, str]) -> dict[str, str]:
     """Return the metadata that survives an in-place write: everything but times, checksums and setuid/setgid bits."""
-    kept = {name: value for name, value in metadata.items() if name not in _OF_CONTENTS}
-    for name in _PACKED:
-        if name in kept:
-            kept[name] = "/".join(one for one in kept[name].split("/") if not one.startswith(_PACKED_OF_CONTENTS))
-    return without_privileges(kept)
+    result = {name: value for name, value in metadata.items() if name not in _CONTENT_KEYS}
+    for name in _PACKED_KEYS:
+        if name in result:
+            result[name] = "/".join(
+                field for field in result[name].split("/") if not field.startswith(_PACKED_CONTENT_PREFIXES)
+            )
+    return without_privileges(result)
 
 
 def without_privileges(metadata: dict[str, str]) -> dict[str, str]:
     """Return the metadata without the set-user-ID and set-group-ID bits."""
     mode = parse_mode(metadata.get(MODE, "")) or 0
-    return metadata | {MODE: mode_text(mode & ~_SET_ID)} if mode & _SET_ID else metadata
+    return metadata | {MODE: mode_text(mode & ~_SET_ID_BITS)} if mode & _SET_ID_BITS else metadata
 
 
 def executable_mode(metadata: Mapping[str, str]) -> dict[str, str]:
@@ -119,22 +121,22 @@ def execution_changes(metadata: Mapping[str, str], *, executable: bool) -> dict[
     return {MODE: None if mode == EXECUTABLE_MODE and UID not in metadata else mode_text(mode & ~0o111)}
 
 
-def exact_changes(wanted: Mapping[str, str], present: Mapping[str, str]) -> dict[str, str | None]:
+def undo_inherited(desired: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str | None]:
     """Return the metadata changes that undo the mode and owner that a file inherits when it is overwritten with the
     metadata ``desired``; empty if it inherits none. ``current`` is the file's metadata before or after that write."""
-    if wanted.get(MODE) != EXECUTABLE and not any(name in present and name not in wanted for name in OWNERSHIP):
+    if desired.get(MODE) != EXECUTABLE and not any(name in current and name not in desired for name in OWNERSHIP):
         return {}
-    return {name: wanted.get(name) for name in (*OWNERSHIP, CTIME)}  # a change removes the ctime unless it sets one
+    return {name: desired.get(name) for name in (*OWNERSHIP, CTIME)}  # a change removes the ctime unless it sets one
 
 
-def kept_of(mode: int) -> dict[str, str]:
+def metadata_for_mode(mode: int) -> dict[str, str]:
     """Return the metadata for uploading a local file with this mode. Only executable files get any."""
     return {MODE: EXECUTABLE} if mode & stat.S_IXUSR else {}
 
 
-def kept_of_file(found: os.stat_result) -> dict[str, str]:
+def metadata_for_stat(status: os.stat_result) -> dict[str, str]:
     """Like ``metadata_for_mode``, but include the mtime, which a sync may need to select the newer of two files."""
-    return kept_of(found.st_mode) | {MTIME: time_text(found.st_mtime_ns)}
+    return metadata_for_mode(status.st_mode) | {MTIME: time_text(status.st_mtime_ns)}
 
 
 def is_executable(metadata: Mapping[str, str]) -> bool:
@@ -158,7 +160,7 @@ def parse_mode(text: str) -> int | None:
     number = _parse_number(text)
     if number is None:
         return None
-    if not text.startswith("0") and stat.S_IFMT(number) in _KINDS and number >> 16 == 0:
+    if not text.startswith("0") and stat.S_IFMT(number) in _FILE_TYPES and number >> 16 == 0:
         return number
     try:
         octal = int(text, 8)
@@ -169,15 +171,15 @@ def parse_mode(text: str) -> int | None:
 
 def _parse_number(text: str) -> int | None:
     """Parse a 32-bit number. The highest value means "no user" and counts as missing."""
-    number = int(text) if text.isascii() and text.isdecimal() and len(text) <= 10 else _NOBODY
-    return number if number < _NOBODY else None
+    number = int(text) if text.isascii() and text.isdecimal() and len(text) <= 10 else _INVALID_ID
+    return number if number < _INVALID_ID else None
 
 
 def _read_mtime(metadata: Mapping[str, str]) -> int | None:
     """Return the mtime from the key that raftfs, rclone and s3fs use, or else from the packed keys of mc and s3cmd."""
     if (found := _parse_time(metadata.get(MTIME, ""))) is not None:
         return found
-    for name in _PACKED:
+    for name in _PACKED_KEYS:
         for field in metadata.get(name, "").split("/"):
             if field.startswith("mtime:"):
                 seconds, _, nanoseconds = field.removeprefix("mtime:").partition("#")
@@ -185,7 +187,7 @@ def _read_mtime(metadata: Mapping[str, str]) -> int | None:
     return None
 
 
-def _parse_date(text: str) -> int | None:
+def _parse_rfc3339_ns(text: str) -> int | None:
     if (match := _RFC_3339.fullmatch(text)) is None:
         return None
     fraction, sign, hours, minutes = match.groups("0")[6:]
@@ -197,7 +199,7 @@ def _parse_date(text: str) -> int | None:
 def _parse_time(text: str) -> int | None:
     """Parse decimal seconds since 1970, or an RFC 3339 timestamp, into nanoseconds."""
     if "T" in text:
-        return _parse_date(text)
+        return _parse_rfc3339_ns(text)
     seconds, _, fraction = text.partition(".")
     whole = seconds.removeprefix("-")
     if not (whole.isascii() and whole.isdecimal() and len(whole) <= 12):

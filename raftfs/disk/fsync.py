@@ -32,39 +32,39 @@ FSYNC_FAILED_EXIT: Final = 74  # sysexits.h EX_IOERR; the service manager must n
 DISK_FAILED: Final = frozenset((errno.EIO, errno.EROFS, errno.ENXIO, errno.ENODEV))
 """The error numbers of a write to a failed disk, or to a file system that was remounted read-only after a failure."""
 
-TIMES_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
+LATENCY_BUCKETS_S: Final = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 """The upper bounds of the buckets of ``LatencyHistogram``."""
 
 RECENT_SYNCS: Final = 100
 
 
-class Times:
+class LatencyHistogram:
     """A thread-safe histogram of this process's fsync latencies. It records nothing until ``clock`` is set."""
 
     def __init__(self) -> None:
         self.clock: Callable[[], float] | None = None
         self._lock = threading.Lock()
-        self._counts = [0] * (len(TIMES_S) + 1)
+        self._counts = [0] * (len(LATENCY_BUCKETS_S) + 1)
         self._sum_s = 0.0
         self._recent_s: deque[float] = deque(maxlen=RECENT_SYNCS)
 
     @contextmanager
-    def measured(self) -> Iterator[None]:
+    def measure(self) -> Iterator[None]:
         """Record the duration of the ``with`` block, even if the block raises an error."""
         if (clock := self.clock) is None:
             yield
             return
-        began_s = clock()
+        started_s = clock()
         try:
             yield
         finally:
-            took_s = clock() - began_s
+            elapsed_s = clock() - started_s
             with self._lock:
-                self._counts[bisect.bisect_left(TIMES_S, took_s)] += 1
-                self._sum_s += took_s
-                self._recent_s.append(took_s)
+                self._counts[bisect.bisect_left(LATENCY_BUCKETS_S, elapsed_s)] += 1
+                self._sum_s += elapsed_s
+                self._recent_s.append(elapsed_s)
 
-    def read(self) -> tuple[list[int], float]:
+    def counts_and_sum(self) -> tuple[list[int], float]:
         """Return the count of each latency bucket, followed by the overflow count, and the sum of all latencies."""
         with self._lock:
             return list(self._counts), self._sum_s
@@ -75,27 +75,27 @@ class Times:
             return median(self._recent_s) if self._recent_s else None
 
 
-times = Times()
+latencies = LatencyHistogram()
 
 
 class Kernel:
     """The system calls that this module makes. The simulator substitutes its own disk through ``simulated``."""
 
     def sync_data(self, fd: int, path: Path) -> None:
-        with times.measured():
+        with latencies.measure():
             if sys.platform == "darwin":
                 fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # on macOS, fsync leaves the data in the drive's cache
             else:
                 os.fdatasync(fd)
 
     def sync_directory(self, fd: int, path: Path) -> None:
-        with times.measured():
+        with latencies.measure():
             os.fsync(fd)
 
     def replace(self, source: Path, target: Path) -> None:
         os.replace(source, target)
 
-    def end_process(self, message: str) -> NoReturn:
+    def exit_process(self, message: str) -> NoReturn:
         os.write(sys.stderr.fileno() if sys.stderr is not None else 2, message.encode())
         os._exit(FSYNC_FAILED_EXIT)
 
@@ -119,7 +119,7 @@ def sync_data(fd: int, name: str | Path) -> None:
     try:
         _kernel.sync_data(fd, Path(name))
     except OSError as error:
-        failed(name, error)
+        exit_on_failure(name, error)
 
 
 def sync_directory(path: Path) -> None:
@@ -128,7 +128,7 @@ def sync_directory(path: Path) -> None:
     try:
         _kernel.sync_directory(fd, path)
     except OSError as error:
-        failed(path, error)
+        exit_on_failure(path, error)
     finally:
         os.close(fd)
 
@@ -142,18 +142,18 @@ def write_all(fd: int, data: bytes | bytearray | memoryview, offset: int = 0) ->
 
 
 @contextmanager
-def writing(name: str | Path) -> Iterator[None]:
+def guard_write(name: str | Path) -> Iterator[None]:
     """Terminate the process if the disk fails a write in the block. Other errors, such as a full disk, propagate."""
     try:
         yield
     except OSError as error:
         if error.errno in DISK_FAILED:
-            failed(name, error, "writing")
+            exit_on_failure(name, error, "writing")
         raise
 
 
 @contextmanager
-def reading(name: str | Path, offset: int) -> Iterator[None]:
+def guard_read(name: str | Path, offset: int) -> Iterator[None]:
     """Raise CorruptData if a read of durable data in the ``with`` block fails with an I/O error."""
     try:
         yield
@@ -169,7 +169,7 @@ def write_durably(path: Path, data: bytes) -> None:
     Raise OSError, leaving the old file unchanged, if the data cannot be written, for example on a full disk.
     """
     temporary = path.with_name(path.name + ".new")
-    with writing(temporary):
+    with guard_write(temporary):
         fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
         try:
             write_all(fd, data)
@@ -186,17 +186,15 @@ def make_directory(path: Path, mode: int = 0o700) -> None:
     A directory's name is durable only once its parent is synced, whatever was synced inside it. The parent of an
     existing directory is synced too, because the process that created the directory may have crashed before syncing.
     """
-    missing = [folder for folder in (path, *path.parents) if not folder.exists()]
-    for folder in reversed(missing):
-        folder.mkdir(mode, exist_ok=True)
-        sync_directory(folder.parent)
+    missing = [directory for directory in (path, *path.parents) if not directory.exists()]
+    for directory in reversed(missing):
+        directory.mkdir(mode, exist_ok=True)
+        sync_directory(directory.parent)
     if not missing:
         sync_directory(path.parent)
 
 
-def failed(name: str | Path, error: Exception, what: str = "fsync of") -> NoReturn:
+def exit_on_failure(name: str | Path, error: Exception, operation: str = "fsync of") -> NoReturn:
     """Terminate the process because the disk failed to store ``name``. Also used for errors of SQLite's own fsync."""
-    message = (
-        f"raftfs: {what} {name} failed: {error}. Stopping now, because written data may not have reached the disk.\n"
-    )
-    _kernel.end_process(message)
+    message = f"raftfs: {operation} {name} failed: {error}. Stopping now, because written data may not have reached the disk.\n"
+    _kernel.exit_process(message)

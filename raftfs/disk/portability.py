@@ -13,10 +13,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-_at_place: Final = threading.Lock()
+_seek_lock: Final = threading.Lock()
 
 
-def state_folder() -> Path:
+def state_directory() -> Path:
     """Return the user's directory for state that persists between runs. Raise RuntimeError without a home directory."""
     if found := os.environ.get("XDG_STATE_HOME"):
         return Path(found)
@@ -25,7 +25,7 @@ def state_folder() -> Path:
     return Path.home() / ".local" / "state"
 
 
-def open_to_read(path: str | os.PathLike[str]) -> int:
+def open_read_only(path: str | os.PathLike[str]) -> int:
     if sys.platform == "win32":
         return os.open(path, os.O_RDONLY | os.O_BINARY)  # without O_BINARY, Windows translates line endings
     return os.open(path, os.O_RDONLY)
@@ -34,7 +34,7 @@ def open_to_read(path: str | os.PathLike[str]) -> int:
 def read_at(file: int, size: int, start: int) -> bytes:
     """Read up to ``size`` bytes of an open file at offset ``start``. Thread-safe. May raise OSError."""
     if sys.platform == "win32":
-        with _at_place:
+        with _seek_lock:
             os.lseek(file, start, os.SEEK_SET)
             return os.read(file, size)
     return os.pread(file, size, start)
@@ -47,7 +47,7 @@ def set_mode(file: int, mode: int) -> None:
             os.fchmod(file, mode)
 
 
-def forget_pages(file: int, start: int = 0, size: int = 0) -> None:
+def drop_page_cache(file: int, start: int = 0, size: int = 0) -> None:
     """Ask the kernel to write back a byte range of an open file and drop it from the page cache, so that the next read
     comes from the disk. A ``size`` of 0 extends to the end of the file. A no-op on macOS, which has no such call."""
     if sys.platform == "linux":

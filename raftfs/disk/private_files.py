@@ -27,7 +27,7 @@ def open_private(path: Path, mode: Literal["ab", "wb", "xb", "w+b"]) -> BinaryIO
     return open(path, mode, opener=opener)
 
 
-def close_to_others(path: Path) -> None:
+def remove_world_access(path: Path) -> None:
     """Remove the permissions for "others" that an earlier release gave to a file. The group's permissions stay, because
     an administrator may have chosen them."""
     with suppress(OSError):

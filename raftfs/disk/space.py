@@ -27,19 +27,19 @@ from raftfs.errors import StorageFull
 
 log = logging.getLogger(__name__)
 
-WAY_OUT: Final = (
+FULL_DISK_ADVICE: Final = (
     "Delete unneeded files and shorten the history retention (raftfs cluster settings), or enlarge the disk"
 )
 
-_NAME: Final = "reserve"
-_FILES_NAME: Final = "reserve-files"
-_TRIAL_NAME: Final = "trial"
-_WRITTEN_BYTES: Final = 2**20
-_LOOKED_AT_BYTES: Final = 512
+_RESERVE_FILE: Final = "reserve"
+_SPARE_FILES_DIR: Final = "reserve-files"
+_PROBE_FILE: Final = "trial"
+_FILL_BLOCK_BYTES: Final = 2**20
+_TAIL_CHECK_BYTES: Final = 512
 T = TypeVar("T")
 
 
-def no_room(error: OSError) -> bool:
+def is_out_of_space(error: OSError) -> bool:
     """Return True if a write failed for lack of space, or because of a quota."""
     return isinstance(error, StorageFull) or error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 
@@ -47,77 +47,77 @@ def no_room(error: OSError) -> bool:
 class Volume:
     """The file system operations that ``Space`` uses. The simulator substitutes its own."""
 
-    def measure(self, folder: Path) -> tuple[int, int]:
+    def free_and_total_bytes(self, folder: Path) -> tuple[int, int]:
         """Return the bytes that this process can still write in ``folder``, and the total size, as ``df`` counts them.
         The total excludes space that is reserved for root or lies beyond a quota; otherwise a disk would seem full
         while most of its usable space is free."""
         usage = shutil.disk_usage(folder)
         return usage.free, usage.used + usage.free
 
-    def files(self, folder: Path) -> tuple[int, int] | None:
+    def free_and_total_inodes(self, folder: Path) -> tuple[int, int] | None:
         """Return the numbers of free and total inodes on the disk of ``folder``, or None if it has no inode limit."""
         found = os.statvfs(folder)
         return (found.f_favail, found.f_files) if found.f_files else None
 
-    def accepts(self, path: Path, size: int) -> bool:
+    def can_write(self, path: Path, size: int) -> bool:
         """Return True if a probe file of ``size`` bytes can be written at ``path``. The file is removed afterward."""
         try:
             with path.open("wb") as file:
-                _allocate(file.fileno(), 0, size)
+                _allocate_range(file.fileno(), 0, size)
             return True
         except OSError as error:
-            if not no_room(error):
+            if not is_out_of_space(error):
                 raise
             return False
         finally:
             path.unlink(missing_ok=True)
 
-    def reserved(self, path: Path) -> int:
+    def allocated_bytes(self, path: Path) -> int:
         """Return the bytes that a file occupies on the disk; 0 if the file is missing or sparse."""
         try:
             found = path.stat()
-            return found.st_size if _is_allocated(found.st_blocks, found.st_size) or _is_written(path) else 0
+            return found.st_size if _is_allocated(found.st_blocks, found.st_size) or _has_data_at_end(path) else 0
         except FileNotFoundError:
             return 0
 
-    def reserve(self, path: Path, size: int) -> None:
+    def set_allocation(self, path: Path, size: int) -> None:
         """Make a file occupy ``size`` bytes of the disk; shrinking may remove it. Raise OSError if space runs out."""
-        had = self.reserved(path)
-        if size < had:
-            return _shorten(path, size)
+        allocated = self.allocated_bytes(path)
+        if size < allocated:
+            return _shrink_file(path, size)
         fd = os.open(path, os.O_RDWR | os.O_CREAT, 0o600)
         try:
-            os.ftruncate(fd, had)  # drop bytes that occupy no space
-            _allocate(fd, had, size)
+            os.ftruncate(fd, allocated)  # drop bytes that occupy no space
+            _allocate_range(fd, allocated, size)
         finally:
             os.close(fd)
 
 
-def _create_spare_files(folder: Path) -> None:
+def _create_spare_files(directory: Path) -> None:
     """Create the missing empty files of the reserve, as far as the file system allows."""
     with suppress(OSError):
-        folder.mkdir(mode=0o700, exist_ok=True)
-        for name in {str(number) for number in range(limits.RESERVE_FILES)}.difference(os.listdir(folder)):
-            (folder / name).touch(mode=0o600)
+        directory.mkdir(mode=0o700, exist_ok=True)
+        for name in {str(number) for number in range(limits.RESERVE_FILES)}.difference(os.listdir(directory)):
+            (directory / name).touch(mode=0o600)
 
 
-def _remove_spare_file(folder: Path) -> bool:
+def _remove_spare_file(directory: Path) -> bool:
     """Remove one empty file of the reserve. Return False if there is none."""
     try:
-        name = next(iter(os.listdir(folder)), None)
+        name = next(iter(os.listdir(directory)), None)
     except FileNotFoundError:
         return False
     if name is not None:
-        (folder / name).unlink()
+        (directory / name).unlink()
     return name is not None
 
 
-def _shorten(path: Path, size: int) -> None:
+def _shrink_file(path: Path, size: int) -> None:
     """Truncate a file, or remove it if the disk is too full for that."""
     try:
         os.truncate(path, size)
     except OSError as error:
-        if not no_room(error):
+        if not is_out_of_space(error):
             raise
         path.unlink()  # a full btrfs may have no space to record a new size, but can always remove a file
 
@@ -127,24 +127,24 @@ def _is_allocated(blocks: int, size: int) -> bool:
     return blocks * 512 >= size // 2
 
 
-def _allocate(fd: int, begin: int, end: int) -> None:
+def _allocate_range(fd: int, start: int, end: int) -> None:
     if sys.platform == "linux":
         before = os.fstat(fd).st_blocks
-        os.posix_fallocate(fd, begin, end - begin)
-        if _is_allocated(os.fstat(fd).st_blocks - before, end - begin):
+        os.posix_fallocate(fd, start, end - start)
+        if _is_allocated(os.fstat(fd).st_blocks - before, end - start):
             return
     try:  # ZFS reports success but allocates nothing, and does not store zeros either
-        while begin < end:
-            begin += os.pwrite(fd, os.urandom(min(end - begin, _WRITTEN_BYTES)), begin)
+        while start < end:
+            start += os.pwrite(fd, os.urandom(min(end - start, _FILL_BLOCK_BYTES)), start)
     except OSError:
-        os.ftruncate(fd, begin)
+        os.ftruncate(fd, start)
         raise
 
 
-def _is_written(path: Path) -> bool:
+def _has_data_at_end(path: Path) -> bool:
     """Return True if the end of a file contains data. ZFS reports the blocks of a new file only after some seconds."""
     with path.open("rb") as file:
-        file.seek(-min(_LOOKED_AT_BYTES, file.seek(0, os.SEEK_END)), os.SEEK_END)
+        file.seek(-min(_TAIL_CHECK_BYTES, file.seek(0, os.SEEK_END)), os.SEEK_END)
         return any(file.read())
 
 
@@ -155,54 +155,54 @@ class Space:
     methods are thread-safe, and block while the file system does.
     """
 
-    def __init__(self, folder: Path, reserve_bytes: int | None = None, volume: Volume | None = None) -> None:
-        self._folder, self._file = folder, folder / _NAME
+    def __init__(self, directory: Path, reserve_bytes: int | None = None, volume: Volume | None = None) -> None:
+        self._directory, self._reserve_file = directory, directory / _RESERVE_FILE
         self._volume = volume or Volume()
         self._lock = threading.Lock()
-        self._under_way = 0  # of writes that have started, but may not count as used space yet
+        self._in_flight_bytes = 0  # of writes that have started, but may not count as used space yet
         self.full = False
         """True while new data is rejected."""
         self._logged_full = False  # the last value of ``full`` that was logged
-        self.exhausted = False
+        self.is_reserve_exhausted = False
         """True while the log or the state is out of space although the whole reserve has been released."""
-        self._refused: Path | None = None  # where a write ran out of space unexpectedly
-        self._files: tuple[int, int] | None = None  # the numbers of free and total inodes
-        total_bytes = self._volume.measure(folder)[1]
+        self._failed_directory: Path | None = None  # where a write ran out of space unexpectedly
+        self._inodes: tuple[int, int] | None = None  # the numbers of free and total inodes
+        total_bytes = self._volume.free_and_total_bytes(directory)[1]
         proportion = min(total_bytes * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
         self.reserve_bytes = proportion if reserve_bytes is None else reserve_bytes
-        self._measure()
+        self._update_usage()
 
     def __repr__(self) -> str:
-        return f"Space({str(self._folder)!r}, free_bytes={self.free_bytes}, full={self.full})"
+        return f"Space({str(self._directory)!r}, free_bytes={self.free_bytes}, full={self.full})"
 
-    def _measure(self, enough_bytes: int = limits.ROOM_BYTES_MIN) -> None:
-        free_bytes, self.total_bytes = self._volume.measure(self._folder)
-        self._reserved_bytes = self._volume.reserved(self._file)
+    def _update_usage(self, enough_bytes: int = limits.ROOM_BYTES_MIN) -> None:
+        free_bytes, self.total_bytes = self._volume.free_and_total_bytes(self._directory)
+        self._reserved_bytes = self._volume.allocated_bytes(self._reserve_file)
         self.free_bytes = free_bytes + self._reserved_bytes
         """The space that this node can still use on the disk, including the reserve."""
-        left = self.free_bytes - self._under_way - self.reserve_bytes
-        self._files = self._volume.files(self._folder)
-        if left < limits.CHUNK_BYTES or self._lacks_files or self._refused is not None:
+        left = self.free_bytes - self._in_flight_bytes - self.reserve_bytes
+        self._inodes = self._volume.free_and_total_inodes(self._directory)
+        if left < limits.CHUNK_BYTES or self._is_low_on_inodes or self._failed_directory is not None:
             self.full = True
         elif left >= enough_bytes:  # hysteresis: otherwise the value would flip with each chunk
             self.full = False
-        if self.free_bytes >= limits.RESERVE_PIECE_BYTES and (self._files is None or self._files[0]):
-            self.exhausted = False
+        if self.free_bytes >= limits.RESERVE_PIECE_BYTES and (self._inodes is None or self._inodes[0]):
+            self.is_reserve_exhausted = False
 
     @property
-    def _lacks_files(self) -> bool:
+    def _is_low_on_inodes(self) -> bool:
         """True if chunks must not use the remaining inodes, because the log and the state need new files too."""
-        if self._files is None:
+        if self._inodes is None:
             return False
-        left, total = self._files
+        left, total = self._inodes
         return left < min(limits.ROOM_FILES_MIN, total * limits.RESERVE_DISK_PERCENTS // 100)
 
     @property
     def is_reserve_low(self) -> bool:
         """True if the disk is full and less than half of the reserve, which deletions need, is left."""
         # Under a quota, the file system reports free space that cannot be used.
-        left_bytes = self.free_bytes if self._refused is None else self._reserved_bytes
-        has_no_inodes = self._files is not None and not self._files[0]
+        left_bytes = self.free_bytes if self._failed_directory is None else self._reserved_bytes
+        has_no_inodes = self._inodes is not None and not self._inodes[0]
         return self.full and (left_bytes < self.reserve_bytes // 2 or has_no_inodes)
 
     @property
@@ -213,9 +213,11 @@ class Space:
     def measure(self) -> None:
         """Measure the free space again, and grow the reserve as far as space allows."""
         with self._lock:
-            if self._refused is not None and self._volume.accepts(self._refused / _TRIAL_NAME, limits.CHUNK_BYTES):
-                self._refused = None
-            self._measure()
+            if self._failed_directory is not None and self._volume.can_write(
+                self._failed_directory / _PROBE_FILE, limits.CHUNK_BYTES
+            ):
+                self._failed_directory = None
+            self._update_usage()
             if self.full != self._logged_full:
                 self._logged_full = self.full
                 log.log(
@@ -225,21 +227,21 @@ class Space:
                         else (logging.INFO, "the disk has enough free space again")
                     )
                 )
-            if self._files is not None and not self.full:
-                _create_spare_files(self._folder / _FILES_NAME)
+            if self._inodes is not None and not self.full:
+                _create_spare_files(self._directory / _SPARE_FILES_DIR)
         while self._grow_reserve():
             pass
 
-    def note_freed(self) -> None:
+    def note_space_freed(self) -> None:
         """Record that space was freed for waiting chunks. They are accepted as soon as one fits, because a small disk
-        may never reach ``FREE_SPACE_BYTES_MIN``."""
+        may never reach ``ROOM_BYTES_MIN``."""
         with self._lock:
-            self._measure(limits.CHUNK_BYTES)
+            self._update_usage(limits.CHUNK_BYTES)
 
-    def refuse(self, folder: Path) -> None:
+    def note_write_failed(self, directory: Path) -> None:
         """Record that a write in ``directory`` ran out of space. The disk counts as full until a probe succeeds."""
         with self._lock:
-            self._refused, self.full = folder, True
+            self._failed_directory, self.full = directory, True
 
     def _grow_reserve(self) -> bool:
         """Grow the reserve by one piece only, so that writes never wait long for the lock. Return True if it grew."""
@@ -248,75 +250,75 @@ class Space:
             if self.full or size <= self._reserved_bytes:
                 return False
             try:
-                self._volume.reserve(self._file, size)
+                self._volume.set_allocation(self._reserve_file, size)
             except OSError as error:  # without a file, the reserve is only free space that chunks do not use
-                log.debug("cannot reserve %d bytes in %s: %s", size, self._file, error)
+                log.debug("cannot reserve %d bytes in %s: %s", size, self._reserve_file, error)
                 return False
             self._reserved_bytes = size
             return True
 
-    def release(self) -> bool:
+    def release_reserve(self) -> bool:
         """Release a piece of the reserve for the log or the state. Return False if the reserve is exhausted."""
         with self._lock:
             self.full = True
-            files = self._volume.files(self._folder)
+            files = self._volume.free_and_total_inodes(self._directory)
             if files is not None and files[0] == 0:
-                self.exhausted = not _remove_spare_file(self._folder / _FILES_NAME)
-                return not self.exhausted
-            self._reserved_bytes = self._volume.reserved(self._file)
-            self.exhausted = not self._reserved_bytes
-            if self.exhausted:
+                self.is_reserve_exhausted = not _remove_spare_file(self._directory / _SPARE_FILES_DIR)
+                return not self.is_reserve_exhausted
+            self._reserved_bytes = self._volume.allocated_bytes(self._reserve_file)
+            self.is_reserve_exhausted = not self._reserved_bytes
+            if self.is_reserve_exhausted:
                 return False
             if self._reserved_bytes == self.reserve_bytes:
                 log.warning(
-                    "%s is full: the Raft log and the state database are now using the reserved space", self._folder
+                    "%s is full: the Raft log and the state database are now using the reserved space", self._directory
                 )
-            self._volume.reserve(self._file, max(self._reserved_bytes - limits.RESERVE_PIECE_BYTES, 0))
+            self._volume.set_allocation(self._reserve_file, max(self._reserved_bytes - limits.RESERVE_PIECE_BYTES, 0))
             return True
 
-    def with_reserve(self, write: Callable[[], T]) -> T:
+    def retry_with_reserve(self, write: Callable[[], T]) -> T:
         """Call ``write`` and return its result. Whenever it runs out of space, release a piece of the reserve and
         retry. Raise its error once the reserve is exhausted."""
         while True:
             try:
                 return write()
             except OSError as error:
-                if not no_room(error) or not self.release():
+                if not is_out_of_space(error) or not self.release_reserve():
                     raise
 
     @contextmanager
-    def taking(self, size: int) -> Iterator[None]:
+    def admit_write(self, size: int) -> Iterator[None]:
         """Account for ``size`` new bytes that the block writes. Raise StorageFull if they would use the reserve."""
         with self._lock:
-            self._measure()
-            self.full = self.full or self.free_bytes - self._under_way - size < self.reserve_bytes
+            self._update_usage()
+            self.full = self.full or self.free_bytes - self._in_flight_bytes - size < self.reserve_bytes
             if self.full:
                 raise StorageFull(self.describe(), outcome="not_applied")
-            self._under_way += size
+            self._in_flight_bytes += size
         try:
             yield
         finally:
             with self._lock:
-                self._under_way -= size
+                self._in_flight_bytes -= size
 
     def describe(self) -> str:
         """Return a message for users about the disk's free space, with advice if the disk is full."""
-        free = f"{_mib(self.free_bytes)} of {_mib(self.total_bytes)} free in {self._folder}"
-        free += f", with a reserve of {_mib(self.reserve_bytes)}"
+        free = f"{_format_mib(self.free_bytes)} of {_format_mib(self.total_bytes)} free in {self._directory}"
+        free += f", with a reserve of {_format_mib(self.reserve_bytes)}"
         if not self.full:
             return free
-        if self._lacks_files:
-            left, total = self._files or (0, 0)
+        if self._is_low_on_inodes:
+            left, total = self._inodes or (0, 0)
             few = f"only {left} of {total} inodes are free"
-            return f"{free}, but {few}: the node accepts no new data. {WAY_OUT}"
-        if self._refused is not None:
+            return f"{free}, but {few}: the node accepts no new data. {FULL_DISK_ADVICE}"
+        if self._failed_directory is not None:
             return (
                 f"{free}, but the file system rejects writes (a disk quota may be exceeded): the node accepts no new "
-                f"data. {WAY_OUT}"
+                f"data. {FULL_DISK_ADVICE}"
             )
-        enough = _mib(self.reserve_bytes + limits.ROOM_BYTES_MIN)
-        return f"{free}: the node accepts no new data until {enough} are free. {WAY_OUT}"
+        enough = _format_mib(self.reserve_bytes + limits.ROOM_BYTES_MIN)
+        return f"{free}: the node accepts no new data until {enough} are free. {FULL_DISK_ADVICE}"
 
 
-def _mib(size: int) -> str:
+def _format_mib(size: int) -> str:
     return f"{size // 2**20} MiB"

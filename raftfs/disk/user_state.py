@@ -14,7 +14,7 @@ from raftfs.errors import ConfigError, Conflict
 
 
 @contextmanager
-def remembering(kind: str, *identity: str) -> Iterator[Path]:
+def locked_state_file(kind: str, *identity: str) -> Iterator[Path]:
     """Lock the state file for ``identity`` in the directory ``kind``, and yield its path, which is missing before the
     first run. Raise Conflict if another process holds the lock, and ConfigError if this machine cannot save state."""
     if sys.platform == "win32":
@@ -25,9 +25,9 @@ def remembering(kind: str, *identity: str) -> Iterator[Path]:
     import fcntl
 
     try:
-        folder = portability.state_folder() / "raftfs" / kind
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        path = folder / hashlib.sha256(repr(identity).encode("utf-8", "surrogatepass")).hexdigest()
+        directory = portability.state_directory() / "raftfs" / kind
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        path = directory / hashlib.sha256(repr(identity).encode("utf-8", "surrogatepass")).hexdigest()
         lock = os.open(path.with_suffix(".lock"), os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except (OSError, RuntimeError) as error:
         raise ConfigError(

@@ -18,8 +18,8 @@ from collections.abc import Iterator
 from functools import partial
 
 from raftfs.fault_injection.simulation import Report, Simulation, SimulationFailed
-from raftfs.fault_injection.simulation.coverage import table, total
-from raftfs.fault_injection.simulation.planted.catalog import PLANTS
+from raftfs.fault_injection.simulation.coverage import format_coverage_table, sum_event_counts
+from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
 
 Outcome = tuple[Report | SimulationFailed, float]
 """The result of one seed, and its CPU time in seconds."""
@@ -27,7 +27,7 @@ Outcome = tuple[Report | SimulationFailed, float]
 
 def main(arguments: list[str] | None = None) -> int:
     """Run the simulator and return the exit code: 0 if no guarantee was violated."""
-    options = _parser().parse_args(arguments)
+    options = _build_parser().parse_args(arguments)
     if options.seed is not None:
         seeds = range(options.seed, options.seed + 1)
     else:
@@ -35,7 +35,7 @@ def main(arguments: list[str] | None = None) -> int:
         seeds = range(first, first + options.seeds)
         print(f"seeds {seeds.start} to {seeds.stop - 1}", flush=True)
     reports, spent_s = [], 0.0
-    for outcome, seconds in _outcomes(seeds, options):
+    for outcome, seconds in _run_seeds(seeds, options):
         spent_s += seconds
         if isinstance(outcome, SimulationFailed):
             print(outcome)
@@ -44,7 +44,7 @@ def main(arguments: list[str] | None = None) -> int:
     if len(seeds) == 1:
         print(reports[0])
     if options.coverage:
-        print(table(total(reports)))
+        print(format_coverage_table(sum_event_counts(reports)))
     acknowledged = sum(report.acknowledged for report in reports)
     print(
         f"{len(seeds)} seeds kept every promise ({acknowledged} acknowledged writes); "
@@ -53,27 +53,27 @@ def main(arguments: list[str] | None = None) -> int:
     return 0
 
 
-def _outcomes(seeds: range, options: argparse.Namespace) -> Iterator[Outcome]:
+def _run_seeds(seeds: range, options: argparse.Namespace) -> Iterator[Outcome]:
     """Yield the outcomes in seed order, even if several processes run the seeds."""
     if options.jobs == 1:
-        yield from (_outcome(seed, options.plant, trace=options.trace) for seed in seeds)
+        yield from (_run_seed(seed, options.plant, trace=options.trace) for seed in seeds)
         return
     with multiprocessing.get_context("spawn").Pool(options.jobs) as pool:
-        yield from pool.imap(partial(_outcome, plant=options.plant, trace=False), seeds, chunksize=4)
+        yield from pool.imap(partial(_run_seed, plant=options.plant, trace=False), seeds, chunksize=4)
 
 
-def _outcome(seed: int, plant: str | None, *, trace: bool) -> Outcome:
-    began_s = time.process_time()
+def _run_seed(seed: int, plant: str | None, *, trace: bool) -> Outcome:
+    started_s = time.process_time()
     outcome: Report | SimulationFailed
     try:
-        planted = None if plant is None else PLANTS[plant].plant
+        planted = None if plant is None else PLANTED_BUGS[plant].spec
         outcome = Simulation(seed, plant=planted, trace=sys.stdout if trace else None).run()
     except SimulationFailed as failure:
         outcome = SimulationFailed(failure.seed, failure.rule, failure.detail, plant)
-    return outcome, time.process_time() - began_s
+    return outcome, time.process_time() - started_s
 
 
-def _parser() -> argparse.ArgumentParser:
+def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m raftfs.fault_injection.simulate", description="The deterministic simulator."
     )
@@ -83,7 +83,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--jobs", type=int, default=1, help="processes (default 1)")
     parser.add_argument("--trace", action="store_true", help="write every event (of one job)")
     parser.add_argument("--coverage", action="store_true", help="say how often each kind of fault came")
-    parser.add_argument("--plant", choices=sorted(PLANTS), help="with this fault in the product")
+    parser.add_argument("--plant", choices=sorted(PLANTED_BUGS), help="with this fault in the product")
     return parser
 
 

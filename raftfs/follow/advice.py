@@ -13,57 +13,57 @@ from raftfs.errors import Conflict, Diverged, StorageFull, Unavailable
 from raftfs.models.replication import FailedPath, FollowStatus, Marker
 
 
-def _address(site: AsyncClient | str) -> str:
-    return site if isinstance(site, str) else ",".join(site.options.endpoints)
+def _endpoints_argument(cluster: AsyncClient | str) -> str:
+    return cluster if isinstance(cluster, str) else ",".join(cluster.options.endpoints)
 
 
-def _quote(*words: str) -> str:
+def _format_command(*words: str) -> str:
     return f"`{shlex.join(('raftfs', *words))}`"
 
 
-class Request(NamedTuple):
+class FollowArgs(NamedTuple):
     """The arguments of ``raftfs follow``: the addresses of the source and the target, and the replicated paths."""
 
     source: str
     target: str
-    tops: Sequence[str]
+    roots: Sequence[str]
 
     @classmethod
-    def of(cls, source: AsyncClient, target: AsyncClient | str, tops: Sequence[str] = (paths.ROOT,)) -> Self:
+    def from_clients(cls, source: AsyncClient, target: AsyncClient | str, roots: Sequence[str] = (paths.ROOT,)) -> Self:
         """Build the arguments from clients. ``target`` may also be the URL of a bucket."""
-        return cls(_address(source), _address(target), tops)
+        return cls(_endpoints_argument(source), _endpoints_argument(target), roots)
 
     @property
     def is_to_bucket(self) -> bool:
         return self.target.lower().startswith("s3://")
 
     @property
-    def swapped(self) -> Request:
-        return Request(self.target, self.source, self.tops)
+    def swapped(self) -> FollowArgs:
+        return FollowArgs(self.target, self.source, self.roots)
 
     def command(self, *words: str) -> str:
-        return _quote("follow", "--from", self.source, "--to", self.target, *words)
+        return _format_command("follow", "--from", self.source, "--to", self.target, *words)
 
-    def once(self, *options: str, tops: Sequence[str] | None = None) -> str:
+    def once_command(self, *options: str, roots: Sequence[str] | None = None) -> str:
         """Return a command that catches up and exits. With ``--once``, because these options do not suit a service."""
-        return self.command(*options, "--once", *(tops or self.tops))
+        return self.command(*options, "--once", *(roots or self.roots))
 
-    def back(self, *options: str) -> str:
+    def failback_command(self, *options: str) -> str:
         return self.command("--back", *options, "--once")
 
-    def promote(self) -> str:
-        return _quote("follow", "--to", self.target, "--promote")
+    def promote_command(self) -> str:
+        return _format_command("follow", "--to", self.target, "--promote")
 
-    def reseed(self) -> str:
-        kept = (
+    def reseed_hint(self) -> str:
+        retention = (
             "the old files survive only if the bucket has versioning enabled"
             if self.is_to_bucket
             else "a snapshot keeps the old files"
         )
-        return f"{self.once('--reseed')} replaces the target's files with the source's ({kept})"
+        return f"{self.once_command('--reseed')} replaces the target's files with the source's ({retention})"
 
 
-def _name(cluster_id: str, identity: str | None) -> str:
+def _describe_cluster(cluster_id: str, identity: str | None) -> str:
     return cluster_id if identity is None else f"{cluster_id} (identity {identity[:8]})"
 
 
@@ -74,42 +74,42 @@ def same_cluster_id(cluster_id: str) -> Conflict:
     )
 
 
-def wrong_direction(request: Request, source: FollowStatus, marker: Marker) -> Conflict:
+def wrong_direction(request: FollowArgs, source: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
         f"the cluster {source.cluster_id} is a standby of {marker.source}: swap --from and --to, as in "
-        f"{request.swapped.once(tops=marker.paths)}"
+        f"{request.swapped.once_command(roots=marker.paths)}"
     )
 
 
-def both_follow(request: Request, marker: Marker) -> Conflict:
+def both_are_standbys(request: FollowArgs, marker: Marker) -> Conflict:
     return Conflict(
         "each cluster is the standby of the other, which can happen after a rollback. Promote the one with the "
-        f"newer files. If that is the target, run {request.promote()} and then "
-        f"{request.swapped.once(tops=marker.paths)}"
+        f"newer files. If that is the target, run {request.promote_command()} and then "
+        f"{request.swapped.once_command(roots=marker.paths)}"
     )
 
 
-def switchover_unfinished(request: Request, source: FollowStatus) -> Unavailable:
+def switchover_unfinished(request: FollowArgs, source: FollowStatus) -> Unavailable:
     return Unavailable(
         f"the cluster {source.cluster_id} is not promoted yet. If the switchover was interrupted, finish it with "
         f"{request.swapped.command('--promote')}"
     )
 
 
-def target_not_empty(request: Request, path: str, *, was_source: bool = False) -> Conflict:
-    back = f"If the target used to be the source, fail back with --back, which merges both sides: {request.back()}. "
+def target_not_empty(request: FollowArgs, path: str, *, was_source: bool = False) -> Conflict:
+    back = f"If the target used to be the source, fail back with --back, which merges both sides: {request.failback_command()}. "
     return Conflict(
         f"the target already contains {path}, which replication would destroy: move it away first. "
-        f"{back * was_source}Alternatively, {request.reseed()}"
+        f"{back * was_source}Alternatively, {request.reseed_hint()}"
     )
 
 
-def bucket_not_empty(request: Request, key: str) -> Conflict:
+def bucket_not_empty(request: FollowArgs, key: str) -> Conflict:
     has_prefix = "/" in request.target[len("s3://") :]
     elsewhere = request._replace(target=request.target + ("-2" if has_prefix else "/copy"))
     return Conflict(
         f"the bucket already contains {key}, which replication would destroy: move it away with an S3 client, or "
-        f"use another prefix, as in {elsewhere.once()}"
+        f"use another prefix, as in {elsewhere.once_command()}"
     )
 
 
@@ -120,13 +120,13 @@ def bucket_inside_source(path: str) -> Conflict:
     )
 
 
-def other_source(request: Request, marker: Marker, source: FollowStatus) -> Conflict:
+def source_mismatch(request: FollowArgs, marker: Marker, source: FollowStatus) -> Conflict:
     if marker.source != source.cluster_id:
         what = f"the target replicates from the cluster {marker.source}, not from {source.cluster_id}"
     elif marker.source_identity is not None:
         what = (
-            f"the target replicates from the cluster {_name(marker.source, marker.source_identity)}, but the "
-            f"source is a different cluster with the same name, {_name(source.cluster_id, source.identity)}"
+            f"the target replicates from the cluster {_describe_cluster(marker.source, marker.source_identity)}, but the "
+            f"source is a different cluster with the same name, {_describe_cluster(source.cluster_id, source.identity)}"
         )
     else:
         what = (
@@ -135,102 +135,108 @@ def other_source(request: Request, marker: Marker, source: FollowStatus) -> Conf
         )
     back = (
         "" if request.is_to_bucket else
-        f"If the source was restored from a backup, keep the target's files with {request.promote()} and then "
-        f"{request.swapped.back()}. "
+        f"If the source was restored from a backup, keep the target's files with {request.promote_command()} and then "
+        f"{request.swapped.failback_command()}. "
     )  # fmt: skip
-    return Conflict(f"{what}. Check --from. {back}To replicate from this source instead, {request.reseed()}")
+    return Conflict(f"{what}. Check --from. {back}To replicate from this source instead, {request.reseed_hint()}")
 
 
-def other_paths(request: Request, marker: Marker) -> Conflict:
+def paths_mismatch(request: FollowArgs, marker: Marker) -> Conflict:
     return Conflict(
-        f"the target replicates {', '.join(marker.paths)}, not {', '.join(request.tops)}: continue with "
-        f"{request.once(tops=marker.paths)}, or change the paths with {request.once('--change-paths')}"
+        f"the target replicates {', '.join(marker.paths)}, not {', '.join(request.roots)}: continue with "
+        f"{request.once_command(roots=marker.paths)}, or change the paths with {request.once_command('--change-paths')}"
     )
 
 
-def lost_changes(request: Request, marker: Marker) -> Diverged:
+def source_lost_changes(request: FollowArgs, marker: Marker) -> Diverged:
     keep = (
         "Copy the objects that you need out of the bucket" if request.is_to_bucket else
-        f"Keep them with {request.promote()} and then {request.swapped.back()}"
+        f"Keep them with {request.promote_command()} and then {request.swapped.failback_command()}"
     )  # fmt: skip
     return Diverged(
         "the source has lost changes that the target already replicated (up to revision "
         f"{marker.bookmark.revision}), probably in a recovery or a rollback. {keep}, or discard them with "
-        f"{request.once('--compare', tops=marker.paths)}"
+        f"{request.once_command('--compare', roots=marker.paths)}"
     )
 
 
-def promoted(request: Request) -> Conflict:
-    back = f"To keep the changes of both clusters, make the source its standby with {request.swapped.back()}. "
+def target_promoted(request: FollowArgs) -> Conflict:
+    back = (
+        f"To keep the changes of both clusters, make the source its standby with {request.swapped.failback_command()}. "
+    )
     return Conflict(
         f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To restart "
-        f"replication, {request.reseed()}"
+        f"replication, {request.reseed_hint()}"
     )
 
 
-def files_skipped(request: Request, failures: Sequence[FailedPath]) -> Conflict:
+def files_skipped(request: FollowArgs, failures: Sequence[FailedPath]) -> Conflict:
     return Conflict(
         f"the target would be missing files that replication skipped, starting with {failures[0].path}: "
         f"{failures[0].reason}. {request.command('--status')} lists them. Fix them at the source and repeat this "
-        f"command, or stop the source's clients and promote the target without these files: {request.promote()}"
+        f"command, or stop the source's clients and promote the target without these files: {request.promote_command()}"
     )
 
 
-def failback_unfinished(request: Request) -> Conflict:
-    return Conflict(f"the target's own changes are not merged yet: finish the failback first with {request.back()}")
-
-
-def not_promoted(request: Request, source: FollowStatus) -> Conflict:
+def failback_unfinished(request: FollowArgs) -> Conflict:
     return Conflict(
-        f"the cluster {source.cluster_id} is not promoted: a failback begins with {request.swapped.promote()}"
+        f"the target's own changes are not merged yet: finish the failback first with {request.failback_command()}"
     )
 
 
-def never_followed(request: Request, source: FollowStatus, target: FollowStatus) -> Conflict:
+def source_not_promoted(request: FollowArgs, source: FollowStatus) -> Conflict:
+    return Conflict(
+        f"the cluster {source.cluster_id} is not promoted: a failback begins with {request.swapped.promote_command()}"
+    )
+
+
+def never_a_standby(request: FollowArgs, source: FollowStatus, target: FollowStatus) -> Conflict:
     what = f"the cluster {source.cluster_id} was not a standby of {target.cluster_id}"
     if target.marker is not None and target.marker.is_promoted:
-        return Conflict(f"{what}: --from must be the cluster that was promoted, as in {request.swapped.back()}")
-    tops = None if target.marker is None else target.marker.paths
-    return Conflict(f"{what}, so there is nothing to fail back: replicate with {request.once(tops=tops)}")
+        return Conflict(
+            f"{what}: --from must be the cluster that was promoted, as in {request.swapped.failback_command()}"
+        )
+    roots = None if target.marker is None else target.marker.paths
+    return Conflict(f"{what}, so there is nothing to fail back: replicate with {request.once_command(roots=roots)}")
 
 
-def not_the_old_source(request: Request, source: FollowStatus, marker: Marker, target: FollowStatus) -> Conflict:
+def not_the_old_source(request: FollowArgs, source: FollowStatus, marker: Marker, target: FollowStatus) -> Conflict:
     return Conflict(
-        f"the cluster {source.cluster_id} was a standby of {_name(marker.source, marker.source_identity)}, and "
-        f"{_name(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of it. Check "
+        f"the cluster {source.cluster_id} was a standby of {_describe_cluster(marker.source, marker.source_identity)}, and "
+        f"{_describe_cluster(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of it. Check "
         f"the addresses. To merge its files into {source.cluster_id} and make it the standby anyway, run "
-        f"{request.back('--force')}"
+        f"{request.failback_command('--force')}"
     )
 
 
-def follows_a_third(request: Request, target: FollowStatus, marker: Marker) -> Conflict:
+def standby_of_another(request: FollowArgs, target: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
-        f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with {request.promote()}"
+        f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with {request.promote_command()}"
     )
 
 
-def promoted_later(request: Request, source: FollowStatus, target: FollowStatus) -> Conflict:
+def target_promoted_later(request: FollowArgs, source: FollowStatus, target: FollowStatus) -> Conflict:
     return Conflict(
         f"the cluster {target.cluster_id} was promoted after {source.cluster_id}: swap --from and --to, as in "
-        f"{request.swapped.back()}"
+        f"{request.swapped.failback_command()}"
     )
 
 
-def _drop_history(target: str) -> str:
-    return f"{_quote('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} permanently deletes its history"
+def _drop_history_hint(target: str) -> str:
+    return f"{_format_command('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} permanently deletes its history"
 
 
-def target_full(request: Request, error: StorageFull) -> StorageFull:
+def target_full(request: FollowArgs, error: StorageFull) -> StorageFull:
     return StorageFull(
-        f"the target is full ({error.detail}). To free space on it, {_drop_history(request.target)}, and "
-        f"{request.once('--delete-before')} applies the source's deletions first"
+        f"the target is full ({error.detail}). To free space on it, {_drop_history_hint(request.target)}, and "
+        f"{request.once_command('--delete-before')} applies the source's deletions first"
     )
 
 
 def too_full_to_promote(target: AsyncClient, snapshot: str | None, error: StorageFull) -> StorageFull:
-    url = _address(target)
-    delete = f"{_quote('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
+    url = _endpoints_argument(target)
+    delete = f"{_format_command('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
     return StorageFull(
         f"the target is too full to undo an unfinished change ({error.detail}). To free space, "
-        f"{delete * bool(snapshot)}{_drop_history(url)}. Then repeat {_quote('follow', '--to', url, '--promote')}"
+        f"{delete * bool(snapshot)}{_drop_history_hint(url)}. Then repeat {_format_command('follow', '--to', url, '--promote')}"
     )

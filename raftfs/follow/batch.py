@@ -16,60 +16,62 @@ from raftfs.errors import InvalidRequest
 from raftfs.models import Change, WatchEvent
 from raftfs.paths import StorePath
 
-_ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
-_BYTES_MAX: Final = 256 * 1024**2  # so that the marker advances while large files are transferred
-_SENT_AGAIN_BYTES_MAX: Final = 1024 * 1024
+_BATCH_ITEMS_MAX: Final = limits.TRANSACTION_OPERATIONS_MAX // 2  # a directory with metadata takes two operations
+_BATCH_BYTES_MAX: Final = 256 * 1024**2  # so that the marker advances while large files are transferred
+_RESEND_BYTES_MAX: Final = 1024 * 1024
 """Files up to this size are sent again if repeating their rename or copy would need a separate transaction."""
-_MOVES: Final = frozenset({"renamed", "copied", "removed"})
-OF_ONE_ENTRY: Final = frozenset({"created", "modified", "metadata"})
+_MOVE_KINDS: Final = frozenset({"renamed", "copied", "removed"})
+SINGLE_ENTRY_KINDS: Final = frozenset({"created", "modified", "metadata"})
 
 
-def is_followed(path: str, tops: Sequence[str]) -> bool:
-    return any(paths.is_inside(path, top) for top in tops)
+def is_replicated(path: str, roots: Sequence[str]) -> bool:
+    return any(paths.is_inside(path, root) for root in roots)
 
 
-def outermost(named: Iterable[str]) -> list[str]:
-    wanted = set(named)
-    return sorted(path for path in wanted if wanted.isdisjoint(paths.above(path)))
+def outermost_paths(candidates: Iterable[str]) -> list[str]:
+    unique = set(candidates)
+    return sorted(path for path in unique if unique.isdisjoint(paths.ancestors(path)))
 
 
-def choose_tops(tops: Iterable[StorePath]) -> list[str]:
+def normalize_roots(roots: Iterable[StorePath]) -> list[str]:
     """Return the paths to replicate in the form that a marker stores. Raises InvalidRequest."""
-    found = outermost(map(paths.normalize, tops))
+    found = outermost_paths(map(paths.normalize, roots))
     if not 1 <= len(found) <= limits.FOLLOWED_PATHS_MAX:
         raise InvalidRequest(f"specify 1 to {limits.FOLLOWED_PATHS_MAX} paths to replicate, not {len(found)}")
     return found
 
 
-def followed_changes(event: WatchEvent, tops: Sequence[str]) -> list[Change]:
+def replicated_changes(event: WatchEvent, roots: Sequence[str]) -> list[Change]:
     """Return the changes of an event that affect ``roots``. A "reset" change marks a subtree that must be compared."""
     found = []
     for change in event.changes:
-        is_plain = change.change in OF_ONE_ENTRY or change.change == "removed" or change.source is not None
-        if is_plain and all(is_followed(path, tops) for path in _named(change)):
+        is_repeatable = change.change in SINGLE_ENTRY_KINDS or change.change == "removed" or change.source is not None
+        if is_repeatable and all(is_replicated(path, roots) for path in _involved_paths(change)):
             found.append(change)
-        elif change.change not in OF_ONE_ENTRY:
+        elif change.change not in SINGLE_ENTRY_KINDS:
             for path in changed_paths(change):
-                inside = [path] if is_followed(path, tops) else [top for top in tops if paths.is_inside(top, path)]
+                inside = (
+                    [path] if is_replicated(path, roots) else [root for root in roots if paths.is_inside(root, path)]
+                )
                 found += (Change(change="reset", path=one) for one in inside)
     return found
 
 
 def changed_paths(change: Change) -> list[str]:
     """Return the paths whose entries a change modifies, including the old path of a rename."""
-    return _named(change) if change.change == "renamed" else [change.path]
+    return _involved_paths(change) if change.change == "renamed" else [change.path]
 
 
-def is_worth_moving(change: Change) -> bool:
+def is_large_move(change: Change) -> bool:
     """Return True for a rename or copy of a directory or a large file."""
-    return change.source is not None and (change.type == "directory" or (change.size or 0) > _SENT_AGAIN_BYTES_MAX)
+    return change.source is not None and (change.type == "directory" or (change.size or 0) > _RESEND_BYTES_MAX)
 
 
-def _named(change: Change) -> list[str]:
+def _involved_paths(change: Change) -> list[str]:
     return [change.path] if change.source is None else [change.source, change.path]
 
 
-class Dirty(NamedTuple):
+class DirtyPath(NamedTuple):
     """A path whose state at ``revision`` must be copied from the source. ``kind`` is "created" (the target has no entry
     there), "modified", "metadata", or "tree" (the whole subtree may differ). ``last`` is its latest change."""
 
@@ -83,24 +85,24 @@ class Dirty(NamedTuple):
         return is_small and self.kind in ("created", "modified")
 
 
-class _Paths:
+class _PathSet:
     """A set of paths with fast checks for a member at, above or below a given path."""
 
     def __init__(self) -> None:
-        self._own, self._above = set[str](), set[str]()
+        self._members, self._ancestors = set[str](), set[str]()
 
     def add(self, path: str) -> None:
-        self._own.add(path)
-        self._above.update(paths.above(path))
+        self._members.add(path)
+        self._ancestors.update(paths.ancestors(path))
 
-    def covers(self, path: str) -> bool:
-        return path in self._own or not self._own.isdisjoint(paths.above(path))
+    def has_at_or_above(self, path: str) -> bool:
+        return path in self._members or not self._members.isdisjoint(paths.ancestors(path))
 
-    def reaches_into(self, path: str) -> bool:
-        return path in self._own or path in self._above
+    def has_at_or_below(self, path: str) -> bool:
+        return path in self._members or path in self._ancestors
 
 
-class Batch:
+class EventBatch:
     """The changes of consecutive events, in order, as ``items``. ``is_entangled`` is True if the batch has a single
     event whose changes depend on each other in a way that one transaction cannot repeat.
 
@@ -108,92 +110,98 @@ class Batch:
     target retains (``retained``) need not appear in the target's history.
     """
 
-    def __init__(self, later: Counter[str], kept: int) -> None:
-        self._later, self._kept = later, kept
-        self.items: list[Change | Dirty] = []
+    def __init__(self, upcoming: Counter[str], retained: int) -> None:
+        self._upcoming, self._retained = upcoming, retained
+        self.items: list[Change | DirtyPath] = []
         self.changes: list[Change] = []  # as they appear in the events
-        self.last: WatchEvent | None = None
-        self.is_tangled = False
+        self.last_event: WatchEvent | None = None
+        self.is_entangled = False
         self._bytes = 0
-        self._open: dict[str, int] = {}  # dirty path that no later move affects → its index in ``items``
-        self._touched, self._moved = _Paths(), _Paths()  # all changed paths; the paths of moves and trees
+        self._dirty_index: dict[str, int] = {}  # dirty path that no later move affects → its index in ``items``
+        self._touched, self._moved = _PathSet(), _PathSet()  # all changed paths; the paths of moves and trees
 
     def add(self, event: WatchEvent, changes: Sequence[Change]) -> bool:
         """Add the next event's changes. Return False if they need a new batch; this one is then unchanged and final."""
-        is_full = len(self.items) + len(changes) > _ITEMS_MAX or self._bytes >= _BYTES_MAX or self.is_tangled
-        if self.last is not None and is_full:
+        is_full = (
+            len(self.items) + len(changes) > _BATCH_ITEMS_MAX or self._bytes >= _BATCH_BYTES_MAX or self.is_entangled
+        )
+        if self.last_event is not None and is_full:
             return False
-        length, replaced = len(self.items), dict[int, Change | Dirty]()
-        read = _Paths()  # paths that will be read in their state after this event
-        if not all(self._add(change, event.revision, read, replaced) for change in changes):
+        length, replaced = len(self.items), dict[int, Change | DirtyPath]()
+        read = _PathSet()  # paths that will be read in their state after this event
+        if not all(self._try_add_change(change, event.revision, read, replaced) for change in changes):
             del self.items[length:]
-            for place, item in replaced.items():
-                self.items[place : place + 1] = [item] * (place < length)
-            if self.last is not None:
+            for index, item in replaced.items():
+                self.items[index : index + 1] = [item] * (index < length)
+            if self.last_event is not None:
                 return False
             self._add_as_trees(event.revision, changes)
         self.changes += changes
-        self.last = event
+        self.last_event = event
         return True
 
-    def _add(self, change: Change, revision: int, read: _Paths, replaced: dict[int, Change | Dirty]) -> bool:
-        path, may_lose = change.path, self._later[change.path] > self._kept
-        if change.change in _MOVES:
-            if any(read.reaches_into(one) or read.covers(one) for one in _named(change)):
+    def _try_add_change(
+        self, change: Change, revision: int, read: _PathSet, replaced: dict[int, Change | DirtyPath]
+    ) -> bool:
+        path, may_omit = change.path, self._upcoming[change.path] > self._retained
+        if change.change in _MOVE_KINDS:
+            if any(read.has_at_or_below(one) or read.has_at_or_above(one) for one in _involved_paths(change)):
                 return False
-            ends = change.change == "removed" or change.replaced
-            if ends and not may_lose and (self._touched.reaches_into(path) or self._moved.covers(path)):
+            destroys = change.change == "removed" or change.replaced
+            if destroys and not may_omit and (self._touched.has_at_or_below(path) or self._moved.has_at_or_above(path)):
                 return False
-            self._append(change, _named(change))
+            self._append(change, _involved_paths(change))
             if (change.change, change.type) == ("copied", "directory"):  # a transaction may copy only so many entries
-                self._bytes = _BYTES_MAX
+                self._bytes = _BATCH_BYTES_MAX
             return True
-        kind = change.change if change.change in OF_ONE_ENTRY else "tree"
-        dirty = Dirty(kind, revision, change)
+        kind = change.change if change.change in SINGLE_ENTRY_KINDS else "tree"
+        dirty = DirtyPath(kind, revision, change)
         read.add(path)
-        if kind != "tree" and (place := self._open.get(path)) is not None:
-            earlier = replaced.setdefault(place, self.items[place])
-            assert isinstance(earlier, Dirty)
-            self.items[place] = dirty if earlier.kind == "metadata" else dirty._replace(kind=earlier.kind)
+        if kind != "tree" and (index := self._dirty_index.get(path)) is not None:
+            earlier = replaced.setdefault(index, self.items[index])
+            assert isinstance(earlier, DirtyPath)
+            self.items[index] = dirty if earlier.kind == "metadata" else dirty._replace(kind=earlier.kind)
             is_version = kind == "modified" and earlier.kind != "metadata" and earlier.revision != revision
-            return may_lose or not is_version
-        is_changed = self._moved.covers(path) or (kind == "tree" and self._touched.reaches_into(path))
-        if kind != "created" and is_changed and not (may_lose and dirty.is_small_write):
+            return may_omit or not is_version
+        is_changed = self._moved.has_at_or_above(path) or (kind == "tree" and self._touched.has_at_or_below(path))
+        if kind != "created" and is_changed and not (may_omit and dirty.is_small_write):
             return False
         self._append(dirty, [path] * (kind == "tree"))
         return True
 
-    def _append(self, item: Change | Dirty, moved: Sequence[str]) -> None:
+    def _append(self, item: Change | DirtyPath, moved: Sequence[str]) -> None:
         """Append an item to the batch. ``moved`` lists the subtrees in which the item may change anything."""
         for path in moved:
-            if self._touched.reaches_into(path):
-                self._open = {one: at for one, at in self._open.items() if not paths.is_inside(one, path)}
+            if self._touched.has_at_or_below(path):
+                self._dirty_index = {one: at for one, at in self._dirty_index.items() if not paths.is_inside(one, path)}
             self._moved.add(path)
             self._touched.add(path)
-        if isinstance(item, Dirty) and not moved:
-            self._open[item.last.path] = len(self.items)
+        if isinstance(item, DirtyPath) and not moved:
+            self._dirty_index[item.last.path] = len(self.items)
             self._touched.add(item.last.path)
             self._bytes += (item.last.size or 0) * (item.kind != "metadata")
         self.items.append(item)
 
     def _add_as_trees(self, revision: int, changes: Sequence[Change]) -> None:
         """Replace the batch's only event by a comparison of its paths, or mark it entangled if it has large moves."""
-        self.is_tangled = any(map(is_worth_moving, changes))
-        self._bytes = _BYTES_MAX
-        named = outermost(path for change in changes for path in changed_paths(change))
-        self.items = [Dirty("tree", revision, Change(change="reset", path=path)) for path in named]
+        self.is_entangled = any(map(is_large_move, changes))
+        self._bytes = _BATCH_BYTES_MAX
+        named = outermost_paths(path for change in changes for path in changed_paths(change))
+        self.items = [DirtyPath("tree", revision, Change(change="reset", path=path)) for path in named]
 
 
-def make_batches(events: Sequence[WatchEvent], tops: Sequence[str], kept: int, stops: set[int]) -> Iterator[Batch]:
+def split_into_batches(
+    events: Sequence[WatchEvent], roots: Sequence[str], retained: int, stops: set[int]
+) -> Iterator[EventBatch]:
     """Yield the events as batches, ending one at each revision in ``stops``. For ``retained``, see ``EventBatch``."""
-    followed = [followed_changes(event, tops) for event in events]
-    later = Counter(change.path for changes in followed for change in changes)
-    batch = Batch(later, kept)
-    for event, changes in zip(events, followed, strict=True):
-        if (batch.last is not None and batch.last.revision in stops) or not batch.add(event, changes):
+    per_event = [replicated_changes(event, roots) for event in events]
+    upcoming = Counter(change.path for changes in per_event for change in changes)
+    batch = EventBatch(upcoming, retained)
+    for event, changes in zip(events, per_event, strict=True):
+        if (batch.last_event is not None and batch.last_event.revision in stops) or not batch.add(event, changes):
             yield batch
-            batch = Batch(later, kept)
+            batch = EventBatch(upcoming, retained)
             batch.add(event, changes)
-        later.subtract(change.path for change in changes)
-    if batch.last is not None:
+        upcoming.subtract(change.path for change in changes)
+    if batch.last_event is not None:
         yield batch

@@ -13,24 +13,24 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Held, Slice
-from raftfs.client.api.staging import ContentStager, drop_upload
-from raftfs.client.api.transfer import each
+from raftfs.client.api.staging import ContentStager, delete_upload
+from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import SeekableBody
-from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
+from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
-from raftfs.follow.bandwidth_limit import Pace
-from raftfs.follow.tree_comparison import Difference, Side
-from raftfs.follow.unreadable_chunks import DIGESTS_MAX, unreadable_chunks
+from raftfs.follow.bandwidth_limit import BandwidthLimiter
+from raftfs.follow.tree_comparison import EntryDiff, RemoteTree
+from raftfs.follow.unreadable_chunks import UNREADABLE_CHUNKS_MAX, unreadable_chunks
 
 _RUN_CHUNKS_MIN: Final = 16  # a longer run is split, so that its uploads can proceed in parallel
 _RUNS_MAX: Final = 2000  # per file, so that one transaction can reference them all
-_PROBE_S: Final = 1.0
+_PROBE_TIMEOUT_S: Final = 1.0
 
-UNREADABLE: Final = (ChunkUnavailable, CorruptData)
+UNREADABLE_ERRORS: Final = (ChunkUnavailable, CorruptData)
 """Errors raised when the source is available but cannot read a particular file."""
 
-Content = bytes | list[Slice | Held]
+StagedContent = bytes | list[Slice | Held]
 """The bytes of a small file, or the parts from which the target composes a larger one."""
 
 
@@ -41,23 +41,23 @@ def describe_unreadable(error: RaftfsError) -> str:
     )
 
 
-class Link(NamedTuple):
+class SourceReader(NamedTuple):
     """Reads file contents from ``source`` within a bandwidth limit. Callers run up to ``jobs`` requests at a time."""
 
     source: AsyncClient
-    pace: Pace
+    limiter: BandwidthLimiter
     jobs: int
 
-    async def read(self, path: str, revision: int, chunk: Chunk) -> bytes:
+    async def read_chunk(self, path: str, revision: int, chunk: LocatedChunk) -> bytes:
         """Read and verify a chunk of a file. Raises ChunkUnavailable, or CorruptData on a digest mismatch."""
         unreadable = unreadable_chunks(self.source)
         try:
             if unreadable:
-                await self._probe(path, revision, chunk)
-            await self.pace.wait(chunk.length)
+                await self._probe_chunk(path, revision, chunk)
+            await self.limiter.wait(chunk.length)
             data = await self.source.read(path, start=chunk.start, stop=chunk.start + chunk.length, revision=revision)
         except ChunkUnavailable:
-            if len(unreadable) < DIGESTS_MAX:
+            if len(unreadable) < UNREADABLE_CHUNKS_MAX:
                 unreadable.add(chunk.digest)
             raise
         unreadable.discard(chunk.digest)
@@ -66,122 +66,125 @@ class Link(NamedTuple):
             raise CorruptData(f"checksum mismatch in the {chunk.length} bytes of {path} at offset {chunk.start}")
         return data
 
-    async def require_readable(self, path: str, revision: int, chunks: Iterable[Chunk]) -> None:
+    async def require_readable(self, path: str, revision: int, chunks: Iterable[LocatedChunk]) -> None:
         """Raise ChunkUnavailable if one of the chunks is still unreadable, to avoid sending the others in vain."""
         known = unreadable_chunks(self.source)
         for chunk in chunks:
             if chunk.digest in known:
-                await self._probe(path, revision, chunk)
+                await self._probe_chunk(path, revision, chunk)
 
-    async def _probe(self, path: str, revision: int, chunk: Chunk) -> None:
+    async def _probe_chunk(self, path: str, revision: int, chunk: LocatedChunk) -> None:
         """Raise ChunkUnavailable if the source reports that quickly. Other errors are left to the actual read."""
         try:
             with suppress(DeadlineExceeded):
                 await self.source.read(
-                    path, start=chunk.start, stop=chunk.start + 1, revision=revision, timeout=_PROBE_S
+                    path, start=chunk.start, stop=chunk.start + 1, revision=revision, timeout=_PROBE_TIMEOUT_S
                 )
         except Unavailable as error:
             if isinstance(error, ChunkUnavailable):
                 raise
 
-    async def read_whole(self, new: TreeEntry, revision: int) -> bytes:
+    async def read_file(self, new: TreeEntry, revision: int) -> bytes:
         if new.data is not None:
-            await self.pace.wait(new.size)
+            await self.limiter.wait(new.size)
             return new.data
-        return b"".join([await self.read(new.path, revision, chunk) for chunk in locate_chunks(new.chunks)])
+        return b"".join([await self.read_chunk(new.path, revision, chunk) for chunk in locate_chunks(new.chunks)])
 
 
-class _Run(SeekableBody):
+class _ChunkRun(SeekableBody):
     """Consecutive chunks of a source file, as the body of one upload."""
 
-    def __init__(self, link: Link, path: str, revision: int, chunks: Sequence[Chunk]) -> None:
-        self._link, self.path, self._revision, self._chunks = link, path, revision, chunks
+    def __init__(self, reader: SourceReader, path: str, revision: int, chunks: Sequence[LocatedChunk]) -> None:
+        self._reader, self.path, self._revision, self._chunks = reader, path, revision, chunks
         self.version, self.size = (path, revision), sum(chunk.length for chunk in chunks)
 
     @property
-    def name(self) -> str:
+    def upload_name(self) -> str:
         """A deterministic name, so that the next replicator can resume the upload."""
         return blake3(msgspec.msgpack.encode((self.path, self._revision, self._chunks))).hexdigest(16)
 
     async def require_readable(self) -> None:
-        await self._link.require_readable(self.path, self._revision, self._chunks)
+        await self._reader.require_readable(self.path, self._revision, self._chunks)
 
-    async def since(self, start: int) -> AsyncIterator[bytes]:
+    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
         start += self._chunks[0].start
         for chunk in self._chunks:
             if start < chunk.start + chunk.length:
-                yield (await self._link.read(self.path, self._revision, chunk))[max(0, start - chunk.start) :]
+                yield (await self._reader.read_chunk(self.path, self._revision, chunk))[max(0, start - chunk.start) :]
 
 
-async def fetch(
-    link: Link, target: Side, files: Sequence[Difference], failed: dict[tuple[str, int], str] | None = None
-) -> list[Content]:
+async def stage_contents(
+    reader: SourceReader,
+    target: RemoteTree,
+    files: Sequence[EntryDiff],
+    failed: dict[tuple[str, int], str] | None = None,
+) -> list[StagedContent]:
     """Upload the chunks that the target lacks, and return the content of each file. If the source cannot read a file,
     ``failed`` gets (path, revision) → reason and that content is invalid. Without ``failed``, the error is raised."""
 
     @contextmanager
-    def isolated(version: tuple[str, int]) -> Iterator[None]:
+    def record_failure(version: tuple[str, int]) -> Iterator[None]:
         try:
             yield
-        except UNREADABLE as error:
+        except UNREADABLE_ERRORS as error:
             if failed is None:
                 raise
             failed[version] = describe_unreadable(error)
 
-    contents: list[Content] = []
+    contents: list[StagedContent] = []
     small: list[int] = []
-    runs: list[tuple[list[Slice | Held], int, _Run]] = []
+    runs: list[tuple[list[Slice | Held], int, _ChunkRun]] = []
     for new, old, revision in files:
         assert new is not None
         parts: list[Slice | Held] = []
-        if link.source is target.client:
+        if reader.source is target.client:
             parts.append(Slice(new.path, revision=revision))
         elif new.size <= limits.INLINE_BYTES_MAX:
             small.append(len(contents))
         else:
-            for part in _parts(new, old, target.revision):
+            for part in _plan_parts(new, old, target.revision):
                 if isinstance(part, list):
-                    runs.append((parts, len(parts), _Run(link, new.path, revision, part)))
+                    runs.append((parts, len(parts), _ChunkRun(reader, new.path, revision, part)))
                 parts.append(Held("") if isinstance(part, list) else part)
         contents.append(parts)
 
     async def read(number: int) -> None:
         new, _, revision = files[number]
         assert new is not None
-        with isolated((new.path, revision)):
-            contents[number] = await link.read_whole(new, revision)
+        with record_failure((new.path, revision)):
+            contents[number] = await reader.read_file(new, revision)
 
-    async def check(body: _Run) -> None:
-        with isolated(body.version):
+    async def check(body: _ChunkRun) -> None:
+        with record_failure(body.version):
             await body.require_readable()
 
-    await each(small, read, link.jobs)
-    await each((body for _, _, body in runs), check, link.jobs)
+    await for_each(small, read, reader.jobs)
+    await for_each((body for _, _, body in runs), check, reader.jobs)
     async with ContentStager(target.client._transport) as stager:
 
-        async def send(run: tuple[list[Slice | Held], int, _Run]) -> None:
+        async def send(run: tuple[list[Slice | Held], int, _ChunkRun]) -> None:
             parts, number, body = run
             try:
                 if body.version not in (failed or ()):
-                    with isolated(body.version):
-                        parts[number] = Held(await stager.send(body.path, body, body.name))
+                    with record_failure(body.version):
+                        parts[number] = Held(await stager.send(body.path, body, body.upload_name))
             except Conflict as error:
                 raise Unavailable(f"another replicator is also uploading {body.path}: {error.detail}") from None
 
-        await each(runs, send, link.jobs)
+        await for_each(runs, send, reader.jobs)
         await stager.finish()
-    unused = (body.name for _, _, body in runs if body.version in (failed or ()))
-    await each(unused, lambda name: drop_upload(target.client._transport, name), link.jobs)
+    unused = (body.upload_name for _, _, body in runs if body.version in (failed or ()))
+    await for_each(unused, lambda name: delete_upload(target.client._transport, name), reader.jobs)
     return contents
 
 
-def _parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[Chunk]]:
+def _plan_parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[LocatedChunk]]:
     """Split a file into ranges of ``old`` at the target's ``revision``, and runs of chunks to transfer. A partial chunk
     ends a run, so that the target gets the same chunk boundaries as the source."""
     chunks = locate_chunks(new.chunks)
     held = {} if old is None else {chunk.digest: chunk.start for chunk in locate_chunks(old.chunks)}
     for known in (held, {}):
-        parts: list[Slice | list[Chunk]] = []
+        parts: list[Slice | list[LocatedChunk]] = []
         for chunk in chunks:
             last, at = parts[-1] if parts else None, known.get(chunk.digest)
             if at is None:

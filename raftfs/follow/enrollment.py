@@ -11,42 +11,42 @@ from functools import partial
 from raftfs import paths
 from raftfs.client import AsyncClient
 from raftfs.follow import advice
-from raftfs.follow.batch import is_followed
+from raftfs.follow.batch import is_replicated
 from raftfs.follow.failures import FailureList
-from raftfs.follow.source_check import Evidence, names, shares_a_file, verify_source
-from raftfs.follow.step import undo_hidden
-from raftfs.follow.target import Target, read_status
+from raftfs.follow.source_check import OriginCheck, has_file_from, is_marker_source, verify_source
+from raftfs.follow.step import undo_hidden_changes
+from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import FollowStatus, Marker
 
 log = logging.getLogger(__name__)
 
 
-def evidence_of(target: Target) -> Evidence | None:
+def origin_check_for(target: Standby) -> OriginCheck | None:
     """Return the standby's ``OriginCheck``, or None while its own files are not yet replaced by the source's."""
     marker = target.marker
     is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
-    return None if is_own else partial(shares_a_file, target.side, marker.paths)
+    return None if is_own else partial(has_file_from, target.newest_tree, marker.paths)
 
 
 class Enrollment:
     """Sets up and verifies the replication of the paths ``roots`` from ``source`` to the standby ``target``."""
 
-    def __init__(self, source: AsyncClient, target: Target, tops: Sequence[str]) -> None:
-        self._source, self._target, self._tops = source, target, [*tops]
-        self.request = advice.Request.of(source, target.client, tops)
+    def __init__(self, source: AsyncClient, target: Standby, roots: Sequence[str]) -> None:
+        self._source, self._target, self._roots = source, target, [*roots]
+        self.request = advice.FollowArgs.from_clients(source, target.client, roots)
 
-    async def check(self, *, accepts_loss: bool = False) -> None:
+    async def prepare(self, *, accepts_loss: bool = False) -> None:
         """Create the marker of a new standby, or complete one from an older release. Raises Conflict if the standby
         must not be changed, and the errors of ``verify_source``."""
         target = self._target
-        source = await self._read_source()
+        source = await self._check_source_role()
         if target.status.marker is None:
-            if (path := await self._find_own(self._tops)) is not None:
+            if (path := await self._find_conflicting_path(self._roots)) is not None:
                 was_source = source.marker is not None and not source.is_read_only
                 raise advice.target_not_empty(self.request, path, was_source=was_source)
-            await target.commit(self._first_marker(source))
+            await target.commit(self._initial_marker(source))
             await target.reload()
-            await self._warn_of_typos()
+            await self._warn_of_missing_roots()
         marker = await self.verify(accepts_loss=accepts_loss)
         if marker != target.marker and target.status.identity is not None:
             await target.commit(marker)
@@ -56,100 +56,109 @@ class Enrollment:
         """Verify the existing marker without writing anything, and return it with missing fields filled in."""
         target = self._target
         marker = await verify_source(
-            self._source, target.marker, self.request, evidence_of(target), accepts_loss=accepts_loss
+            self._source, target.marker, self.request, origin_check_for(target), accepts_loss=accepts_loss
         )
-        if marker.paths != self._tops and not any_paths:
-            raise advice.other_paths(self.request, marker)
+        if marker.paths != self._roots and not any_paths:
+            raise advice.paths_mismatch(self.request, marker)
         return marker
 
     async def may_start_over(self) -> bool:
         """Return True if the paths or the source differ from a promoted standby's, and it has no files to lose."""
         marker = self._target.marker
-        if self._target.status.is_hidden or await self._find_own([*marker.paths, *self._tops]) is not None:
+        if (
+            self._target.status.is_hidden
+            or await self._find_conflicting_path([*marker.paths, *self._roots]) is not None
+        ):
             return False
         source = await read_status(self._source)
-        is_other = (marker.source, marker.paths) != (source.cluster_id, self._tops)
-        return is_other and not names(source.marker, self._target.status)
+        is_other = (marker.source, marker.paths) != (source.cluster_id, self._roots)
+        return is_other and not is_marker_source(source.marker, self._target.status)
 
     async def change_paths(self) -> None:
         """Replicate ``roots`` from now on. Files at dropped paths remain and become writable. Added paths get an
         initial copy at the revision that the other paths have reached."""
         target = self._target
-        if target.status.marker is None or target.marker.paths == self._tops:
+        if target.status.marker is None or target.marker.paths == self._roots:
             return
-        await self._read_source()
+        await self._check_source_role()
         marker = await self.verify(any_paths=True)
         if marker.is_returning:
             raise advice.failback_unfinished(self.request)
-        added = [top for top in self._tops if not is_followed(top, marker.paths)]
-        if (path := await self._find_own(added, marker.paths)) is not None:
+        added = [root for root in self._roots if not is_replicated(root, marker.paths)]
+        if (path := await self._find_conflicting_path(added, marker.paths)) is not None:
             raise advice.target_not_empty(self.request, path)
         if target.status.is_hidden:
-            await undo_hidden(target, target.marker)
+            await undo_hidden_changes(target, target.marker)
         goal = marker.goal if marker.revision is None else marker.revision if added else None
         incomplete = {"revision": None, "time_ms": None} if added else {}
-        failures = FailureList(self._tops, target.status.failures).entries if target.status.failures else None
+        failures = FailureList(self._roots, target.status.failures).entries if target.status.failures else None
         await target.commit(
-            marker.model_copy(update={"paths": self._tops, "goal": goal} | incomplete), failures=failures
+            marker.model_copy(update={"paths": self._roots, "goal": goal} | incomplete), failures=failures
         )
-        log.info("the target now replicates %s instead of %s", ", ".join(self._tops), ", ".join(marker.paths))
-        await self._warn_of_typos()
+        log.info("the target now replicates %s instead of %s", ", ".join(self._roots), ", ".join(marker.paths))
+        await self._warn_of_missing_roots()
 
     async def reseed(self) -> None:
         """Restart replication from this source, whatever the standby contains or replicated before. Readers see the old
         files until the copy is complete, and a snapshot preserves them afterwards."""
         target = self._target
-        source, old = await self._read_source(), target.status.marker
+        source, old = await self._check_source_role(), target.status.marker
         if old is not None and target.status.is_hidden:
-            if names(old, source) and (old.paths, old.revision, old.is_promoted) == (self._tops, None, False):
+            if is_marker_source(old, source) and (old.paths, old.revision, old.is_promoted) == (
+                self._roots,
+                None,
+                False,
+            ):
                 return  # resume an interrupted reseed
-            await undo_hidden(target, old)
-        has_files, before = await self._find_own(self._tops) is not None, target.status.newest
+            await undo_hidden_changes(target, old)
+        has_files, before = await self._find_conflicting_path(self._roots) is not None, target.status.newest
         if has_files:
-            await self._keep(before)
+            await self._snapshot_old_files(before)
         # Snapshots replicated from another source become the standby's own; otherwise they would be deleted.
-        copied = None if names(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
-        await target.commit(self._first_marker(source), is_hidden=has_files, copied=copied)
-        await target.reload_own()
+        copied = None if is_marker_source(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
+        await target.commit(self._initial_marker(source), is_hidden=has_files, copied=copied)
+        await target.reload_checked()
         if target.status.shown != before:  # a client has written in the meantime
-            await self._keep(target.status.shown)
-        await self._warn_of_typos()
+            await self._snapshot_old_files(target.status.shown)
+        await self._warn_of_missing_roots()
 
-    async def _keep(self, revision: int) -> None:
-        kept = await self._target.client.snapshot_create(f"replaced-at-r{revision}", revision=revision)
-        log.warning("replacing the target's files; its snapshot %s keeps the old files until you delete it", kept.name)
+    async def _snapshot_old_files(self, revision: int) -> None:
+        snapshot = await self._target.client.snapshot_create(f"replaced-at-r{revision}", revision=revision)
+        log.warning(
+            "replacing the target's files; its snapshot %s keeps the old files until you delete it", snapshot.name
+        )
 
-    async def _read_source(self) -> FollowStatus:
+    async def _check_source_role(self) -> FollowStatus:
         """Return the source's status. Raises Conflict if that cluster cannot be the source of this standby."""
         source, own = await read_status(self._source), self._target.status
         if source.cluster_id == own.cluster_id:
             raise advice.same_cluster_id(source.cluster_id)
-        if source.marker is not None and names(source.marker, own) and source.is_read_only:
+        if source.marker is not None and is_marker_source(source.marker, own) and source.is_read_only:
             if own.marker is not None and own.marker.is_returning:
                 raise advice.switchover_unfinished(self.request, source)
-            if not source.marker.is_returning and own.is_read_only and names(own.marker, source):
-                raise advice.both_follow(self.request, source.marker)
+            if not source.marker.is_returning and own.is_read_only and is_marker_source(own.marker, source):
+                raise advice.both_are_standbys(self.request, source.marker)
             if not source.marker.is_returning or not own.is_read_only:
                 raise advice.wrong_direction(self.request, source, source.marker)
         return source
 
-    def _first_marker(self, source: FollowStatus) -> Marker:
+    def _initial_marker(self, source: FollowStatus) -> Marker:
         theirs = source.marker
         turn = theirs.turn if theirs is not None and theirs.source == self._target.status.cluster_id else 0
-        return Marker(source=source.cluster_id, source_identity=source.identity, paths=self._tops, turn=turn + 1)
+        return Marker(source=source.cluster_id, source_identity=source.identity, paths=self._roots, turn=turn + 1)
 
-    async def _find_own(self, tops: Sequence[str], followed: Sequence[str] = ()) -> str | None:
+    async def _find_conflicting_path(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> str | None:
         """Return a path inside ``roots`` but outside ``replicated``, which replication would overwrite."""
-        above = {parent for path in followed for parent in paths.above(path)}
-        for top in tops:
-            async with aclosing(self._target.side.entries(top)) as entries:
+        above = {parent for path in replicated for parent in paths.ancestors(path)}
+        for root in roots:
+            async with aclosing(self._target.newest_tree.entries(root)) as entries:
                 async for entry in entries:
-                    is_frame = entry.type == "directory" and (entry.path == top or entry.path in above)
-                    if not is_frame and not is_followed(entry.path, followed):
+                    is_ancestor = entry.type == "directory" and (entry.path == root or entry.path in above)
+                    if not is_ancestor and not is_replicated(entry.path, replicated):
                         return entry.path
         return None
 
-    async def _warn_of_typos(self) -> None:
-        for top in self._tops:
-            if not await self._source.exists(top):
-                log.warning("%s does not exist at the source; if that is a typo, correct it with --change-paths", top)
+    async def _warn_of_missing_roots(self) -> None:
+        for root in self._roots:
+            if not await self._source.exists(root):
+                log.warning("%s does not exist at the source; if that is a typo, correct it with --change-paths", root)

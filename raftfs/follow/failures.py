@@ -16,18 +16,18 @@ from typing import Final
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
 from raftfs.errors import InvalidPath
-from raftfs.follow.batch import OF_ONE_ENTRY, changed_paths, is_followed
+from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated
 from raftfs.follow.unreadable_chunks import unreadable_chunks
 from raftfs.models import Change
 from raftfs.models.replication import FailedPath
 
 log = logging.getLogger(__name__)
 
-_PATH_BYTES_MAX: Final = 32 * 1024  # for all entries, because the list is part of a transaction
-_PAUSE_TIMES: Final = 20  # the backoff after a retry is at least this many times its duration
+_TOTAL_PATH_BYTES_MAX: Final = 32 * 1024  # for all entries, because the list is part of a transaction
+_BACKOFF_DURATION_RATIO: Final = 20  # the backoff after a retry is at least this many times its duration
 
 
-def too_long(path: str) -> str | None:
+def path_length_error(path: str) -> str | None:
     """Return an explanation if the path is too long for a request, otherwise None."""
     if (size := len(path.encode())) <= limits.PATH_BYTES_MAX:
         return None
@@ -37,7 +37,7 @@ def too_long(path: str) -> str | None:
     )
 
 
-def _addressable(path: str) -> str:
+def _nearest_valid_path(path: str) -> str:
     """Return the path, or its nearest ancestor that is valid in a request."""
     if len(path) > limits.PATH_BYTES_MAX:
         path = paths.split(path[: limits.PATH_BYTES_MAX + 1])[0]
@@ -51,8 +51,8 @@ def _addressable(path: str) -> str:
 class FailureList:
     """The skipped files below the replicated paths ``roots``. No entry is inside another one."""
 
-    def __init__(self, tops: Sequence[str], entries: Iterable[FailedPath] = ()) -> None:
-        self._tops = tops
+    def __init__(self, roots: Sequence[str], entries: Iterable[FailedPath] = ()) -> None:
+        self._roots = roots
         self._entries: dict[str, FailedPath] = {}
         for entry in entries:
             self._insert(entry.path, entry.reason, entry.files)
@@ -71,24 +71,24 @@ class FailureList:
 
     def clear(self, trees: Collection[str]) -> None:
         """Remove the entries inside subtrees that are about to be compared."""
-        for path in [path for path in self._entries if any(one in trees for one in (path, *paths.above(path)))]:
+        for path in [path for path in self._entries if any(one in trees for one in (path, *paths.ancestors(path)))]:
             del self._entries[path]
 
-    def covering(self, path: str) -> FailedPath | None:
-        return next((self._entries[one] for one in (path, *paths.above(path)) if one in self._entries), None)
+    def find_at_or_above(self, path: str) -> FailedPath | None:
+        return next((self._entries[one] for one in (path, *paths.ancestors(path)) if one in self._entries), None)
 
     def is_affected_by(self, change: Change) -> bool:
         """Return True if a change depends on a file that the target may lack."""
         named = [path for path in (change.path, change.source) if path is not None] if self._entries else []
-        if any(map(self.covering, named)):
+        if any(map(self.find_at_or_above, named)):
             return True
-        return change.change not in OF_ONE_ENTRY and any(is_followed(path, named) for path in self._entries)
+        return change.change not in SINGLE_ENTRY_KINDS and any(is_replicated(path, named) for path in self._entries)
 
-    def apply(self, change: Change) -> None:
+    def apply_move(self, change: Change) -> None:
         """Update the entries after a rename, copy or removal on the target."""
         moved = []
         if (source := change.source) is not None:
-            above = self.covering(source)
+            above = self.find_at_or_above(source)
             moved = [
                 (change.path + path[len(source) :], entry)
                 for path, entry in self._entries.items()
@@ -99,20 +99,20 @@ class FailureList:
             self._insert(path, entry.reason, entry.files)
 
     def _insert(self, path: str, reason: str, files: int) -> None:
-        if not is_followed(path := _addressable(path), self._tops):
+        if not is_replicated(path := _nearest_valid_path(path), self._roots):
             return
-        self._merge(above.path if (above := self.covering(path)) else path, reason, files)
+        self._merge_entries(above.path if (above := self.find_at_or_above(path)) else path, reason, files)
         while (
             len(self._entries) > limits.FAILED_PATHS_MAX
-            or sum(len(path.encode()) for path in self._entries) > _PATH_BYTES_MAX
+            or sum(len(path.encode()) for path in self._entries) > _TOTAL_PATH_BYTES_MAX
         ):
-            counts = Counter(directory for path in self._entries for directory in paths.above(path))
-            shared = [path for path, count in counts.items() if count > 1 and is_followed(path, self._tops)]
+            counts = Counter(directory for path in self._entries for directory in paths.ancestors(path))
+            shared = [path for path, count in counts.items() if count > 1 and is_replicated(path, self._roots)]
             if not shared:
                 return
-            self._merge(max(shared, key=lambda path: (len(paths.components(path)), counts[path])), reason, 0)
+            self._merge_entries(max(shared, key=lambda path: (len(paths.components(path)), counts[path])), reason, 0)
 
-    def _merge(self, path: str, reason: str, files: int) -> None:
+    def _merge_entries(self, path: str, reason: str, files: int) -> None:
         """Replace the entries at and below a path with a single entry that keeps the first reason."""
         merged = [self._entries.pop(one) for one in [*self._entries] if paths.is_inside(one, path)]
         reason = merged[0].reason if merged else reason[: limits.FAILURE_REASON_CHARACTERS_MAX]
@@ -128,22 +128,22 @@ class RetrySchedule:
 
     def __init__(self, source: AsyncClient) -> None:
         self._source = source
-        self._due_s, self._pause_s = 0.0, limits.FAILURE_RETRY_S_MIN
+        self._due_s, self._backoff_s = 0.0, limits.SKIPPED_FILE_RETRY_S_MIN
 
     def is_due(self, failed: Collection[object]) -> bool:
         if not failed:
             unreadable_chunks(self._source).clear()
-            self._pause_s = limits.FAILURE_RETRY_S_MIN
+            self._backoff_s = limits.SKIPPED_FILE_RETRY_S_MIN
             self.postpone()
         return time.monotonic() >= self._due_s
 
     def postpone(self) -> None:
         """Restart the backoff timer, because all files have just been tried."""
-        self._due_s = time.monotonic() + self._pause_s
+        self._due_s = time.monotonic() + self._backoff_s
 
     @contextmanager
     def retrying(self) -> Iterator[None]:
-        begun_s = time.monotonic()
+        start_s = time.monotonic()
         yield
-        self._pause_s, ended_s = min(2 * self._pause_s, limits.FAILURE_RETRY_S_MAX), time.monotonic()
-        self._due_s = ended_s + max(self._pause_s, _PAUSE_TIMES * (ended_s - begun_s))
+        self._backoff_s, ended_s = min(2 * self._backoff_s, limits.SKIPPED_FILE_RETRY_S_MAX), time.monotonic()
+        self._due_s = ended_s + max(self._backoff_s, _BACKOFF_DURATION_RATIO * (ended_s - start_s))

@@ -14,26 +14,28 @@ from raftfs.errors import Diverged, Pruned, Unavailable
 from raftfs.models import Bookmark, WatchEvent
 from raftfs.models.replication import Marker
 
-_AHEAD_MAX: Final = 10_000  # buffered while the replicator is busy
+_READ_AHEAD_CHANGES_MAX: Final = 10_000  # buffered while the replicator is busy
 
 
-async def time_of(source: AsyncClient, revision: int) -> int | None:
+async def revision_time_ms(source: AsyncClient, revision: int) -> int | None:
     """Return the commit time of a source revision, or None if its event has been pruned."""
     if not revision:
         return None
     with suppress(Pruned):
-        async with aclosing(source._watch_once(paths.ROOT, revision - 1)) as told:
-            async for _, events in told:
+        async with aclosing(source._watch_until_disconnect(paths.ROOT, revision - 1)) as stream:
+            async for _, events in stream:
                 if events:
                     return events[0].time_ms
         raise Unavailable("the connection to the source was closed")
     return None
 
 
-async def require_kept(source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None) -> None:
+async def require_revision(
+    source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
+) -> None:
     """Raise Diverged if the source no longer has the revision with this timeline or, without one, this commit time."""
     now = await source.bookmark(Bookmark(revision=revision, timeline=timeline))
-    if timeline is None and (found_ms := await time_of(source, revision)) is not None:
+    if timeline is None and (found_ms := await revision_time_ms(source, revision)) is not None:
         if found_ms > (time_ms or 0):
             raise Diverged.at(revision, now.revision)
         if found_ms != time_ms:  # the source's clock was set back, or this is another cluster
@@ -42,17 +44,17 @@ async def require_kept(source: AsyncClient, revision: int, time_ms: int | None, 
             )
 
 
-async def has_reached_marker(site: AsyncClient, marker: Marker) -> bool:
+async def has_marker_revision(cluster: AsyncClient, marker: Marker) -> bool:
     """Return True only if the marker's revision is certainly part of the cluster's history."""
     if marker.revision is None:
         return False
     try:
-        await site.bookmark(marker.bookmark)
+        await cluster.bookmark(marker.bookmark)
     except Diverged:
         return False
     if marker.timeline is not None or marker.revision == 0:
         return True
-    return marker.time_ms is not None and await time_of(site, marker.revision) == marker.time_ms
+    return marker.time_ms is not None and await revision_time_ms(cluster, marker.revision) == marker.time_ms
 
 
 async def events_after(
@@ -61,9 +63,11 @@ async def events_after(
     """Yield the events after ``revision``, which was committed at ``time_ms``, and an empty list every few seconds
     while idle. Raises Pruned, Diverged if the source has lost changes, and the errors of a watch."""
     while True:
-        await require_kept(source, revision, time_ms, timeline)
-        async with aclosing(source._watch_once(paths.ROOT, Bookmark(revision=revision, timeline=timeline))) as told:
-            async for _, events in told:
+        await require_revision(source, revision, time_ms, timeline)
+        async with aclosing(
+            source._watch_until_disconnect(paths.ROOT, Bookmark(revision=revision, timeline=timeline))
+        ) as stream:
+            async for _, events in stream:
                 if events:
                     revision, time_ms, timeline = events[-1].revision, events[-1].time_ms, events[-1].timeline
                 yield events
@@ -72,8 +76,8 @@ async def events_after(
 
 async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncGenerator[WatchEvent, None]:
     """Yield the events after the marker's revision, up to ``goal``. Raises the errors of ``events_after``."""
-    async with aclosing(events_after(source, marker.revision or 0, marker.time_ms, marker.timeline)) as told:
-        async for events in told:
+    async with aclosing(events_after(source, marker.revision or 0, marker.time_ms, marker.timeline)) as stream:
+        async for events in stream:
             for event in events:
                 if event.revision <= goal:
                     yield event
@@ -81,19 +85,19 @@ async def events_until(source: AsyncClient, marker: Marker, goal: int) -> AsyncG
                     return
 
 
-async def read_ahead(told: AsyncGenerator[list[WatchEvent], None]) -> AsyncGenerator[list[WatchEvent], None]:
+async def read_ahead(stream: AsyncGenerator[list[WatchEvent], None]) -> AsyncGenerator[list[WatchEvent], None]:
     """Read ``stream`` in the background, and yield as one list all events that arrived while the caller was busy."""
     waiting, changes = list[WatchEvent](), 0
     arrived, taken = asyncio.Event(), asyncio.Event()
 
     async def read() -> None:
         nonlocal changes
-        async with aclosing(told):
-            async for events in told:
+        async with aclosing(stream):
+            async for events in stream:
                 waiting.extend(events)
                 changes += sum(len(event.changes) for event in events)
                 arrived.set()
-                if changes >= _AHEAD_MAX:
+                if changes >= _READ_AHEAD_CHANGES_MAX:
                     taken.clear()
                     await taken.wait()
 

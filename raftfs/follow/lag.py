@@ -12,21 +12,21 @@ from typing import NamedTuple
 
 from raftfs import limits, paths
 from raftfs.client import AsyncClient
-from raftfs.client.http.request import Request, change
-from raftfs.client.http.responses import read_answer
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import read_response
 from raftfs.errors import Diverged, IsADirectory, NotADirectory, NotFound, Pruned, RaftfsError
 from raftfs.follow import advice
-from raftfs.follow.batch import followed_changes
-from raftfs.follow.enrollment import evidence_of
+from raftfs.follow.batch import replicated_changes
+from raftfs.follow.enrollment import origin_check_for
 from raftfs.follow.failures import count_files
 from raftfs.follow.source_check import verify_source
-from raftfs.follow.target import Target, read_status
+from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import FailedPath, Lag, LagRequest, Marker
 
 log = logging.getLogger(__name__)
 
 
-class _Lacked(NamedTuple):
+class _PendingEvents(NamedTuple):
     """A summary of unreplicated events, up to ``revision``. ``time_ms`` is the commit time of the first event."""
 
     revision: int
@@ -35,12 +35,12 @@ class _Lacked(NamedTuple):
     size: int
 
 
-class Meter:
+class LagMeter:
     """Measures the lag repeatedly, reading each event only once."""
 
     def __init__(self, source: AsyncClient) -> None:
-        self._source, self._read, self._begun_ms = source, 0, time.time_ns() // 10**6
-        self._lacked: deque[_Lacked] = deque()
+        self._source, self._read_until, self._start_ms = source, 0, time.time_ns() // 10**6
+        self._pending: deque[_PendingEvents] = deque()
 
     async def measure(self, marker: Marker, target: AsyncClient | None = None) -> Lag:
         """Return the lag of a target with this marker. Without usable events, as during the initial copy, the bytes are
@@ -51,34 +51,38 @@ class Meter:
                 raise Diverged.at(marker.revision, newest)
             with suppress(Pruned):
                 await self._read_events(marker, newest)
-                while self._lacked and self._lacked[0].revision <= marker.revision:
-                    self._lacked.popleft()
+                while self._pending and self._pending[0].revision <= marker.revision:
+                    self._pending.popleft()
                 return Lag(
-                    seconds=_age_s(self._lacked[0].time_ms) if self._lacked else 0,
-                    revisions=sum(one.revisions for one in self._lacked), bytes=sum(one.size for one in self._lacked),
+                    seconds=_age_s(self._pending[0].time_ms) if self._pending else 0,
+                    revisions=sum(one.revisions for one in self._pending), bytes=sum(one.size for one in self._pending),
                 )  # fmt: skip
-        size = await _size(self._source, marker.paths) - (0 if target is None else await _size(target, marker.paths))
-        seconds = _age_s(marker.time_ms or self._begun_ms)
+        size = await _total_bytes(self._source, marker.paths) - (
+            0 if target is None else await _total_bytes(target, marker.paths)
+        )
+        seconds = _age_s(marker.time_ms or self._start_ms)
         return Lag(seconds=seconds, revisions=newest - (marker.revision or 0), bytes=max(0, size))
 
     async def _read_events(self, marker: Marker, newest: int) -> None:
-        if self._read > newest:  # the source was rolled back, and the target has accepted that
-            self._read, self._lacked = 0, deque()
-        self._read = max(self._read, marker.revision or 0)
-        if self._read >= newest:
+        if self._read_until > newest:  # the source was rolled back, and the target has accepted that
+            self._read_until, self._pending = 0, deque()
+        self._read_until = max(self._read_until, marker.revision or 0)
+        if self._read_until >= newest:
             return
-        async with aclosing(self._source._watch_revisions(paths.ROOT, self._read)) as told:
-            async for _, events in told:
-                found = list[_Lacked]()
+        async with aclosing(self._source._watch_revisions(paths.ROOT, self._read_until)) as stream:
+            async for _, events in stream:
+                found = list[_PendingEvents]()
                 for event in events:
-                    if changes := followed_changes(event, marker.paths):
+                    if changes := replicated_changes(event, marker.paths):
                         size = sum(one.size or 0 for one in changes if one.change in ("created", "modified"))
-                        found.append(_Lacked(event.revision, event.time_ms, event.revision - self._read, size))
-                    self._read = event.revision
+                        found.append(
+                            _PendingEvents(event.revision, event.time_ms, event.revision - self._read_until, size)
+                        )
+                    self._read_until = event.revision
                 if found:  # aggregated, so that a long lag needs little memory
                     revisions, size = sum(one.revisions for one in found), sum(one.size for one in found)
-                    self._lacked.append(_Lacked(found[-1].revision, found[0].time_ms, revisions, size))
-                if self._read >= newest:
+                    self._pending.append(_PendingEvents(found[-1].revision, found[0].time_ms, revisions, size))
+                if self._read_until >= newest:
                     return
 
 
@@ -86,23 +90,25 @@ def _age_s(time_ms: int) -> float:
     return max(0.0, round(time.time() - time_ms / 1000, 3))
 
 
-async def _size(client: AsyncClient, tops: Sequence[str]) -> int:
+async def _total_bytes(client: AsyncClient, roots: Sequence[str]) -> int:
     size = 0
-    for top in tops:
+    for root in roots:
         with suppress(NotFound, NotADirectory, IsADirectory):
-            size += (await client.quota(top)).bytes
+            size += (await client.quota(root)).bytes
     return size
 
 
 async def measure_lag(source: AsyncClient, marker: Marker, target: AsyncClient | None = None) -> Lag:
     """Return the lag of a target with this marker. Passing ``target`` improves the byte count during the initial copy.
     Raises Conflict if the marker names another cluster, and Diverged if the source has lost replicated changes."""
-    evidence = None if target is None else evidence_of(await Target.load(target))
-    await verify_source(source, marker, advice.Request.of(source, target or "TARGET", marker.paths), evidence)
-    return await Meter(source).measure(marker, target)
+    origin_check = None if target is None else origin_check_for(await Standby.load(target))
+    await verify_source(
+        source, marker, advice.FollowArgs.from_clients(source, target or "TARGET", marker.paths), origin_check
+    )
+    return await LagMeter(source).measure(marker, target)
 
 
-async def has_reached(source: AsyncClient, marker: Marker | None, revision: int) -> bool:
+async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: int) -> bool:
     """Return True if a target with this marker has all changes up to ``revision``. Raises like ``measure_lag``."""
     if marker is None or marker.revision is None:
         return False
@@ -113,44 +119,46 @@ async def has_reached(source: AsyncClient, marker: Marker | None, revision: int)
 async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
     """Report to both clusters that the source has lost changes; for the arguments, see ``reporting_lag``. A cluster
     with data format 4 would store this as zero lag, so it gets no report and shows a silent replicator instead."""
-    for site in filter(None, (target, source)):
+    for cluster in filter(None, (target, source)):
         with suppress(RaftfsError):
-            if (await read_status(site)).identity is not None:
-                await report_lag(site, marker.source, name, Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
+            if (await read_status(cluster)).identity is not None:
+                await report_lag(cluster, marker.source, name, Lag(seconds=0, revisions=0, bytes=0, is_diverged=True))
 
 
-async def report_lag(site: AsyncClient, source: str, target: str, lag: Lag | None) -> None:
+async def report_lag(cluster: AsyncClient, source: str, target: str, lag: Lag | None) -> None:
     """Send a lag report to a cluster. With ``lag`` None, delete the stored report."""
-    asked = change("POST", "/v1/follow/lag", LagRequest(source=source, target=target, lag=lag), None)
-    sent = Request(asked.method, asked.target, frozenset({204}), headers=asked.headers, body=asked.body, mutation=True)
-    await site._transport.send(sent, read_answer)
+    request = json_request("POST", "/v1/follow/lag", LagRequest(source=source, target=target, lag=lag), None)
+    sent = Request(
+        request.method, request.target, frozenset({204}), headers=request.headers, body=request.body, mutation=True
+    )
+    await cluster._transport.send(sent, read_response)
 
 
 @asynccontextmanager
-async def reporting(
+async def reporting_lag(
     source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker],
     failures: Callable[[], Iterable[FailedPath] | None],
 ) -> AsyncIterator[None]:  # fmt: skip
     """Report the lag to both clusters periodically during the ``with`` block, and once more at its end. ``target`` is
     None for a bucket. ``name`` is the target's cluster ID or URL."""
 
-    meter = Meter(source)
+    meter = LagMeter(source)
 
     async def report() -> None:
         try:
             lag = await meter.measure(marker(), target)
             lag.failed_files = count_files(failures())
-            for site in filter(None, (target, source)):
-                await report_lag(site, marker().source, name, lag)
+            for cluster in filter(None, (target, source)):
+                await report_lag(cluster, marker().source, name, lag)
         except RaftfsError as error:
             log.debug("could not report the replication lag: %s", error)  # the age of the last report reveals this
 
-    async def report_always() -> None:
+    async def report_periodically() -> None:
         while True:
             await report()
             await asyncio.sleep(limits.LAG_REPORT_S)
 
-    task = asyncio.create_task(report_always())
+    task = asyncio.create_task(report_periodically())
     try:
         yield
     finally:

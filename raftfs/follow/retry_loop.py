@@ -10,7 +10,7 @@ from typing import Final, TypeVar
 
 from raftfs import limits
 from raftfs.client import AsyncClient
-from raftfs.client.api.leases import HeldLease, while_held
+from raftfs.client.api.leases import HeldLease, run_while_held
 from raftfs.errors import (
     ConfigError,
     LeaseHeld,
@@ -26,14 +26,14 @@ from raftfs.errors import (
 log = logging.getLogger(__name__)
 T = TypeVar("T")
 
-LEASE: Final = "/.raftfs-follow"
-_PAUSE_S: Final = 1.0  # after a transient error, and between attempts to acquire the lease
-_QUIET_S: Final = 60.0  # a persistent error is logged again after this interval
+REPLICATOR_LEASE: Final = "/.raftfs-follow"
+_RETRY_DELAY_S: Final = 1.0  # after a transient error, and between attempts to acquire the lease
+_REPEAT_LOG_S: Final = 60.0  # a persistent error is logged again after this interval
 
 
-async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
+async def retry_until_result(attempt: Callable[[], Awaitable[T | None]]) -> T:
     """Call ``attempt`` until it returns something other than None. Errors that are not transient are raised."""
-    said, said_s, time_s = "", 0.0, asyncio.get_running_loop().time
+    logged_code, logged_s, time_s = "", 0.0, asyncio.get_running_loop().time
     while True:
         try:
             if (result := await attempt()) is not None:
@@ -41,38 +41,40 @@ async def keep_trying(attempt: Callable[[], Awaitable[T | None]]) -> T:
         except PreconditionFailed:  # another replicator is active
             pass
         except RaftfsError as error:
-            may_pass = error.status >= 500 or isinstance(error, Unavailable | Pruned | UploadNotFound)
-            if isinstance(error, ConfigError) or not may_pass:
+            is_transient = error.status >= 500 or isinstance(error, Unavailable | Pruned | UploadNotFound)
+            if isinstance(error, ConfigError) or not is_transient:
                 raise
-            if error.code != said or time_s() > said_s + _QUIET_S:
-                said, said_s = error.code, time_s()
+            if error.code != logged_code or time_s() > logged_s + _REPEAT_LOG_S:
+                logged_code, logged_s = error.code, time_s()
                 log.warning("replication is interrupted and will be retried: %s", error)
-        await asyncio.sleep(_PAUSE_S)
+        await asyncio.sleep(_RETRY_DELAY_S)
 
 
 async def run_with_lease(
-    site: AsyncClient, name: str, work: Callable[[HeldLease], Coroutine[None, None, None]]
+    cluster: AsyncClient, name: str, work: Callable[[HeldLease], Coroutine[None, None, None]]
 ) -> bool:
     """Run ``work`` under a lease. Return False if another replicator holds the lease, or if it is lost meanwhile."""
     is_done = False
     with suppress(LeaseHeld, LeaseLost):
-        async with site.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
-            is_done = await while_held(lease, work(lease))
+        async with cluster.lease(name, ttl_s=limits.REPLICATOR_LEASE_S, timeout=0) as lease:
+            is_done = await run_while_held(lease, work(lease))
             if not is_done:
                 log.warning("the lease could not be renewed, or another replicator has acquired it")
     return is_done
 
 
-async def take_over(site: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]) -> None:
+async def run_with_forced_lease(
+    cluster: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]
+) -> None:
     """Run ``work`` under a lease, taking the lease from another replicator if necessary."""
 
     async def attempt() -> bool | None:
-        await end_lease(site, name)
-        return await run_with_lease(site, name, lambda _: work()) or None
+        await break_lease(cluster, name)
+        return await run_with_lease(cluster, name, lambda _: work()) or None
 
-    await keep_trying(attempt)
+    await retry_until_result(attempt)
 
 
-async def end_lease(site: AsyncClient, name: str) -> None:
+async def break_lease(cluster: AsyncClient, name: str) -> None:
     with suppress(NotFound, LeaseLost):
-        await site.lease_release(name)
+        await cluster.lease_release(name)

@@ -12,22 +12,22 @@ from typing import Final
 from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.errors import AlreadyExists, InvalidRequest, Pruned, SnapshotNotFound
-from raftfs.follow.contents import Link
-from raftfs.follow.step import Step, undo_hidden
-from raftfs.follow.target import Target
-from raftfs.follow.tree_comparison import Side
+from raftfs.follow.contents import SourceReader
+from raftfs.follow.step import ReplicationStep, undo_hidden_changes
+from raftfs.follow.target import Standby
+from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import SnapshotEntry
 from raftfs.net.tokens import HOLD_PREFIX
 
 log = logging.getLogger(__name__)
 
-_OWN: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
+_ROLE_SNAPSHOT_NAME: Final = re.compile(r"(promoted|unfinished|returned|replaced)-at-r[0-9]+")
 
 
-async def keep(client: AsyncClient, occasion: str, revision: int) -> str | None:
+async def preserve_revision(client: AsyncClient, occasion: str, revision: int) -> str | None:
     """Create an unreplicated snapshot for a change of roles. Return its name, or None if it cannot be created."""
     name = f"{occasion}-at-r{revision}"
-    assert _OWN.fullmatch(name)
+    assert _ROLE_SNAPSHOT_NAME.fullmatch(name)
     try:
         await client.snapshot_create(name, revision=revision)
     except (AlreadyExists, InvalidRequest, Pruned) as error:
@@ -40,30 +40,32 @@ async def keep(client: AsyncClient, occasion: str, revision: int) -> str | None:
     return name
 
 
-async def list_travelling(source: AsyncClient) -> list[SnapshotEntry]:
+async def list_user_snapshots(source: AsyncClient) -> list[SnapshotEntry]:
     """Return the snapshots to replicate, ordered by revision."""
     found = await source.snapshot_list()
-    found = [one for one in found if not one.name.startswith(HOLD_PREFIX) and not _OWN.fullmatch(one.name)]
+    found = [
+        one for one in found if not one.name.startswith(HOLD_PREFIX) and not _ROLE_SNAPSHOT_NAME.fullmatch(one.name)
+    ]
     return sorted(found, key=lambda one: one.revision)
 
 
-class Snapshots:
+class SnapshotReplicator:
     """Creates and deletes snapshots on the standby to match the source."""
 
-    def __init__(self, link: Link, target: Target) -> None:
-        self._link, self._target = link, target
-        self._done: dict[str, SnapshotEntry] = {}  # the source's entries at the time they were handled
+    def __init__(self, reader: SourceReader, target: Standby) -> None:
+        self._reader, self._target = reader, target
+        self._handled: dict[str, SnapshotEntry] = {}  # the source's entries at the time they were handled
 
-    async def follow(self, wanted: list[SnapshotEntry], reached: int) -> None:
+    async def replicate(self, listed: list[SnapshotEntry], reached: int) -> None:
         """Replicate the ``listed`` source snapshots up to ``reached``, the source revision that the standby matches."""
-        target, revisions = self._target, {one.name: one.revision for one in wanted}
+        target, revisions = self._target, {one.name: one.revision for one in listed}
         for name, revision in target.status.copied.snapshots.items():
             if revisions.get(name) != revision:
                 with suppress(SnapshotNotFound):
                     await target.client.snapshot_delete(name)
-                await self._note(name, None)
-        self._done = {name: one for name, one in self._done.items() if name in revisions}
-        missing = [one for one in wanted if one.revision <= reached and self._done.get(one.name) != one]
+                await self._record_replicated(name, None)
+        self._handled = {name: one for name, one in self._handled.items() if name in revisions}
+        missing = [one for one in listed if one.revision <= reached and self._handled.get(one.name) != one]
         present = {one.name: one.revision for one in await target.client.snapshot_list()} if missing else {}
         for one in missing:
             if one.name in present and one.name not in target.status.copied.snapshots:
@@ -72,38 +74,38 @@ class Snapshots:
                     one.name,
                 )
             else:
-                await self._note(one.name, one.revision)
-                await self._make(one, present.get(one.name))
-            self._done[one.name] = one
+                await self._record_replicated(one.name, one.revision)
+                await self._create_snapshot(one, present.get(one.name))
+            self._handled[one.name] = one
 
-    async def _note(self, name: str, revision: int | None) -> None:
+    async def _record_replicated(self, name: str, revision: int | None) -> None:
         """Record on the standby that a snapshot is replicated or, with ``revision`` None, deleted."""
         copied = self._target.status.copied
         snapshots = {key: value for key, value in (copied.snapshots | {name: revision}).items() if value is not None}
         if snapshots != copied.snapshots:
             await self._target.commit(self._target.marker, copied=copied.model_copy(update={"snapshots": snapshots}))
 
-    async def _make(self, one: SnapshotEntry, present: int | None) -> None:
+    async def _create_snapshot(self, entry: SnapshotEntry, present: int | None) -> None:
         """Create a snapshot on the standby. If it exists already, at revision ``present``, only update its expiry."""
         target, marker = self._target, self._target.marker
-        left_s = None if one.expires_ms is None else max(1.0, one.expires_ms / 1000 - time.time())
+        left_s = None if entry.expires_ms is None else max(1.0, entry.expires_ms / 1000 - time.time())
         try:
-            if present is None and one.revision < (marker.revision or 0):
-                await self._go_back_to(one.revision)
+            if present is None and entry.revision < (marker.revision or 0):
+                await self._rewind_hidden(entry.revision)
             revision = target.status.newest if present is None else present
-            await target.client.snapshot_create(one.name, revision=revision, expires_s=left_s)
+            await target.client.snapshot_create(entry.name, revision=revision, expires_s=left_s)
         except (AlreadyExists, InvalidRequest, Pruned) as error:
-            log.warning("the snapshot %s is not replicated: %s", one.name, error)
+            log.warning("the snapshot %s is not replicated: %s", entry.name, error)
         if target.status.is_hidden:
-            await undo_hidden(target, marker)
+            await undo_hidden_changes(target, marker)
 
-    async def _go_back_to(self, revision: int) -> None:
+    async def _rewind_hidden(self, revision: int) -> None:
         """Rewind the standby to an earlier source revision, hidden from readers."""
-        source, target = self._link.source, self._target
+        source, target = self._reader.source, self._target
         async with pinned_revision(source, revision):
-            step = Step(self._link, target, target.marker.revision)
-            for top in target.marker.paths:
-                await step.add_tree(Side(source, revision), top)
-            await step.save()
+            step = ReplicationStep(self._reader, target, target.marker.revision)
+            for root in target.marker.paths:
+                await step.add_tree(RemoteTree(source, revision), root)
+            await step.commit_partial()
             if step.skipped:
                 log.warning("the target's snapshot of revision %d is missing %d files", revision, step.skipped)

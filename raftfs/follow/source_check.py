@@ -16,85 +16,97 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import Diverged, NotADirectory, Pruned
 from raftfs.follow import advice, feed
 from raftfs.follow.target import read_status
-from raftfs.follow.tree_comparison import Side
+from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import FollowStatus, Marker
 
 _SAMPLE_FILES: Final = 200
 
-Evidence = Callable[[Sequence[Side]], Awaitable[bool]]
+OriginCheck = Callable[[Sequence[RemoteTree]], Awaitable[bool]]
 """Takes the source's tree at several revisions, and returns False if the target's files came from another cluster."""
 
 
-def names(marker: Marker | None, site: FollowStatus) -> bool:
+def is_marker_source(marker: Marker | None, cluster: FollowStatus) -> bool:
     """Return True if the marker's source has this cluster's ID and, if one is recorded, its identity."""
-    return marker is not None and marker.source == site.cluster_id and marker.source_identity in (None, site.identity)
+    return (
+        marker is not None
+        and marker.source == cluster.cluster_id
+        and marker.source_identity in (None, cluster.identity)
+    )
 
 
 async def verify_source(
-    source: AsyncClient, marker: Marker, request: advice.Request, evidence: Evidence | None, *,
+    source: AsyncClient, marker: Marker, request: advice.FollowArgs, origin_check: OriginCheck | None, *,
     accepts_loss: bool = False,
 ) -> Marker:  # fmt: skip
     """Return the marker with the source's identity and timeline filled in. Raises Conflict if it names another cluster,
     and Diverged if the source has lost changes, unless ``accepts_loss`` is set."""
     status = await read_status(source)
-    if not names(marker, status):
-        raise advice.other_source(request, marker, status)
-    if marker.source_identity is None and evidence is not None and not await feed.has_reached_marker(source, marker):
+    if not is_marker_source(marker, status):
+        raise advice.source_mismatch(request, marker, status)
+    if (
+        marker.source_identity is None
+        and origin_check is not None
+        and not await feed.has_marker_revision(source, marker)
+    ):
         revisions = {marker.revision, marker.goal, status.shown if status.is_hidden else status.newest}
-        if not await evidence([Side(source, one) for one in revisions if one is not None and one <= status.newest]):
-            raise advice.other_source(request, marker, status)
+        if not await origin_check(
+            [RemoteTree(source, one) for one in revisions if one is not None and one <= status.newest]
+        ):
+            raise advice.source_mismatch(request, marker, status)
     completed = marker.model_copy(update={"source_identity": status.identity})
     if accepts_loss:
         return completed
     try:
         timeline = (await source._bookmark_at(marker.bookmark.revision, marker.bookmark)).timeline
     except Diverged:
-        raise advice.lost_changes(request, marker) from None
+        raise advice.source_lost_changes(request, marker) from None
     if marker.timeline is None and marker.revision is not None:
         # An earlier timestamp does not indicate lost changes, only that the source's clock was set back.
-        if (time_ms := await feed.time_of(source, marker.revision)) is not None and time_ms > (marker.time_ms or 0):
-            raise advice.lost_changes(request, marker)
+        if (time_ms := await feed.revision_time_ms(source, marker.revision)) is not None and time_ms > (
+            marker.time_ms or 0
+        ):
+            raise advice.source_lost_changes(request, marker)
         completed.timeline, completed.time_ms = timeline, time_ms or marker.time_ms
     return completed
 
 
-async def files_of(side: Side, tops: Sequence[str]) -> AsyncGenerator[TreeEntry, None]:
-    for top in tops:
-        async with aclosing(side.entries(top)) as entries:
+async def walk_files(tree: RemoteTree, roots: Sequence[str]) -> AsyncGenerator[TreeEntry, None]:
+    for root in roots:
+        async with aclosing(tree.entries(root)) as entries:
             async for entry in entries:
                 if entry.type == "file":
                     yield entry
 
 
-async def versions_at(sides: Sequence[Side], path: str) -> list[TreeEntry]:
+async def file_versions_at(trees: Sequence[RemoteTree], path: str) -> list[TreeEntry]:
     """Return the file at ``path`` in each of the trees that has one and is not pruned."""
     found = []
-    for side in sides:
+    for tree in trees:
         with suppress(Pruned, NotADirectory):
-            found.append(await side.entry(path))
+            found.append(await tree.entry(path))
     return [entry for entry in found if entry is not None and entry.type == "file"]
 
 
-async def shares_a_file(target: Side, tops: Sequence[str], source: Sequence[Side]) -> bool:
+async def has_file_from(target: RemoteTree, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
     """An ``OriginCheck``: True if the standby is empty, or one of its files has the source file's creation time."""
     is_empty = True
-    async with aclosing(files_of(target, tops)) as files:
+    async with aclosing(walk_files(target, roots)) as files:
         async for file in files:
-            if any(theirs.created_ms == file.created_ms for theirs in await versions_at(source, file.path)):
+            if any(theirs.created_ms == file.created_ms for theirs in await file_versions_at(source, file.path)):
                 return True
             is_empty = False
     return is_empty
 
 
-async def is_restored_copy(site: Side, tops: Sequence[str], original: Sequence[Side]) -> bool:
+async def is_restored_copy(tree: RemoteTree, roots: Sequence[str], original: Sequence[RemoteTree]) -> bool:
     """Return True if ``tree`` has no files, or if most of a sample exist in ``original``, at least one unchanged. A
     restore preserves neither cluster ID, identity nor timestamps, so only the files can show their origin."""
     count = known = unchanged = 0
-    async with aclosing(files_of(site, tops)) as files:
+    async with aclosing(walk_files(tree, roots)) as files:
         async for file in files:
             if paths.components(file.path)[0].startswith(".raftfs"):  # every cluster has these
                 continue
-            theirs = await versions_at(original, file.path)
+            theirs = await file_versions_at(original, file.path)
             count, known = count + 1, known + bool(theirs)
             unchanged += any(one.chunks == file.chunks != [] for one in theirs)
             if count >= _SAMPLE_FILES:

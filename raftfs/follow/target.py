@@ -10,14 +10,14 @@ from raftfs.client import AsyncClient, Transaction
 from raftfs.client.http.request import Request
 from raftfs.errors import NoSuchRoute, NotFound, PreconditionFailed, UpgradeUnfinished
 from raftfs.follow.failures import FailureList
-from raftfs.follow.tree_comparison import Side
+from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, MarkerChange
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
     """Return a cluster's replication status: its standby marker, and its lag reports as a source and as a target."""
     try:
-        return await client._json(Request("GET", "/v1/follow"), FollowStatus)
+        return await client._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
     except NoSuchRoute:
         raise UpgradeUnfinished(
             f"{client.options.endpoints[0]} runs a raftfs release that does not support asynchronous replication: "
@@ -25,7 +25,7 @@ async def read_status(client: AsyncClient) -> FollowStatus:
         ) from None
 
 
-class Target:
+class Standby:
     """A client for a standby cluster, with the cluster's ``status`` as of the last ``reload`` or ``commit``."""
 
     def __init__(self, client: AsyncClient, status: FollowStatus) -> None:
@@ -38,7 +38,7 @@ class Target:
     async def reload(self) -> None:
         self.status = await read_status(self.client)
 
-    async def reload_own(self) -> None:
+    async def reload_checked(self) -> None:
         """Reload the status. Raises PreconditionFailed if the marker was changed, other than by a promotion."""
         version = self.status.version
         await self.reload()
@@ -53,35 +53,35 @@ class Target:
         return self.status.marker
 
     @property
-    def side(self) -> Side:
+    def newest_tree(self) -> RemoteTree:
         """The tree including changes that are still hidden from readers."""
-        return Side(self.client, self.status.newest)
+        return RemoteTree(self.client, self.status.newest)
 
     def failures(self) -> FailureList:
         """Return a copy of the list of skipped files."""
         return FailureList(self.marker.paths, self.status.failures or ())
 
-    def marked(self, **changes: object) -> Marker:
+    def marker_with(self, **changes: object) -> Marker:
         return self.marker.model_copy(update=changes)
 
-    def reached(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
+    def marker_at(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
         """Return the marker for a completed step that ends at this source revision."""
-        return self.marked(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
+        return self.marker_with(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def commit(
-        self, marker: Marker, asked: Transaction | None = None, *, is_hidden: bool | None = None,
+        self, marker: Marker, txn: Transaction | None = None, *, is_hidden: bool | None = None,
         copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),
         failures: list[FailedPath] | None = None,
     ) -> None:  # fmt: skip
         """Commit ``txn`` and the new marker atomically. None for ``is_hidden``, ``copied`` or ``failures`` keeps the
         current value. Raises PreconditionFailed if another replicator has changed the marker."""
-        before, asked = self.status, asked or Transaction()
+        before, txn = self.status, txn or Transaction()
         is_hidden = before.is_hidden if is_hidden is None else is_hidden
-        asked.marker = MarkerChange(
+        txn.marker = MarkerChange(
             if_match=before.version, marker=marker, is_hidden=is_hidden, copied=copied, dates=[*dates],
             failures=failures,
         )  # fmt: skip
-        newest = (await self.client.commit(asked)).revision
+        newest = (await self.client.commit(txn)).revision
         self.status = before.model_copy(update={
             "marker": marker, "version": before.version + 1, "is_hidden": is_hidden, "newest": newest,
             "shown": before.shown if is_hidden else newest, "copied": copied or before.copied,

@@ -12,7 +12,7 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import NotFound
 
 
-class Side(NamedTuple):
+class RemoteTree(NamedTuple):
     """A cluster's tree at one revision. Entries of small files changed after revision ``data_since`` include data."""
 
     client: AsyncClient
@@ -23,15 +23,15 @@ class Side(NamedTuple):
         """Yield the entry at a path and, with ``is_tree``, its descendants, in path order with full chunk lists."""
         limit = limits.EXPORT_PAGE_ENTRIES_DEFAULT if is_tree else 1
         pages = self.client.export_pages(path, revision=self.revision, data_since=self.data_since, limit=limit)
-        begun: TreeEntry | None = None
+        pending: TreeEntry | None = None
         try:
             async with aclosing(pages):
                 async for page in pages:
                     for entry in page.entries:
-                        if begun is not None:
-                            begun.chunks += entry.chunks
-                        whole, begun = begun or entry, (begun or entry) if entry.more else None
-                        if begun is None:
+                        if pending is not None:
+                            pending.chunks += entry.chunks
+                        whole, pending = pending or entry, (pending or entry) if entry.more else None
+                        if pending is None:
                             yield whole
                             if not is_tree:
                                 return
@@ -43,7 +43,7 @@ class Side(NamedTuple):
             return await anext(found, None)
 
 
-class Difference(NamedTuple):
+class EntryDiff(NamedTuple):
     """The source's entry (``new``) and the target's (``old``) at one path. None means that there is no entry or, for
     ``old``, no reusable one. ``revision`` is the source revision at which ``new`` can be read."""
 
@@ -52,7 +52,7 @@ class Difference(NamedTuple):
     revision: int
 
 
-def is_same(new: TreeEntry, old: TreeEntry) -> bool:
+def is_same_entry(new: TreeEntry, old: TreeEntry) -> bool:
     return (new.type, new.content_type, new.metadata, new.chunks) == (
         old.type,
         old.content_type,
@@ -61,11 +61,11 @@ def is_same(new: TreeEntry, old: TreeEntry) -> bool:
     )
 
 
-def _order(entry: TreeEntry) -> list[bytes]:
+def _sort_key(entry: TreeEntry) -> list[bytes]:
     return [name.encode() for name in paths.components(entry.path)]
 
 
-async def differences(source: Side, target: Side, path: str) -> AsyncGenerator[Difference, None]:
+async def diff_trees(source: RemoteTree, target: RemoteTree, path: str) -> AsyncGenerator[EntryDiff, None]:
     """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference."""
     async with aclosing(target.entries(path)) as olds:
         old, at = await anext(olds, None), source.revision
@@ -73,13 +73,13 @@ async def differences(source: Side, target: Side, path: str) -> AsyncGenerator[D
             new = await anext(news, None)
             while new is not None or old is not None:
                 if new is not None and old is not None and (new.path, new.type) == (old.path, old.type):
-                    if not is_same(new, old):
-                        yield Difference(new, old, at)
+                    if not is_same_entry(new, old):
+                        yield EntryDiff(new, old, at)
                     new, old = await anext(news, None), await anext(olds, None)
-                elif old is None or (new is not None and _order(new) < _order(old)):
-                    yield Difference(new, None, at)
+                elif old is None or (new is not None and _sort_key(new) < _sort_key(old)):
+                    yield EntryDiff(new, None, at)
                     new = await anext(news, None)
                 else:
-                    yield Difference(None, gone := old, at)
-                    while old is not None and paths.is_inside(old.path, gone.path):
+                    yield EntryDiff(None, removed := old, at)
+                    while old is not None and paths.is_inside(old.path, removed.path):
                         old = await anext(olds, None)

@@ -9,11 +9,11 @@ from weakref import WeakKeyDictionary
 
 from raftfs.client import AsyncClient
 
-DIGESTS_MAX: Final = 100_000
+UNREADABLE_CHUNKS_MAX: Final = 100_000
 
-_known: Final = WeakKeyDictionary[AsyncClient, set[str]]()
+_digests_by_client: Final = WeakKeyDictionary[AsyncClient, set[str]]()
 
 
 def unreadable_chunks(client: AsyncClient) -> set[str]:
     """Return the digests of the cluster's unreadable chunks, as a set that the caller updates."""
-    return _known.setdefault(client, set())
+    return _digests_by_client.setdefault(client, set())

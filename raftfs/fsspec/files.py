@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from fsspec.asyn import sync
 from fsspec.spec import AbstractBufferedFile
 
-from raftfs.client.api.open_files import AsyncWriter, check_mode, encoding_for_append
+from raftfs.client.api.open_files import AsyncWriter, encoding_for_append, parse_mode
 from raftfs.client.time_parsing import Moment
 from raftfs.fsspec.transaction import SpooledFile
 from raftfs.models import Entry
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from raftfs.fsspec.filesystem import RaftfsFileSystem
 
 
-class Discarding:
+class DiscardOnErrorMixin:
     """Calls ``discard`` if the ``with`` block raises an exception, so that no written data becomes visible."""
 
     def __exit__(self: Any, kind: type[BaseException] | None, *rest: object) -> None:
@@ -34,7 +34,7 @@ class Discarding:
         self.close()
 
 
-class RaftfsFile(Discarding, AbstractBufferedFile):
+class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
     """A file opened with "rb", "wb", "xb" or "ab". ``revision``: the revision of the store at which it is read."""
 
     _details: dict[str, Any] | None
@@ -53,7 +53,7 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
         at: Moment | None = None,
         **options: Any,
     ) -> None:
-        kind = check_mode(mode)
+        kind = parse_mode(mode)
         self._writer: AsyncWriter | SpooledFile | None = None
         if kind != "r":
             self._writer = sync(fs.loop, fs.open_async, path, mode)
@@ -104,7 +104,9 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
         if writer is None or writer.closed:
             return
         self.closed = True
-        post(self.fs.loop, writer.abort)  # not awaited, because the garbage collector may call this on any thread
+        schedule_on_loop(
+            self.fs.loop, writer.abort
+        )  # not awaited, because the garbage collector may call this on any thread
         warnings.warn(
             f"{self.path} was never closed, so the data written to it is discarded",
             ResourceWarning,
@@ -113,7 +115,7 @@ class RaftfsFile(Discarding, AbstractBufferedFile):
         )
 
 
-class CompressedFile(Discarding, io.BufferedIOBase):
+class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
     """A compressor and its underlying file. ``close`` closes both, because most compressors leave their file open."""
 
     def __init__(self, compressor: Any, file: RaftfsFile) -> None:
@@ -152,7 +154,7 @@ class CompressedFile(Discarding, io.BufferedIOBase):
             self.discard()
 
 
-class TextFile(Discarding, io.TextIOWrapper):
+class TextFile(DiscardOnErrorMixin, io.TextIOWrapper):
     """A file opened for writing text."""
 
     def __init__(self, file: RaftfsFile | CompressedFile, encoding: str | None = None, **options: Any) -> None:
@@ -168,7 +170,7 @@ class TextFile(Discarding, io.TextIOWrapper):
         """Do nothing: the underlying file discards its own data."""
 
 
-def post(loop: asyncio.AbstractEventLoop | None, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
+def schedule_on_loop(loop: asyncio.AbstractEventLoop | None, work: Callable[[], Coroutine[Any, Any, object]]) -> None:
     """Start a coroutine on another thread's event loop without waiting. Do nothing if the loop has stopped."""
     if loop is not None and loop.is_running():
         asyncio.run_coroutine_threadsafe(work(), loop)

@@ -25,9 +25,9 @@ from fsspec.utils import stringify_path, tokenize
 from raftfs import limits, paths
 from raftfs.client import AsyncClient, AsyncReader, AsyncWriter, Progress
 from raftfs.client import environment as variables
-from raftfs.client.api.listing import pages
-from raftfs.client.api.open_files import check_mode
-from raftfs.client.api.transfer import each
+from raftfs.client.api.listing import iter_pages
+from raftfs.client.api.open_files import parse_mode
+from raftfs.client.api.transfer import for_each
 from raftfs.client.local.names import local_path
 from raftfs.client.options import Options
 from raftfs.client.time_parsing import Moment, is_time, to_datetime
@@ -43,15 +43,15 @@ from raftfs.errors import (
     RangeNotSatisfiable,
 )
 from raftfs.fsspec.files import CompressedFile, RaftfsFile, TextFile
-from raftfs.fsspec.patterns import NamesFirst
+from raftfs.fsspec.patterns import LiteralPathFileSystem
 from raftfs.fsspec.transaction import RaftfsTransaction, SpooledFile
 from raftfs.models import Entry
 
 SCHEME: Final = "raftfs://"
 PORT_DEFAULT: Final = 7400
-_MISSING: Final = (NotFound, NotADirectory)
-_STARTED_S: Final = time.time()  # reported for the root directory, whose stored times are 0
-_VARIABLES: Final = (
+_NOT_FOUND_ERRORS: Final = (NotFound, NotADirectory)
+_IMPORT_TIME_S: Final = time.time()  # reported for the root directory, whose stored times are 0
+_ENV_VARIABLES: Final = (
     variables.ENDPOINTS_VARIABLE,
     variables.CA_VARIABLE,
     variables.CERT_VARIABLE,
@@ -67,15 +67,15 @@ _CLIENT_OPTIONS: Final = frozenset(field.name for field in dataclasses.fields(Op
 """Storage options that are arguments of ``raftfs.connect``."""
 
 
-class _Environment:
+class _EnvironmentValues:
     """A descriptor that returns the current values of the client's environment variables. fsspec caches filesystem
     instances by their arguments, and these values must be part of the cache key."""
 
     def __get__(self, instance: object, owner: type) -> tuple[str | None, ...]:
-        return tuple(map(os.environ.get, _VARIABLES))
+        return tuple(map(os.environ.get, _ENV_VARIABLES))
 
 
-class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
+class _InstanceCacheMeta(type(AsyncFileSystem)):  # type: ignore[misc]
     """Keeps filesystems with ``at`` out of fsspec's cache: "1h" or a snapshot name may later mean another revision."""
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
@@ -84,7 +84,7 @@ class _Instances(type(AsyncFileSystem)):  # type: ignore[misc]
         return super().__call__(*arguments, **options)
 
 
-class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
+class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     """The fsspec filesystem for raftfs. Create it with ``fsspec.filesystem("raftfs")``, or use a ``raftfs://`` URL.
 
     ``raftfs:///path`` is a path in the cluster given by ``endpoints``, by the environment variable RAFTFS_ENDPOINTS, or
@@ -103,7 +103,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     protocol = "raftfs"
     root_marker = "/"
     _extra_tokenize_attributes = ("_environment",)
-    _environment = _Environment()
+    _environment = _EnvironmentValues()
     _pid: int
 
     def __init__(
@@ -120,10 +120,10 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             raise TypeError(f"raftfs:// has no storage option {', '.join(sorted(unknown))}")
         super().__init__(**options)
         self.host = host
-        _reject_both(revision, at)
+        _reject_revision_with_at(revision, at)
         if isinstance(at, datetime) or (at is not None and is_time(at)):
             at = to_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
-        self._past = at if revision is None else revision  # None for the current state
+        self._point_in_time = at if revision is None else revision  # None for the current state
         self._revision = revision  # ``_point_in_time`` as a revision, resolved by the first read
         if host is not None:
             if endpoints is not None:
@@ -132,7 +132,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
                 )
             given = (settings.get("ca"), settings.get("cert"))
             tls = any(given) or any(map(os.environ.get, (variables.CA_VARIABLE, variables.CERT_VARIABLE)))
-            endpoints = [_endpoint("https" if tls else "http", part) for part in host.split(",")]
+            endpoints = [_endpoint_url("https" if tls else "http", part) for part in host.split(",")]
         self.client = AsyncClient(endpoints, **settings)
         weakref.finalize(self, self.client.let_go)
 
@@ -142,15 +142,15 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         known: dict[str, Any] = {"ca": found.ca, "cert": found.cert, "key": found.key, "token": found.token}
         if self.host is None:
             known["endpoints"] = found.endpoints
-        if self._past is None or isinstance(self._past, int):
+        if self._point_in_time is None or isinstance(self._point_in_time, int):
             return make_instance, (type(self), (), {**self.storage_options, **known})
-        options = {**self.storage_options, **known, "at": self._past}
+        options = {**self.storage_options, **known, "at": self._point_in_time}
         return make_instance, (type(self), (), options), {"_revision": self._revision}
 
     @property
     def _fs_token(self) -> str:
         """A token that is equal for equal filesystems, in any process."""
-        past = [] if self._past is None else [self._past]
+        past = [] if self._point_in_time is None else [self._point_in_time]
         return tokenize(self.client.options, self.client.options.token, self.asynchronous, *past)
 
     @property
@@ -167,7 +167,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     def transaction(self) -> RaftfsTransaction:
         """``with fs.transaction:`` applies all changes of the block atomically when it ends, or none if it raises an
         exception. Reads within the block do not see the pending changes."""
-        return RaftfsTransaction.of(self) or RaftfsTransaction(self)
+        return RaftfsTransaction.current(self) or RaftfsTransaction(self)
 
     def start_transaction(self) -> RaftfsTransaction:
         running = self.transaction
@@ -176,16 +176,16 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
 
     @property
     def _intrans(self) -> bool:
-        return RaftfsTransaction.of(self) is not None
+        return RaftfsTransaction.current(self) is not None
 
     @_intrans.setter
     def _intrans(self, value: bool) -> None:
         pass
 
-    async def _change(self, call: str, *arguments: Any, **options: Any) -> None:
+    async def _apply_change(self, call: str, *arguments: Any, **options: Any) -> None:
         """Call the client's write method named ``call``, or add the operation to the current transaction."""
         self._require_writable()
-        running = RaftfsTransaction.of(self)
+        running = RaftfsTransaction.current(self)
         if running is not None:
             getattr(running.changes, call)(*arguments, **options)
         else:
@@ -196,17 +196,17 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     async def find_revision(self, revision: int | None = None, at: Moment | None = None) -> int | None:
         """Return the revision at which a call with these arguments reads, or None for the current state. Without
         arguments, the filesystem's own options apply."""
-        _reject_both(revision, at)
+        _reject_revision_with_at(revision, at)
         if at is not None:
-            return await self._resolve(at)
+            return await self._resolve_revision(at)
         if revision is not None:
             return revision
-        if self._revision is None and isinstance(self._past, (str, datetime)):
-            found = await self._resolve(self._past)
+        if self._revision is None and isinstance(self._point_in_time, (str, datetime)):
+            found = await self._resolve_revision(self._point_in_time)
             self._revision = found if self._revision is None else self._revision  # a concurrent call may be first
         return self._revision
 
-    async def _resolve(self, at: Moment) -> int:
+    async def _resolve_revision(self, at: Moment) -> int:
         if isinstance(at, datetime) or is_time(at):
             return await self.client.revision_at(at)
         for snapshot in await self.client.snapshot_list():
@@ -216,7 +216,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         raise InvalidRequest(f"at={at!r} is neither a time nor the name of a snapshot", outcome="not_applied")
 
     def _require_writable(self) -> None:
-        if self._past is not None:
+        if self._point_in_time is not None:
             raise Forbidden("a filesystem with the option `at` or `revision` is read-only", outcome="not_applied")
 
     # Paths
@@ -239,8 +239,8 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
 
     async def _info(self, path: str, revision: int | None = None, at: Moment | None = None, **_: Any) -> dict[str, Any]:
         revision = await self.find_revision(revision, at)
-        with _invalid_is_missing():
-            return _as_info(await self.client.stat(self._strip_protocol(path), revision=revision))
+        with _invalid_path_as_not_found():
+            return _entry_to_info(await self.client.stat(self._strip_protocol(path), revision=revision))
 
     async def _exists(self, path: str, **options: Any) -> bool:
         return await self._find_type(path, **options) is not None
@@ -255,7 +255,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         """Return the type of an entry, or None if it does not exist. Unlike fsspec, raise if no server responds."""
         try:
             found: str = (await self._info(path, **options))["type"]
-        except _MISSING:
+        except _NOT_FOUND_ERRORS:
             return None
         return found
 
@@ -264,8 +264,8 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     ) -> list[Any]:
         path, revision = self._strip_protocol(path), await self.find_revision(revision, at)
         try:
-            with _invalid_is_missing():
-                found = [_as_info(entry) async for entry in self.client.list(path, revision=revision)]
+            with _invalid_path_as_not_found():
+                found = [_entry_to_info(entry) async for entry in self.client.list(path, revision=revision)]
         except NotADirectory:
             found = [await self._info(path, revision=revision)]
         return found if detail else [info["name"] for info in found]
@@ -285,14 +285,14 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         except OSError as error:
             if callable(on_error):
                 on_error(error)
-            elif on_error == "raise" or not isinstance(error, _MISSING):
+            elif on_error == "raise" or not isinstance(error, _NOT_FOUND_ERRORS):
                 raise
-        folders: dict[str, Any] = {}
+        dirs: dict[str, Any] = {}
         files: dict[str, Any] = {}
         for info in found:  # walking a file yields the file itself, with an empty name
             name = "" if info["name"] == path else info["name"].rpartition("/")[2]
-            (folders if info["type"] == "directory" else files)[name] = info
-        step: Any = (path, folders, files) if detail else (path, list(folders), list(files))
+            (dirs if info["type"] == "directory" else files)[name] = info
+        step: Any = (path, dirs, files) if detail else (path, list(dirs), list(files))
         if topdown:
             yield step
         if maxdepth is None or maxdepth > 1:
@@ -332,10 +332,10 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
                 if matching is not None and len(matching.encode()) <= limits.GLOB_BYTES_MAX:
                     globs = [matching.removeprefix(path.rstrip("/") + "/")]
                 start = path.rstrip("/") + "/" + prefix
-                async for entry in self._list_below(path, globs, revision):
+                async for entry in self._iter_matching(path, globs, revision):
                     if (withdirs or entry.type == "file") and entry.path.startswith(start):
-                        found[entry.path] = _as_info(entry)
-        except _MISSING:
+                        found[entry.path] = _entry_to_info(entry)
+        except _NOT_FOUND_ERRORS:
             pass
         return {name: found[name] for name in sorted(found)} if detail else sorted(found)
 
@@ -344,10 +344,12 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         sizes = {name: info["size"] for name, info in found.items()}
         return sum(sizes.values()) if total else sizes
 
-    async def _list_below(self, path: str, globs: Iterable[str | None], revision: int | None) -> AsyncIterator[Entry]:
+    async def _iter_matching(
+        self, path: str, globs: Iterable[str | None], revision: int | None
+    ) -> AsyncIterator[Entry]:
         """Yield the entries below ``path`` that match one of the patterns, all at the same revision."""
         for glob in globs:
-            async for page in pages(self.client, path, recursive=True, glob=glob, revision=revision):
+            async for page in iter_pages(self.client, path, recursive=True, glob=glob, revision=revision):
                 for entry in page.entries:
                     yield entry
                 revision = page.revision
@@ -383,7 +385,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
                 local_path(Path(), name)
             os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
-            await self.client.get(path, lpath, revision=revision, progress=_reporting(callback))
+            await self.client.get(path, lpath, revision=revision, progress=_adapt_callback(callback))
         except IsADirectory:
             if not isinstance(lpath, (str, os.PathLike)):
                 raise
@@ -394,7 +396,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
     async def _pipe_file(
         self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **_: Any
     ) -> None:
-        await self._change("write", self._strip_protocol(path), value, parents=True, if_absent=mode == "create")
+        await self._apply_change("write", self._strip_protocol(path), value, parents=True, if_absent=mode == "create")
 
     async def _put_file(
         self,
@@ -408,23 +410,23 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             await self._makedirs(rpath, exist_ok=True)
             return
         target = self._strip_protocol(rpath)
-        told = {} if self._intrans else {"progress": _reporting(callback)}
-        await self._change("put", lpath, target, parents=True, if_absent=mode == "create", **told)
+        options = {} if self._intrans else {"progress": _adapt_callback(callback)}
+        await self._apply_change("put", lpath, target, parents=True, if_absent=mode == "create", **options)
 
     async def _mkdir(self, path: str, create_parents: bool = True, **_: Any) -> None:
-        await self._change("mkdir", self._strip_protocol(path), parents=create_parents)
+        await self._apply_change("mkdir", self._strip_protocol(path), parents=create_parents)
 
     async def _makedirs(self, path: str, exist_ok: bool = False) -> None:
         path = self._strip_protocol(path)
         if path != paths.ROOT or not exist_ok:
-            await self._change("mkdir", path, parents=True, exist_ok=exist_ok)
+            await self._apply_change("mkdir", path, parents=True, exist_ok=exist_ok)
 
     async def _rmdir(self, path: str) -> None:
-        await self._change("rmdir", self._strip_protocol(path))
+        await self._apply_change("rmdir", self._strip_protocol(path))
 
     async def _rm_file(self, path: str, **_: Any) -> None:
         _reject_empty_components(path)
-        await self._change("remove", self._strip_protocol(path))
+        await self._apply_change("remove", self._strip_protocol(path))
 
     async def _rm(
         self,
@@ -441,9 +443,11 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         if maxdepth is None:
 
             async def remove(one: str) -> None:
-                await self._change("remove", one, recursive=recursive)
+                await self._apply_change("remove", one, recursive=recursive)
 
-            await each(_outermost(found) if recursive else found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+            await for_each(
+                _outermost_paths(found) if recursive else found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
+            )
             return
         if self._intrans:
             raise ValueError(
@@ -461,7 +465,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         if await self._isdir(source):
             await self._makedirs(target, exist_ok=True)
         else:
-            await self._change("copy", source, target, replace=True, parents=True)
+            await self._apply_change("copy", source, target, replace=True, parents=True)
 
     async def _mv(self, path1: str | list[str], path2: str | list[str], **_: Any) -> None:
         """Move each file or directory atomically, replacing its target. If ``path2`` is a directory, move into it."""
@@ -481,7 +485,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
             return
         if path2.endswith("/") or await self._isdir(target):
             target = paths.join(target, paths.split(source)[1])
-        await self._change("rename", source, target, replace=True, parents=True)
+        await self._apply_change("rename", source, target, replace=True, parents=True)
 
     mv = sync_wrapper(_mv)
     rmdir = sync_wrapper(_rmdir)
@@ -517,7 +521,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         self, path: str, mode: str = "rb", revision: int | None = None, at: Moment | None = None, **_: Any
     ) -> AsyncReader | AsyncWriter | SpooledFile:
         """Open a file for reading or writing bytes with ``await``."""
-        kind = check_mode(mode)
+        kind = parse_mode(mode)
         if "b" not in mode:
             raise ValueError(
                 f"mode must be one of rb wb xb ab, not {mode!r}: fsspec does not support asynchronous text files"
@@ -526,7 +530,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         if kind == "r":
             return await self.client.open_reader(path, revision=await self.find_revision(revision, at))
         self._require_writable()
-        running = RaftfsTransaction.of(self)
+        running = RaftfsTransaction.current(self)
         if running is not None and kind == "w":  # not checked now, because the path may change before the commit
             return SpooledFile(running, path, kind, 0)
         writer = await self.client.open_writer(path, kind, parents=True)
@@ -549,7 +553,7 @@ class RaftfsFileSystem(NamesFirst, metaclass=_Instances):
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
 
 
-def _reject_both(revision: int | None, at: Moment | None) -> None:
+def _reject_revision_with_at(revision: int | None, at: Moment | None) -> None:
     if revision is not None and at is not None:
         raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 
@@ -567,7 +571,7 @@ def _reject_empty_components(given: Any) -> None:
             raise InvalidPath(f"path {text!r} has an empty component (two slashes in a row)")
 
 
-def _as_info(entry: Entry) -> dict[str, Any]:
+def _entry_to_info(entry: Entry) -> dict[str, Any]:
     """Convert an entry to an fsspec info dictionary. Times are in seconds since the Unix epoch, as for local files."""
     return {
         "name": entry.path,
@@ -575,14 +579,14 @@ def _as_info(entry: Entry) -> dict[str, Any]:
         "type": entry.type,
         "revision": entry.revision,
         "contents_revision": entry.contents_revision,
-        "created": entry.created_ms / 1000 or _STARTED_S,
-        "mtime": entry.modified_ms / 1000 or _STARTED_S,
+        "created": entry.created_ms / 1000 or _IMPORT_TIME_S,
+        "mtime": entry.modified_ms / 1000 or _IMPORT_TIME_S,
         "content_type": entry.content_type,
         "metadata": entry.metadata,
     }
 
 
-def _outermost(found: Iterable[str]) -> list[str]:
+def _outermost_paths(found: Iterable[str]) -> list[str]:
     """Return the paths that are not below any of the others."""
     tops: list[str] = []
     for path in sorted(found, key=paths.components):
@@ -592,14 +596,14 @@ def _outermost(found: Iterable[str]) -> list[str]:
 
 
 @contextlib.contextmanager
-def _invalid_is_missing() -> Iterator[None]:
+def _invalid_path_as_not_found() -> Iterator[None]:
     try:
         yield
     except InvalidPath as error:
         raise NotFound(error.detail) from None
 
 
-def _reporting(callback: Callback) -> Callable[[Progress], None]:
+def _adapt_callback(callback: Callback) -> Callable[[Progress], None]:
     """Return a progress callback for the client that updates an fsspec callback."""
 
     def report(now: Progress) -> None:
@@ -610,7 +614,7 @@ def _reporting(callback: Callback) -> Callable[[Progress], None]:
     return report
 
 
-def _endpoint(scheme: str, host: str) -> str:
+def _endpoint_url(scheme: str, host: str) -> str:
     """Return the URL for the ``host:port`` part of a ``raftfs://`` URL, where the port is optional."""
     port = "" if re.search(r":\d+$", host) else f":{PORT_DEFAULT}"
     return f"{scheme}://{host}{port}"

@@ -18,10 +18,10 @@ from fsspec.callbacks import DEFAULT_CALLBACK, Callback
 from fsspec.implementations.local import LocalFileSystem, make_path_posix, trailing_sep
 from fsspec.utils import other_paths
 
-_SET: Final = re.compile(r"\[!?\]?[^]]*\]|\[")
+_CHARACTER_CLASS: Final = re.compile(r"\[!?\]?[^]]*\]|\[")
 
 
-class NamesFirst(AsyncFileSystem):
+class LiteralPathFileSystem(AsyncFileSystem):
     """Overrides the fsspec methods that accept glob patterns, so that an existing path is taken literally."""
 
     async def is_name(self, path: str) -> bool:
@@ -60,15 +60,15 @@ class NamesFirst(AsyncFileSystem):
             known += 1
         pattern = "/".join([*map(escape, parts[:known]), *parts[known:]])
         if has_magic(pattern) and maxdepth is None:
-            options["matching"] = _loosen(pattern)
+            options["matching"] = _loosen_pattern(pattern)
         return await super()._glob(pattern, maxdepth, **options)
 
     async def _copy(
         self, path1: Any, path2: Any, recursive: bool = False, on_error: str | None = None,
         maxdepth: int | None = None, **options: Any,
     ) -> None:  # fmt: skip
-        if isinstance(path2, str) and await self._is_misleading_name(path1):
-            found = await self._expand_name(path1, recursive, maxdepth)
+        if isinstance(path2, str) and await self._is_pattern_like_path(path1):
+            found = await self._expand_literal_path(path1, recursive, maxdepth)
             path1, path2 = found, _find_targets(path1, found, path2, await self._isdir(path2))
         await super()._copy(path1, path2, recursive, on_error, maxdepth, **options)
 
@@ -76,17 +76,17 @@ class NamesFirst(AsyncFileSystem):
         self, rpath: Any, lpath: Any, recursive: bool = False, callback: Callback = DEFAULT_CALLBACK,
         maxdepth: int | None = None, **options: Any,
     ) -> Any:  # fmt: skip
-        if not isinstance(lpath, list) and await self._is_misleading_name(rpath):
+        if not isinstance(lpath, list) and await self._is_pattern_like_path(rpath):
             lpath = make_path_posix(lpath)
-            found = await self._expand_name(rpath, recursive, maxdepth)
+            found = await self._expand_literal_path(rpath, recursive, maxdepth)
             rpath, lpath = found, _find_targets(rpath, found, lpath, os.path.isdir(lpath))
         return await super()._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
-    async def _is_misleading_name(self, path: Any) -> bool:
+    async def _is_pattern_like_path(self, path: Any) -> bool:
         """Return True for an existing path that fsspec would mistake for a pattern."""
         return isinstance(path, str) and has_magic(path) and await self._exists(path)
 
-    async def _expand_name(self, path: str, recursive: bool, maxdepth: int | None) -> list[str]:
+    async def _expand_literal_path(self, path: str, recursive: bool, maxdepth: int | None) -> list[str]:
         """Return the path, and with ``recursive`` everything below it."""
         found = await self._expand_path(path, recursive, maxdepth)
         if recursive and maxdepth is None:
@@ -105,18 +105,18 @@ class NamesFirst(AsyncFileSystem):
                 found = [one for one in found if not os.path.isdir(one)]
             lpath, rpath = found, _find_targets(lpath, found, rpath, await self._isdir(rpath))
         elif isinstance(lpath, str):
-            lpath = _escape_existing(lpath)
+            lpath = _escape_existing_prefix(lpath)
         elif not isinstance(rpath, list):
-            lpath = [_escape_existing(one) for one in ([lpath] if isinstance(lpath, os.PathLike) else lpath)]
+            lpath = [_escape_existing_prefix(one) for one in ([lpath] if isinstance(lpath, os.PathLike) else lpath)]
         return await super()._put(lpath, rpath, recursive, callback, batch_size, maxdepth, **options)
 
 
-def _loosen(pattern: str) -> str:
+def _loosen_pattern(pattern: str) -> str:
     """Return a pattern that matches a superset, without character classes, for which the store's rules may differ."""
-    return "/".join(_SET.sub("?", part) for part in pattern.rstrip("/").split("/"))
+    return "/".join(_CHARACTER_CLASS.sub("?", part) for part in pattern.rstrip("/").split("/"))
 
 
-def _escape_existing(pattern: str | os.PathLike[str]) -> str:
+def _escape_existing_prefix(pattern: str | os.PathLike[str]) -> str:
     """Escape the longest prefix of a local pattern that is an existing path."""
     parts: list[str] = make_path_posix(pattern).split("/")
     known = len(parts)

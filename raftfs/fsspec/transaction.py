@@ -15,15 +15,17 @@ from typing import TYPE_CHECKING, Final, Self
 from fsspec.asyn import sync
 
 from raftfs.client import Transaction
-from raftfs.client.api.open_files import Kind
-from raftfs.client.http.responses import absence_required
+from raftfs.client.api.open_files import ModeLetter
+from raftfs.client.http.responses import map_already_exists
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models import Entry
 
 if TYPE_CHECKING:
     from raftfs.fsspec.filesystem import RaftfsFileSystem
 
-_running: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = ContextVar("raftfs_fsspec_transactions", default=())
+_active_transactions: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = ContextVar(
+    "raftfs_fsspec_transactions", default=()
+)
 """The open transactions of the current thread or task. A coroutine on fsspec's event loop sees those of its caller."""
 
 
@@ -39,14 +41,14 @@ class RaftfsTransaction:
         self.spooled_files: list[SpooledFile] = []  # the data of these files
 
     @staticmethod
-    def of(fs: RaftfsFileSystem) -> RaftfsTransaction | None:
+    def current(fs: RaftfsFileSystem) -> RaftfsTransaction | None:
         """Return the current thread's or task's transaction on this filesystem, or None."""
-        return next((one for one in _running.get() if one.fs is fs), None)
+        return next((one for one in _active_transactions.get() if one.fs is fs), None)
 
     def start(self) -> None:
         """Start the transaction, or enter a nested one."""
         if not self._depth:
-            _running.set((*_running.get(), self))
+            _active_transactions.set((*_active_transactions.get(), self))
         self._depth += 1
 
     def complete(self, commit: bool = True) -> None:
@@ -57,7 +59,7 @@ class RaftfsTransaction:
         self._has_failed |= not commit
         if self._depth:
             return
-        _running.set(tuple(one for one in _running.get() if one is not self))
+        _active_transactions.set(tuple(one for one in _active_transactions.get() if one is not self))
         try:
             if commit and self._has_failed:
                 raise ValueError("nothing was changed, because a nested transaction was aborted")
@@ -65,11 +67,11 @@ class RaftfsTransaction:
             if commit and unfinished:
                 raise ValueError(f"nothing was changed, because these files are still open: {', '.join(unfinished)}")
             if commit and self.changes.operations:
-                with absence_required(not self.changes.conditions):
+                with map_already_exists(not self.changes.conditions):
                     sync(self.fs.loop, self.fs.client.commit, self.changes)
         finally:
             for file in self.spooled_files:
-                file.drop()
+                file.discard_buffer()
 
     def __enter__(self) -> Self:
         self.start()
@@ -85,7 +87,7 @@ class SpooledFile:
     entry: Entry | None = None
     closed = False
 
-    def __init__(self, transaction: RaftfsTransaction, path: str, kind: Kind, position: int) -> None:
+    def __init__(self, transaction: RaftfsTransaction, path: str, kind: ModeLetter, position: int) -> None:
         self.path = path
         self._transaction = transaction
         self._kind = kind
@@ -111,8 +113,8 @@ class SpooledFile:
             changes.write(self.path, self._file, if_absent=self._kind == "x", parents=True)
 
     async def abort(self) -> None:
-        self.drop()
+        self.discard_buffer()
 
-    def drop(self) -> None:
+    def discard_buffer(self) -> None:
         self.closed = True
         self._file.close()

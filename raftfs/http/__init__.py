@@ -6,13 +6,22 @@ normalise a path instead of rejecting it, or accept headers or buffers of unboun
 Raft or files. Start reading at ``server``.
 """
 
-from raftfs.http.body import Body
-from raftfs.http.dispatcher import App
+from raftfs.http.body import RequestBody
+from raftfs.http.dispatcher import HttpApp
 from raftfs.http.metrics import HttpMetrics
-from raftfs.http.proxies import Proxies
+from raftfs.http.proxies import ReverseProxies
 from raftfs.http.request import Request
 from raftfs.http.response import Response, json_response, problem_response
 from raftfs.http.server import HttpServer
 
-__all__ = ["App", "Body", "HttpMetrics", "HttpServer", "Proxies", "Request", "Response", "json_response",
-           "problem_response"]  # fmt: skip
+__all__ = [
+           "HttpApp",
+           "HttpMetrics",
+           "HttpServer",
+           "Request",
+           "RequestBody",
+           "Response",
+           "ReverseProxies",
+           "json_response",
+           "problem_response",
+]  # fmt: skip

@@ -21,21 +21,21 @@ from aiohttp.http_exceptions import LineTooLong
 from multidict import CIMultiDictProxy
 
 from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, RaftfsError
-from raftfs.http.body import Body
-from raftfs.http.connection import SERVER, Connection
-from raftfs.http.dispatcher import slices, too_slow
-from raftfs.http.half_closed import READ_METHODS, probing
+from raftfs.http.body import RequestBody
+from raftfs.http.connection import SERVER_NAME, HttpConnection
+from raftfs.http.dispatcher import iter_response_slices, slow_client_error
+from raftfs.http.half_closed import READ_METHODS, wrap_with_probe
 from raftfs.http.metrics import HttpMetrics
-from raftfs.http.request import Peer
+from raftfs.http.request import ConnectionPeer
 from raftfs.http.response import Response, problem_response
 from raftfs.limits import BODY_IDLE_S_MAX, HEADER_LINE_BYTES_MAX, HEADERS_MAX, LINGER_S_MAX
 
 log = logging.getLogger(__name__)
 
-_VERSIONS = (HttpVersion10, HttpVersion11)
-_CONTINUE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
+_HTTP_VERSIONS = (HttpVersion10, HttpVersion11)
+_CONTINUE_RESPONSE: Final = b"HTTP/1.1 100 Continue\r\n\r\n"
 
-_QUEUE = "_messages"
+_QUEUE_ATTRIBUTE = "_messages"
 """The only private attribute of aiohttp's request handler that is used here. It holds a connection's queued requests,
 or the parser's error. Without it, an interrupted body is detected only by a timeout."""
 
@@ -46,15 +46,15 @@ class AiohttpServer(web.Server):
     def __init__(
         self, handle: Callable[[AiohttpResponseWriter], Awaitable[None]], metrics: HttpMetrics, keep_alive_s: float
     ) -> None:
-        super().__init__(self._handle, request_factory=self._request)
-        self._answer = handle
+        super().__init__(self._handle, request_factory=self._create_request)
+        self._respond = handle
         self.metrics, self.keep_alive_s = metrics, keep_alive_s
 
-    def make_handler(self, owner: Connection, ends: int | None) -> RequestHandler:
+    def create_handler(self, owner: HttpConnection, request_bytes: int | None) -> AiohttpHandler:
         """Return a handler that gives ``owner`` its connection back after one request of ``request_bytes`` bytes. If
         the length is None (unknown), the handler keeps the connection."""
-        return RequestHandler(
-            self, owner, ends,
+        return AiohttpHandler(
+            self, owner, request_bytes,
             loop=asyncio.get_running_loop(),
             access_log=None,
             keepalive_timeout=self.keep_alive_s,
@@ -67,34 +67,34 @@ class AiohttpServer(web.Server):
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
         handler = request.protocol
-        assert isinstance(handler, RequestHandler)
-        wire = AiohttpResponseWriter(request, handler.peer, is_foreign=handler.is_foreign)
-        handler.cancellable = asyncio.current_task() if request.method in READ_METHODS else None
+        assert isinstance(handler, AiohttpHandler)
+        writer = AiohttpResponseWriter(request, handler.peer, has_bad_version=handler.has_bad_version)
+        handler.cancellable_task = asyncio.current_task() if request.method in READ_METHODS else None
         handler.probe_client()
         try:
-            await self._answer(wire)
+            await self._respond(writer)
         finally:
             handler.finish_request()
-        assert wire.sent is not None
-        return wire.sent
+        assert writer.sent_response is not None
+        return writer.sent_response
 
     @staticmethod
-    def _request(
+    def _create_request(
         message: RawRequestMessage, payload: StreamReader, protocol: web.RequestHandler, writer: AbstractStreamWriter,
         task: asyncio.Task[None],
     ) -> web.BaseRequest:  # fmt: skip
-        assert isinstance(protocol, RequestHandler)
+        assert isinstance(protocol, AiohttpHandler)
         protocol.current_body = payload
-        protocol.is_foreign = message.version not in _VERSIONS
-        if protocol.is_foreign:  # aiohttp would echo the request's HTTP version
+        protocol.has_bad_version = message.version not in _HTTP_VERSIONS
+        if protocol.has_bad_version:  # aiohttp would echo the request's HTTP version
             message = message._replace(version=HttpVersion11, should_close=True)
         return web.BaseRequest(message, payload, protocol, writer, task, asyncio.get_running_loop())
 
 
 @cache
-def check_installed() -> None:
+def warn_if_aiohttp_unsupported() -> None:
     """Log a warning, once, if the installed aiohttp lacks the private attribute ``_QUEUE_ATTRIBUTE``."""
-    if not hasattr(web.RequestHandler, _QUEUE):
+    if not hasattr(web.RequestHandler, _QUEUE_ATTRIBUTE):
         log.warning(
             "aiohttp %s is newer than the versions that this raftfs release supports, so an interrupted upload may be "
             "detected only after %g s; upgrade raftfs, or install aiohttp 3.14.5",
@@ -106,27 +106,27 @@ def check_installed() -> None:
 class AiohttpResponseWriter:
     """A request that aiohttp has parsed, and the writer of its response."""
 
-    streams = True
+    can_stream = True
 
-    def __init__(self, request: web.BaseRequest, peer: Peer, *, is_foreign: bool) -> None:
-        self._request, self.peer, self._is_foreign = request, peer, is_foreign
+    def __init__(self, request: web.BaseRequest, peer: ConnectionPeer, *, has_bad_version: bool) -> None:
+        self._request, self.peer, self._has_bad_version = request, peer, has_bad_version
         self.method, self.target = request.method, request.raw_path
         self.headers: CIMultiDictProxy[str] = request.headers
         length = self.headers.get("Content-Length")
         size = int(length) if length is not None else None if request.body_exists else 0
-        self.body = Body(size, self, awaited="Expect" in self.headers)
-        self.sent: web.StreamResponse | None = None
+        self.body = RequestBody(size, self, expects_continue="Expect" in self.headers)
+        self.sent_response: web.StreamResponse | None = None
 
     @property
-    def refusal(self) -> RaftfsError | None:
-        if self._is_foreign:
+    def rejection(self) -> RaftfsError | None:
+        if self._has_bad_version:
             return InvalidRequest(
                 "invalid HTTP/1.1 request: the request line has a missing or unsupported HTTP version"
             )
         return None
 
-    async def proceed(self) -> None:
-        await self._request.writer.write(_CONTINUE)
+    async def send_continue(self) -> None:
+        await self._request.writer.write(_CONTINUE_RESPONSE)
         # aiohttp treats any output as the start of the response, but "100 Continue" is not.
         self._request.writer.output_size = 0
 
@@ -141,23 +141,25 @@ class AiohttpResponseWriter:
             raise IncompleteBody(str(error)) from None
 
     async def send(self, response: Response, first: bytes) -> int:
-        response.headers["Server"] = SERVER
+        response.headers["Server"] = SERVER_NAME
         writer, handler = self._request.writer, self._request.protocol
-        assert isinstance(handler, RequestHandler)
-        handler.cancellable = None
+        assert isinstance(handler, AiohttpHandler)
+        handler.cancellable_task = None
         if isinstance(response.body, bytes):
-            self.sent = whole = web.Response(body=first or None, status=response.status, headers=response.headers)
-            if response.ends:
-                whole.force_close()
+            self.sent_response = buffered = web.Response(
+                body=first or None, status=response.status, headers=response.headers
+            )
+            if response.closes_connection:
+                buffered.force_close()
             return len(first)
-        self.sent = stream = web.StreamResponse(status=response.status, headers=response.headers)
+        self.sent_response = stream = web.StreamResponse(status=response.status, headers=response.headers)
         await stream.prepare(self._request)
-        async for part in slices(response, first):
+        async for part in iter_response_slices(response, first):
             try:
                 async with asyncio.timeout(BODY_IDLE_S_MAX):
                     await stream.write(part)
             except TimeoutError:
-                raise too_slow() from None
+                raise slow_client_error() from None
         await stream.write_eof()
         return writer.output_size
 
@@ -166,30 +168,30 @@ class AiohttpResponseWriter:
             self._request.transport.abort()
 
 
-class RequestHandler(web.RequestHandler):
+class AiohttpHandler(web.RequestHandler):
     """An aiohttp request handler that sends errors as RFC 9457 problems and supports half-closed connections."""
 
-    def __init__(self, server: AiohttpServer, owner: Connection, ends: int | None, **options: Any) -> None:
+    def __init__(self, server: AiohttpServer, owner: HttpConnection, request_bytes: int | None, **options: Any) -> None:
         super().__init__(server, **options)
         self._metrics = server.metrics
-        self._owner: Connection | None = owner  # None once the connection is returned or lost
-        self.peer = owner.peer._replace(takes_sockets=False)  # no zero-copy through aiohttp
-        self._unread = ends  # of the current request; None if unknown
-        self._refused = False  # after a rejection, further input is discarded
-        self._client_done = False  # the client has closed its sending side
+        self._owner: HttpConnection | None = owner  # None once the connection is returned or lost
+        self.peer = owner.peer._replace(supports_zero_copy=False)  # no zero-copy through aiohttp
+        self._unread_bytes = request_bytes  # of the current request; None if unknown
+        self._rejected = False  # after a rejection, further input is discarded
+        self._half_closed = False  # the client has closed its sending side
         self.current_body: StreamReader | None = None  # of the request in progress
-        self.cancellable: asyncio.Task[Any] | None = None  # a read whose response has not started
-        self.is_foreign = False
+        self.cancellable_task: asyncio.Task[Any] | None = None  # a read whose response has not started
+        self.has_bad_version = False
         """True if the current request is neither HTTP/1.0 nor HTTP/1.1."""
 
     @property
-    def waits(self) -> bool:
+    def is_idle(self) -> bool:
         """True if no complete request head is pending and no response is being sent."""
-        return not self._bodies() and self.transport is not None and not self.transport.get_write_buffer_size()
+        return not self._pending_bodies() and self.transport is not None and not self.transport.get_write_buffer_size()
 
     def finish_request(self) -> None:
         """Mark the current request as finished; its body will not be read any further."""
-        self.current_body = self.cancellable = None
+        self.current_body = self.cancellable_task = None
         if self._owner is not None:
             self._owner.idle_since_s = time.monotonic()
 
@@ -201,8 +203,8 @@ class RequestHandler(web.RequestHandler):
     def connection_lost(self, exc: BaseException | None) -> None:
         owner, self._owner = self._owner, None
         super().connection_lost(exc)
-        if self.cancellable is not None:
-            self.cancellable.cancel()
+        if self.cancellable_task is not None:
+            self.cancellable_task.cancel()
         if owner is not None:
             owner.connection_lost(None)
 
@@ -210,13 +212,13 @@ class RequestHandler(web.RequestHandler):
         self, request: web.BaseRequest, resp: web.StreamResponse, start_time: float | None
     ) -> tuple[web.StreamResponse, bool]:
         """Finish a response, and return the connection to its owner if the whole request has been read."""
-        answered = await super().finish_response(request, resp, start_time)
-        owner, is_whole = self._owner, self._unread == 0 and request.content.at_eof()
-        if owner is not None and is_whole and resp.keep_alive and not answered[1] and not self._client_done:
+        result = await super().finish_response(request, resp, start_time)
+        owner, is_fully_read = self._owner, self._unread_bytes == 0 and request.content.at_eof()
+        if owner is not None and is_fully_read and resp.keep_alive and not result[1] and not self._half_closed:
             self._owner = self.transport = None
             self.connection_lost(None)
-            owner.give_back()
-        return answered
+            owner.reclaim_from_aiohttp()
+        return result
 
     def handle_error(
         self, request: web.BaseRequest, status: int = 500, exc: BaseException | None = None, message: str | None = None
@@ -232,8 +234,8 @@ class RequestHandler(web.RequestHandler):
             log.error("internal error in the HTTP server", exc_info=exc)
             error = RaftfsError("internal server error; see the server log for details")
         self._metrics.observe("none", "OTHER", error.status, 0.0, 0, 0)
-        self._refused = True
-        problem = problem_response(error, write=False, headers={"Connection": "close", "Server": SERVER})
+        self._rejected = True
+        problem = problem_response(error, write=False, headers={"Connection": "close", "Server": SERVER_NAME})
         assert isinstance(problem.body, bytes)
         response = web.Response(body=problem.body, status=problem.status, headers=problem.headers)
         response.force_close()
@@ -247,40 +249,44 @@ class RequestHandler(web.RequestHandler):
             super().log_exception(*args, **details)
 
     def data_received(self, data: bytes) -> None:
-        if self._refused:  # discard further input until the rejection has been sent
+        if self._rejected:  # discard further input until the rejection has been sent
             return
-        if self._unread is not None:
-            self._unread -= len(data)
+        if self._unread_bytes is not None:
+            self._unread_bytes -= len(data)
         super().data_received(data)
-        queue = self._queue()
+        queue = self._queued_requests()
         if queue and isinstance(getattr(queue[-1][0], "exc", None), Exception):
             # The parser has failed, and aiohttp does not notify the body that it was filling.
-            self._refused = True
-            self._break_off(IncompleteBody("the rest of the request is not valid HTTP/1.1"))
+            self._rejected = True
+            self._fail_incomplete_bodies(IncompleteBody("the rest of the request is not valid HTTP/1.1"))
 
     def eof_received(self) -> bool | None:  # type: ignore[override]  # asyncio's own contract
         """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
-        if not self._bodies() or self.transport is None or self.transport.get_extra_info("sslcontext") is not None:
+        if (
+            not self._pending_bodies()
+            or self.transport is None
+            or self.transport.get_extra_info("sslcontext") is not None
+        ):
             return None
-        self._client_done = True
-        self._break_off(IncompleteBody("the client closed the connection"))
+        self._half_closed = True
+        self._fail_incomplete_bodies(IncompleteBody("the client closed the connection"))
         self.close()
         self.probe_client()
         return True
 
     def probe_client(self) -> None:
         """Check whether a half-closed client is still waiting for the response to its read."""
-        if self._client_done and self.cancellable is not None and self.transport is not None:
-            self.transport = probing(self.transport)
+        if self._half_closed and self.cancellable_task is not None and self.transport is not None:
+            self.transport = wrap_with_probe(self.transport)
 
-    def _bodies(self) -> list[StreamReader]:
-        return [*(body for _, body in self._queue()), *([self.current_body] if self.current_body else [])]
+    def _pending_bodies(self) -> list[StreamReader]:
+        return [*(body for _, body in self._queued_requests()), *([self.current_body] if self.current_body else [])]
 
-    def _queue(self) -> Sequence[tuple[object, StreamReader]]:
+    def _queued_requests(self) -> Sequence[tuple[object, StreamReader]]:
         """Return the parsed requests that no handler has started yet. The last item may be a parser error."""
-        return getattr(self, _QUEUE, ())
+        return getattr(self, _QUEUE_ATTRIBUTE, ())
 
-    def _break_off(self, error: IncompleteBody) -> None:
-        for body in self._bodies():
+    def _fail_incomplete_bodies(self, error: IncompleteBody) -> None:
+        for body in self._pending_bodies():
             if not body.is_eof():
                 body.set_exception(error)

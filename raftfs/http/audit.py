@@ -16,20 +16,20 @@ from raftfs.http.response import Response
 
 log = logging.getLogger("raftfs.audit")
 
-_REFUSED: Final = (401, 403, 429)
-_quote: Final = json.JSONEncoder(separators=(",", ":")).encode
+_REJECTED_STATUSES: Final = (401, 403, 429)
+_to_json: Final = json.JSONEncoder(separators=(",", ":")).encode
 
 
-def note(request: Request, response: Response) -> None:
+def log_request(request: Request, response: Response) -> None:
     """Log a write, a rejected request or the use of a share link. Only the node that handled the request logs it, not
     the servers that forwarded it."""
-    is_link = request.route == "link"
+    is_share_link = request.route == "link"
     if request.relayed or not log.isEnabledFor(logging.INFO):
         return
-    if not (request.write or response.status in _REFUSED or (is_link and request.subject)):
+    if not (request.write or response.status in _REJECTED_STATUSES or (is_share_link and request.subject)):
         return
     headers, client, paths = response.headers, request.client, list(request.client.touched)
-    if not paths and not request.subject and not is_link:  # a share link's path contains its secret
+    if not paths and not request.subject and not is_share_link:  # a share link's path contains its secret
         paths = [request.path]
     fields = {
         "caller": client.name or None,
@@ -45,6 +45,6 @@ def note(request: Request, response: Response) -> None:
         "revision": headers.get(header_names.REVISION),
     }
     known = {name: value for name, value in fields.items() if value is not None}
-    line = " ".join([f"{name}={_quote(value)}" for name, value in known.items()])
+    line = " ".join([f"{name}={_to_json(value)}" for name, value in known.items()])
     # Equivalent to ``log.info``, but skips the search for the calling source line.
     log.handle(log.makeRecord(log.name, logging.INFO, "", 0, line, (), None, extra={"audit": known}))

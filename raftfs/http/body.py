@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raftfs.http.aiohttp_server import AiohttpResponseWriter
 
 
-class Total:
+class ByteCounter:
     """A mutable byte count. Assigning to a class attribute instead would invalidate Python's attribute cache."""
 
     __slots__ = ("bytes",)
@@ -26,7 +26,7 @@ class Total:
         self.bytes = 0
 
 
-class Body:
+class RequestBody:
     """The body of one request. Iterating yields it from the first byte; a second iteration requires ``replayable``.
     Reading raises IncompleteBody if the client stalls or disconnects.
 
@@ -34,59 +34,77 @@ class Body:
     ``data`` is the whole body. ``expects_continue``: the client waits for "100 Continue" before it sends the body.
     """
 
-    kept_by_all: ClassVar[Total] = Total()
+    total_buffered: ClassVar[ByteCounter] = ByteCounter()
     """The bytes buffered by all requests of this process, for enforcing BUFFERED_BODIES_BYTES_MAX."""
 
-    __slots__ = ("_awaited", "_ended", "_kept", "_kept_bytes", "_lock", "_source", "_wants_all", "broken",
-                 "given_bytes", "read_bytes", "replayable", "size", "waiting")  # fmt: skip
+    __slots__ = (
+        "_at_eof",
+        "_buffered",
+        "_buffered_bytes",
+        "_buffers_all",
+        "_expects_continue",
+        "_lock",
+        "_source",
+        "delivered_bytes",
+        "is_waiting",
+        "read_bytes",
+        "read_error",
+        "replayable",
+        "size",
+    )  # fmt: skip
 
     def __init__(
-        self, size: int | None, source: AiohttpResponseWriter | None = None, *, data: bytes = b"", awaited: bool = False
+        self,
+        size: int | None,
+        source: AiohttpResponseWriter | None = None,
+        *,
+        data: bytes = b"",
+        expects_continue: bool = False,
     ) -> None:
         self.size = size
-        self._source, self._awaited = source, awaited
-        self._kept: list[bytes] = []  # all pieces read so far, while ``replayable``
-        self._kept_bytes = 0
-        self._wants_all = False  # set by ``read_all``, to bypass the buffer limits
-        self._ended = size == 0
+        self._source, self._expects_continue = source, expects_continue
+        self._buffered: list[bytes] = []  # all pieces read so far, while ``replayable``
+        self._buffered_bytes = 0
+        self._buffers_all = False  # set by ``read_all``, to bypass the buffer limits
+        self._at_eof = size == 0
         self._lock: asyncio.Lock | None = None
         self.replayable = True  # all bytes read so far are still buffered
         self.read_bytes = 0  # received from the client so far
-        self.given_bytes = 0  # to readers, summed over all attempts; serves as a measure of progress
-        self.waiting = False  # a reader is currently waiting for the client
-        self.broken: IncompleteBody | None = None  # set if the client stalled or disconnected
+        self.delivered_bytes = 0  # to readers, summed over all attempts; serves as a measure of progress
+        self.is_waiting = False  # a reader is currently waiting for the client
+        self.read_error: IncompleteBody | None = None  # set if the client stalled or disconnected
         if data:
-            self._kept.append(data)
-            self.read_bytes = self._kept_bytes = len(data)
-            Body.kept_by_all.bytes += len(data)
-            self._ended = True
+            self._buffered.append(data)
+            self.read_bytes = self._buffered_bytes = len(data)
+            RequestBody.total_buffered.bytes += len(data)
+            self._at_eof = True
 
     def __repr__(self) -> str:
-        return f"<Body, {self.read_bytes} of {self.size} bytes read>"
+        return f"<RequestBody, {self.read_bytes} of {self.size} bytes read>"
 
     @property
-    def complete(self) -> bool:
+    def is_complete(self) -> bool:
         """True if the whole body has been received, so reading cannot block."""
-        return self._ended
+        return self._at_eof
 
-    async def buffer(self) -> bytes | None:
+    async def try_buffer(self) -> bytes | None:
         """Buffer up to BUFFERED_BODY_BYTES_MAX, or less under memory pressure. Return the body if it fit. Otherwise
         return None; the buffered bytes become the start of the stream."""
         if self.size is not None and self.size > BUFFERED_BODY_BYTES_MAX:
             return None
-        while not self._ended and self._has_room():
-            await self.pull()
-        if not self._ended:
+        while not self._at_eof and self._can_buffer_more():
+            await self.read_piece()
+        if not self._at_eof:
             return None
-        if len(self._kept) > 1:
-            self._kept = [b"".join(self._kept)]
-        return self._kept[0] if self._kept else b""
+        if len(self._buffered) > 1:
+            self._buffered = [b"".join(self._buffered)]
+        return self._buffered[0] if self._buffered else b""
 
-    def content(self) -> bytes | AsyncIterator[bytes]:
+    def bytes_or_stream(self) -> bytes | AsyncIterator[bytes]:
         """Return the body as bytes if it is buffered in one piece, otherwise as an iterator."""
-        if self._ended and self.replayable and len(self._kept) <= 1:
-            self.given_bytes += self._kept_bytes
-            return self._kept[0] if self._kept else b""
+        if self._at_eof and self.replayable and len(self._buffered) <= 1:
+            self.delivered_bytes += self._buffered_bytes
+            return self._buffered[0] if self._buffered else b""
         return aiter(self)
 
     async def read_all(self, bytes_max: int) -> bytes:
@@ -95,75 +113,75 @@ class Body:
             raise TooLarge(
                 f"the request body is {self.size} bytes long; the limit for this request is {bytes_max} bytes"
             )
-        self._wants_all = True
-        while not self._ended and self.read_bytes <= bytes_max:
-            await self.pull()
-        if not self._ended or self.read_bytes > bytes_max:
+        self._buffers_all = True
+        while not self._at_eof and self.read_bytes <= bytes_max:
+            await self.read_piece()
+        if not self._at_eof or self.read_bytes > bytes_max:
             raise TooLarge(f"the request body exceeds the limit of {bytes_max} bytes")
-        return b"".join(self._kept)
+        return b"".join(self._buffered)
 
-    def hand_over(self) -> list[bytes]:
+    def take_buffered(self) -> list[bytes]:
         """Remove and return the buffered pieces. The caller reads the rest with ``read_piece``, and buffers it
         itself."""
-        kept = self._kept
+        pieces = self._buffered
         self.release()
-        return kept
+        return pieces
 
-    def _has_room(self) -> bool:
+    def _can_buffer_more(self) -> bool:
         """Check the buffer limits. Small bodies bypass the process-wide one: they are the most worth retrying."""
-        if self._kept_bytes > BUFFERED_BODY_BYTES_MAX:
+        if self._buffered_bytes > BUFFERED_BODY_BYTES_MAX:
             return False
-        return self._kept_bytes < INLINE_BYTES_MAX or Body.kept_by_all.bytes < BUFFERED_BODIES_BYTES_MAX
+        return self._buffered_bytes < INLINE_BYTES_MAX or RequestBody.total_buffered.bytes < BUFFERED_BODIES_BYTES_MAX
 
     def release(self) -> None:
         """Free the buffer. The body is no longer replayable afterwards."""
-        Body.kept_by_all.bytes -= self._kept_bytes
-        self._kept_bytes, self._kept, self.replayable = 0, [], False
+        RequestBody.total_buffered.bytes -= self._buffered_bytes
+        self._buffered_bytes, self._buffered, self.replayable = 0, [], False
 
-    async def pull(self) -> bytes:
+    async def read_piece(self) -> bytes:
         """Return the next piece from the client, or empty bytes at the end. Cancellation loses no data."""
         if self._source is None:
             return b""
-        if self._awaited:
-            self._awaited = False
-            await self._source.proceed()
-        self.waiting = True
+        if self._expects_continue:
+            self._expects_continue = False
+            await self._source.send_continue()
+        self.is_waiting = True
         try:
             piece = self._source.read_nowait()  # most bodies arrive with the headers, and need no timeout
             if not piece:
                 async with asyncio.timeout(BODY_IDLE_S_MAX):
                     piece = await self._source.read()
         except TimeoutError:
-            self.broken = IncompleteBody(
+            self.read_error = IncompleteBody(
                 f"timed out reading the request body: no data received for {BODY_IDLE_S_MAX:g} s"
             )
-            raise self.broken from None
+            raise self.read_error from None
         except (OSError, IncompleteBody) as error:
-            self.broken = IncompleteBody(
+            self.read_error = IncompleteBody(
                 f"the request body was cut off after {self.read_bytes} bytes: {error or 'connection lost'}"
             )
-            raise self.broken from None
+            raise self.read_error from None
         finally:
-            self.waiting = False
+            self.is_waiting = False
         self._add_piece(piece)
         return piece
 
     def _add_piece(self, piece: bytes) -> None:
         if not piece:
-            self._ended = True
+            self._at_eof = True
             return
         self.read_bytes += len(piece)
         if self.size is not None and self.read_bytes >= self.size:
-            self._ended = True
+            self._at_eof = True
         if self.replayable:
-            if self._wants_all or self._has_room():
-                self._kept.append(piece)
-                self._kept_bytes += len(piece)
-                Body.kept_by_all.bytes += len(piece)
+            if self._buffers_all or self._can_buffer_more():
+                self._buffered.append(piece)
+                self._buffered_bytes += len(piece)
+                RequestBody.total_buffered.bytes += len(piece)
             else:
                 # Too long to buffer, so stream the rest. A running iterator keeps its own reference to the pieces.
                 self.replayable = False
-                self._kept = []
+                self._buffered = []
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
         if not self.replayable:
@@ -172,23 +190,23 @@ class Body:
             )
         if self._lock is None:
             self._lock = asyncio.Lock()
-        kept = self._kept
+        pieces = self._buffered
         position = 0
         while True:
-            if position < len(kept):
-                piece = kept[position]
+            if position < len(pieces):
+                piece = pieces[position]
                 position += 1
             else:
                 # One reader at a time, as an attempt that is being cancelled may still be reading.
                 async with self._lock:
-                    if position < len(kept):
+                    if position < len(pieces):
                         continue
-                    if self._ended:
+                    if self._at_eof:
                         return
-                    piece = await self.pull()
+                    piece = await self.read_piece()
                     if not piece:
                         return
                     if self.replayable:
                         position += 1
-            self.given_bytes += len(piece)
+            self.delivered_bytes += len(piece)
             yield piece

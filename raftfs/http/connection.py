@@ -19,63 +19,65 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from multidict import CIMultiDict, istr
 
 from raftfs.http import multiplexed_connection
-from raftfs.http.body import Body
-from raftfs.http.dispatcher import cut, slices, too_slow
-from raftfs.http.half_closed import READ_METHODS, probing
-from raftfs.http.interned_headers import SentHeaders
-from raftfs.http.multiplexed_connection import FramedRequest, FramedRequests
-from raftfs.http.request import Peer, Request, is_digits
+from raftfs.http.body import RequestBody
+from raftfs.http.dispatcher import iter_response_slices, slow_client_error, split_into_slices
+from raftfs.http.half_closed import READ_METHODS, wrap_with_probe
+from raftfs.http.interned_headers import InternedHeaders
+from raftfs.http.multiplexed_connection import FramedRequest, MultiplexedHandler
+from raftfs.http.request import ConnectionPeer, Request, is_digits
 from raftfs.http.response import Response, http_date
-from raftfs.http.zero_copy import SocketSender
+from raftfs.http.zero_copy import ZeroCopySender
 from raftfs.limits import BODY_IDLE_S_MAX, HEADERS_MAX, PLAIN_BODY_BYTES_MAX, PLAIN_HEAD_BYTES_MAX, PLAIN_WAIT_S_MAX
 from raftfs.net.file_parts import LocalPart, SocketPart
 
 if TYPE_CHECKING:
-    from raftfs.http.aiohttp_server import RequestHandler
-    from raftfs.http.fast_path import Call
+    from raftfs.http.aiohttp_server import AiohttpHandler
+    from raftfs.http.fast_path import FastPathCall
     from raftfs.http.server import HttpServer
 
-_REQUEST: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) HTTP/1\.1\r\n")
-_LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
-_SPECIAL: Final = frozenset({"transfer-encoding", "expect", "upgrade", "connection", "te", "trailer"})
-_REASONS: Final = {status.value: status.phrase for status in HTTPStatus}
-_LENGTH, _TYPE, _DATE, _SERVER = map(istr, ("Content-Length", "Content-Type", "Date", "Server"))  # faster lookups
-SERVER: Final = "raftfs"
-_FIELDS_KEPT: Final = 256  # entries, each limited by the size of a simple request's head
+_REQUEST_LINE: Final = re.compile(rb"(GET|HEAD|PUT|POST|PATCH|DELETE) (/[!-~]*) HTTP/1\.1\r\n")
+_HEADER_LINES: Final = re.compile(rb"(?:[\w!#$%&'*+.^`|~-]+:[ \t]*(?:[!-~][ -~\t]*)?\r\n)*", re.ASCII)
+_SPECIAL_HEADERS: Final = frozenset({"transfer-encoding", "expect", "upgrade", "connection", "te", "trailer"})
+_REASON_PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
+_LENGTH_HEADER, _TYPE_HEADER, _DATE, _SERVER = map(
+    istr, ("Content-Length", "Content-Type", "Date", "Server")
+)  # faster lookups
+SERVER_NAME: Final = "raftfs"
+_HEADER_CACHE_SIZE: Final = 256  # entries, each limited by the size of a simple request's head
 
 
-class Head(NamedTuple):
+class RequestHead(NamedTuple):
     """A parsed request line and its headers. Offsets are in bytes from the start of the request."""
 
     method: str
     target: str
-    headers: SentHeaders
-    begins: int
-    ends: int | None  # None unless the headers state the length unambiguously
-    plain: bool  # no header requests special handling, such as an upgrade
+    headers: InternedHeaders
+    body_start: int
+    body_end: int | None  # None unless the headers state the length unambiguously
+    is_simple: bool  # no header requests special handling, such as an upgrade
 
 
-def read_head(data: bytes) -> Head | None:
+def parse_request_head(data: bytes) -> RequestHead | None:
     """Parse the request head at the start of ``data``. Return None if it is incomplete or unusual."""
-    request = _REQUEST.match(data)
+    request = _REQUEST_LINE.match(data)
     if request is None:
         return None
     end = data.find(b"\r\n\r\n", request.end())
-    fields = None if end < 0 else _read_fields(data[request.end() : end + 2])
+    fields = None if end < 0 else _parse_headers(data[request.end() : end + 2])
     if fields is None:
         return None
-    headers, length, plain = fields
-    begins = end + 4
-    return Head(
-        request[1].decode(), request[2].decode(), headers, begins, None if length is None else begins + length, plain
+    headers, length, is_simple = fields
+    start = end + 4
+    return RequestHead(
+        request[1].decode(), request[2].decode(), headers, start, None if length is None else start + length, is_simple
     )
 
 
-@lru_cache(_FIELDS_KEPT)
-def _read_fields(lines: bytes) -> tuple[SentHeaders, int | None, bool] | None:
+@lru_cache(_HEADER_CACHE_SIZE)
+def _parse_headers(lines: bytes) -> tuple[InternedHeaders, int | None, bool] | None:
     """Return the headers, the body length and ``RequestHead.is_simple``, or None if the lines are unusual. The result
     is cached, because clients mostly repeat the same headers."""
-    if _LINES.fullmatch(lines) is None:
+    if _HEADER_LINES.fullmatch(lines) is None:
         return None
     headers: CIMultiDict[str] = CIMultiDict()
     names = set()
@@ -87,28 +89,30 @@ def _read_fields(lines: bytes) -> tuple[SentHeaders, int | None, bool] | None:
         return None
     text = headers.get("Content-Length", "0")
     length = int(text) if is_digits(text) and "transfer-encoding" not in names else None
-    special = names & _SPECIAL
-    plain = not special or (special == {"connection"} and headers["Connection"].lower() == "keep-alive")
-    return SentHeaders(headers), length, plain
+    special = names & _SPECIAL_HEADERS
+    is_simple = not special or (special == {"connection"} and headers["Connection"].lower() == "keep-alive")
+    return InternedHeaders(headers), length, is_simple
 
 
-def write_head(response: Response, *, length: int | None, is_head: bool = False, ends: bool = False) -> bytes:
+def encode_response_head(
+    response: Response, *, length: int | None, is_head: bool = False, close: bool = False
+) -> bytes:
     """Serialize a status line and headers. ``length`` is the body's length, or None for chunked encoding."""
     headers, status = response.headers, response.status
     if status == 204:
         headers.popall("Content-Length", None)
     elif length is None:
         headers["Transfer-Encoding"] = "chunked"
-    elif _LENGTH not in headers and (length or not (is_head or status == 304)):
-        headers[_LENGTH] = str(length)
-    elif _LENGTH not in headers and status != 304:
+    elif _LENGTH_HEADER not in headers and (length or not (is_head or status == 304)):
+        headers[_LENGTH_HEADER] = str(length)
+    elif _LENGTH_HEADER not in headers and status != 304:
         headers["Transfer-Encoding"] = "chunked"  # without either header, aiohttp's client closes the connection
-    if length != 0 and _TYPE not in headers:
-        headers[_TYPE] = "application/octet-stream"
+    if length != 0 and _TYPE_HEADER not in headers:
+        headers[_TYPE_HEADER] = "application/octet-stream"
     if _DATE not in headers:  # a forwarded response has them already
-        headers[_DATE], headers[_SERVER] = http_date(int(time.time())), SERVER
-    lines = [f"HTTP/1.1 {status} {_REASONS.get(status, '')}", *map(": ".join, headers.items())]
-    if ends:
+        headers[_DATE], headers[_SERVER] = http_date(int(time.time())), SERVER_NAME
+    lines = [f"HTTP/1.1 {status} {_REASON_PHRASES.get(status, '')}", *map(": ".join, headers.items())]
+    if close:
         lines.append("Connection: close")
     head = "\r\n".join(lines)
     if head.count("\n") != len(lines) - 1 or head.count("\r") != len(lines) - 1:
@@ -116,48 +120,52 @@ def write_head(response: Response, *, length: int | None, is_head: bool = False,
     return (head + "\r\n\r\n").encode()
 
 
-def write_whole(response: Response, *, ends: bool = False) -> bytes:
+def encode_response(response: Response, *, close: bool = False) -> bytes:
     """Serialize the head and body of an in-memory response."""
     assert isinstance(response.body, bytes)
-    return write_head(response, length=len(response.body), ends=ends) + response.body
+    return encode_response_head(response, length=len(response.body), close=close) + response.body
 
 
-class Connection(asyncio.Protocol):
+class HttpConnection(asyncio.Protocol):
     """The server side of one client connection. It parses simple requests and sends their responses."""
 
-    streams = True
+    can_stream = True
 
-    def __init__(self, host: HttpServer) -> None:
-        self.host = host
+    def __init__(self, server: HttpServer) -> None:
+        self.server = server
         self._transport: asyncio.Transport | None = None
-        self.peer = Peer()
-        self._data = b""  # received bytes that belong to no request yet
-        self._head: Head | None = None  # head of a request whose body is incomplete
+        self.peer = ConnectionPeer()
+        self._buffer = b""  # received bytes that belong to no request yet
+        self._head: RequestHead | None = None  # head of a request whose body is incomplete
         self._wait_timer: asyncio.TimerHandle | None = None  # falls back to aiohttp if the request is slow
         self._task: asyncio.Task[None] | None = None  # handles the current request on the slow path
-        self._cancellable = False  # ``_task`` handles a read whose response has not started
-        self._call: Call | None = None  # the current request, while it is on the fast path
-        self._is_head = self._client_done = self._closes_after = False
+        self._is_cancellable = False  # ``_task`` handles a read whose response has not started
+        self._call: FastPathCall | None = None  # the current request, while it is on the fast path
+        self._is_head = self._half_closed = self._should_close = False
         self._writable: asyncio.Future[None] | None = None  # set while the transport's write buffer is full
-        self._aiohttp_handler: RequestHandler | None = None  # set while aiohttp owns the connection
-        self._framed: FramedRequests | None = None  # set after an upgrade to multiplexing
+        self._aiohttp_handler: AiohttpHandler | None = None  # set while aiohttp owns the connection
+        self._multiplexed: MultiplexedHandler | None = None  # set after an upgrade to multiplexing
         self.idle_since_s = time.monotonic()  # when the last response ended
 
     def __repr__(self) -> str:
-        state = "closed" if self._transport is None else "idle" if self.waits else "busy"
-        return f"<Connection from {self.peer.address!r}, {state}>"
+        state = "closed" if self._transport is None else "idle" if self.is_idle else "busy"
+        return f"<HttpConnection from {self.peer.address!r}, {state}>"
 
     @property
-    def waits(self) -> bool:
+    def is_idle(self) -> bool:
         """True if no complete request head is pending and no response is being sent."""
-        if self._framed is not None:
-            return self._framed.waits
+        if self._multiplexed is not None:
+            return self._multiplexed.is_idle
         if self._aiohttp_handler is not None:
-            return self._aiohttp_handler.waits
-        return not self._busy and self._transport is not None and not self._transport.get_write_buffer_size()
+            return self._aiohttp_handler.is_idle
+        return (
+            not self._is_handling_request
+            and self._transport is not None
+            and not self._transport.get_write_buffer_size()
+        )
 
     @property
-    def _busy(self) -> bool:
+    def _is_handling_request(self) -> bool:
         return self._task is not None or self._call is not None
 
     def abort(self) -> None:
@@ -168,21 +176,21 @@ class Connection(asyncio.Protocol):
 
     def close(self) -> None:
         """Close an idle connection."""
-        if self._framed is not None:
+        if self._multiplexed is not None:
             return  # the remote server closes multiplexed connections
         if self._aiohttp_handler is not None:
             self._aiohttp_handler.force_close()
         elif self._transport is not None:
             self._transport.close()
 
-    async def finish(self, grace_s: float) -> None:
+    async def shutdown(self, grace_s: float) -> None:
         """Stop accepting requests, and abort a response that takes longer than ``grace_s``."""
-        if self._framed is not None:
-            await self._framed.finish(grace_s)
-        if self._framed is not None or self._aiohttp_handler is not None or self._transport is None:
+        if self._multiplexed is not None:
+            await self._multiplexed.shutdown(grace_s)
+        if self._multiplexed is not None or self._aiohttp_handler is not None or self._transport is None:
             return
         if self._call is not None:
-            self._call.leave()
+            self._call.fall_back()
         if self._task is None:
             self._transport.close()
             return
@@ -191,12 +199,12 @@ class Connection(asyncio.Protocol):
             await asyncio.wait((self._task,))
             self.abort()
 
-    def give_back(self) -> None:
+    def reclaim_from_aiohttp(self) -> None:
         assert self._transport is not None
         self._aiohttp_handler, self.idle_since_s = None, time.monotonic()
         self._transport.set_protocol(self)
         self._transport.resume_reading()
-        if self.host.closing:
+        if self.server.is_closing:
             self._transport.close()
 
     # --- asyncio protocol ----------------------------------------------------------------------------------------
@@ -204,47 +212,47 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # uvloop's transports have the methods, but not the base class
         self._transport = cast(asyncio.Transport, transport)
-        refusal = self.host.admit(self)
-        if refusal is not None:
-            self._transport.write(refusal)
+        rejection = self.server.admit(self)
+        if rejection is not None:
+            self._transport.write(rejection)
             self._transport.close()
-            self._closes_after = True
+            self._should_close = True
             return
         name = transport.get_extra_info("peername")
         address = str(name[0]) if isinstance(name, tuple | list) else ""
         # Zero-copy is impossible with TLS, because this process has to encrypt the bytes.
-        takes_sockets = sys.platform == "linux" and transport.get_extra_info("sslcontext") is None
-        self.peer = Peer(address, transport.get_extra_info("peercert"), takes_sockets)
+        zero_copy = sys.platform == "linux" and transport.get_extra_info("sslcontext") is None
+        self.peer = ConnectionPeer(address, transport.get_extra_info("peercert"), zero_copy)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._transport = None
-        self._stop_waiting()
+        self._clear_partial_request()
         self.resume_writing()
-        self.host.connections.discard(self)
-        if self._cancellable and self._task is not None:
+        self.server.connections.discard(self)
+        if self._is_cancellable and self._task is not None:
             self._task.get_loop().call_soon(self._task.cancel)  # after its first step, so that its cleanup runs
 
     def data_received(self, data: bytes) -> None:
-        if self._closes_after:
+        if self._should_close:
             return
-        self._data = self._data + data if self._data else data
-        if not self._busy:
-            self._begin()
-        elif len(self._data) > PLAIN_HEAD_BYTES_MAX + PLAIN_BODY_BYTES_MAX and self._transport is not None:
+        self._buffer = self._buffer + data if self._buffer else data
+        if not self._is_handling_request:
+            self._start_next_request()
+        elif len(self._buffer) > PLAIN_HEAD_BYTES_MAX + PLAIN_BODY_BYTES_MAX and self._transport is not None:
             self._transport.pause_reading()
 
     def eof_received(self) -> bool | None:
         """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
-        self._client_done = True
-        if self._busy:
+        self._half_closed = True
+        if self._is_handling_request:
             self._probe_client()
             return self._transport is not None and self._transport.get_extra_info("sslcontext") is None
-        return self._pass_to_aiohttp(None).eof_received() if self._data else None
+        return self._pass_to_aiohttp(None).eof_received() if self._buffer else None
 
     def _probe_client(self) -> None:
         """Check whether a half-closed client is still waiting for the response to its last read."""
-        if self._cancellable and self._client_done and not self._data and self._transport is not None:
-            self._transport = probing(self._transport)
+        if self._is_cancellable and self._half_closed and not self._buffer and self._transport is not None:
+            self._transport = wrap_with_probe(self._transport)
 
     def pause_writing(self) -> None:
         self._writable = asyncio.get_running_loop().create_future()
@@ -256,90 +264,90 @@ class Connection(asyncio.Protocol):
 
     # --- requests ------------------------------------------------------------------------------------------------
 
-    def _begin(self) -> None:
+    def _start_next_request(self) -> None:
         """Dispatch the next buffered request, or wait until it is complete."""
-        data, head = self._data, self._head or read_head(self._data)
+        data, head = self._buffer, self._head or parse_request_head(self._buffer)
         if head is None:
             if b"\r\n\r\n" in data or len(data) > PLAIN_HEAD_BYTES_MAX:
                 self._pass_to_aiohttp(None)
             else:
-                self._wait()
+                self._wait_for_request()
         elif (
-            head.target == multiplexed_connection.TARGET
+            head.target == multiplexed_connection.UPGRADE_TARGET
             and head.headers.get("Upgrade") in multiplexed_connection.PROTOCOLS
         ):
-            self._switch(head.headers["Upgrade"])
-        elif not head.plain or head.ends is None or head.ends - head.begins > PLAIN_BODY_BYTES_MAX:
-            self._pass_to_aiohttp(head.ends)
-        elif len(data) < head.ends:
+            self._upgrade_to_multiplexed(head.headers["Upgrade"])
+        elif not head.is_simple or head.body_end is None or head.body_end - head.body_start > PLAIN_BODY_BYTES_MAX:
+            self._pass_to_aiohttp(head.body_end)
+        elif len(data) < head.body_end:
             self._head = head
-            self._wait()
+            self._wait_for_request()
         else:
-            self._stop_waiting()
-            self._data, self._is_head = data[head.ends :], head.method == "HEAD"
-            body = Body(head.ends - head.begins, data=data[head.begins : head.ends])
-            request = self.host.request(head.method, head.target, head.headers, body, self.peer)
+            self._clear_partial_request()
+            self._buffer, self._is_head = data[head.body_end :], head.method == "HEAD"
+            body = RequestBody(head.body_end - head.body_start, data=data[head.body_start : head.body_end])
+            request = self.server.create_request(head.method, head.target, head.headers, body, self.peer)
             # A client that is not reading its responses takes the slow path, which applies backpressure.
-            self._call = self.host.enter_lane(request, self) if self._writable is None else None
+            self._call = self.server.try_fast_path(request, self) if self._writable is None else None
             if self._call is None:
-                self.answer_generally(request)
+                self.run_on_slow_path(request)
 
-    def answer_generally(self, request: Request) -> None:
-        self._call, self._task = None, asyncio.get_running_loop().create_task(self._answer(request))
-        self._cancellable = request.method in READ_METHODS
+    def run_on_slow_path(self, request: Request) -> None:
+        self._call, self._task = None, asyncio.get_running_loop().create_task(self._run_request(request))
+        self._is_cancellable = request.method in READ_METHODS
         self._probe_client()
 
-    def write_answer(self, status: int, data: bytes) -> None:
+    def write_response(self, status: int, data: bytes) -> None:
         self._call, self.idle_since_s = None, time.monotonic()
         if self._transport is not None:
             if not self._transport.is_closing():
                 self._transport.write(data)
-            self._continue(self._transport)
+            self._continue_or_close(self._transport)
 
-    def _wait(self) -> None:
+    def _wait_for_request(self) -> None:
         """Wait briefly for the rest of a request, then fall back to aiohttp."""
         if self._wait_timer is None:
             self._wait_timer = asyncio.get_running_loop().call_later(PLAIN_WAIT_S_MAX, self._pass_to_aiohttp, None)
 
-    def _stop_waiting(self) -> None:
+    def _clear_partial_request(self) -> None:
         self._head = None
         if self._wait_timer is not None:
             self._wait_timer.cancel()
             self._wait_timer = None
 
-    def _pass_to_aiohttp(self, ends: int | None) -> RequestHandler:
+    def _pass_to_aiohttp(self, request_bytes: int | None) -> AiohttpHandler:
         """Hand the connection and its buffered bytes to aiohttp. ``request_bytes`` is the length of the next request,
         including its head, or None if unknown."""
         assert self._transport is not None
-        if ends is None and self._head is not None:
-            ends = self._head.ends
-        self._stop_waiting()
-        data, self._data = self._data, b""
-        general = self._aiohttp_handler = self.host.fallback.make_handler(self, ends)
-        self._transport.set_protocol(general)
-        general.connection_made(self._transport)
-        general.data_received(data)
-        if self._client_done:
-            general.eof_received()
-        return general
+        if request_bytes is None and self._head is not None:
+            request_bytes = self._head.body_end
+        self._clear_partial_request()
+        data, self._buffer = self._buffer, b""
+        handler = self._aiohttp_handler = self.server.aiohttp_server.create_handler(self, request_bytes)
+        self._transport.set_protocol(handler)
+        handler.connection_made(self._transport)
+        handler.data_received(data)
+        if self._half_closed:
+            handler.eof_received()
+        return handler
 
-    def _switch(self, protocol: str) -> None:
+    def _upgrade_to_multiplexed(self, protocol: str) -> None:
         assert self._transport is not None
-        self.peer = self.peer._replace(takes_sockets=False)  # a frame holds a whole response
-        self._data = b""  # the remote server sends no frame before it receives this response
-        self._transport.write(multiplexed_connection.switched(protocol))
-        self._framed = FramedRequests(self)
-        self._transport.set_protocol(self._framed.connection)
-        self._framed.connection.connection_made(self._transport)
+        self.peer = self.peer._replace(supports_zero_copy=False)  # a frame holds a whole response
+        self._buffer = b""  # the remote server sends no frame before it receives this response
+        self._transport.write(multiplexed_connection.upgrade_response(protocol))
+        self._multiplexed = MultiplexedHandler(self)
+        self._transport.set_protocol(self._multiplexed.connection)
+        self._multiplexed.connection.connection_made(self._transport)
 
-    def framed_request(self, request: FramedRequest, headers: SentHeaders) -> Request:
+    def request_from_frame(self, request: FramedRequest, headers: InternedHeaders) -> Request:
         self.idle_since_s = time.monotonic()
-        body = Body(len(request.body), data=request.body)
-        return self.host.request(request.method, request.target, headers, body, self.peer)
+        body = RequestBody(len(request.body), data=request.body)
+        return self.server.create_request(request.method, request.target, headers, body, self.peer)
 
-    async def _answer(self, request: Request) -> None:
+    async def _run_request(self, request: Request) -> None:
         try:
-            await self.host.answering.answer(request, self)
+            await self.server.dispatcher.dispatch(request, self)
         except ConnectionError:
             self.abort()
         except BaseException:  # after a truncated response, the client cannot find the start of the next one
@@ -348,54 +356,56 @@ class Connection(asyncio.Protocol):
         finally:
             self._task, self.idle_since_s = None, time.monotonic()
             if self._transport is not None:
-                self._continue(self._transport)
+                self._continue_or_close(self._transport)
 
-    def _continue(self, transport: asyncio.Transport) -> None:
+    def _continue_or_close(self, transport: asyncio.Transport) -> None:
         """After a response, start the next request or close the connection."""
-        if self._closes_after or self.host.closing or (self._client_done and not self._data):
+        if self._should_close or self.server.is_closing or (self._half_closed and not self._buffer):
             transport.close()
-        elif self._data:
+        elif self._buffer:
             transport.resume_reading()
-            self._begin()
+            self._start_next_request()
 
     async def send(self, response: Response, first: bytes) -> int:
-        transport = self._open()
-        self._closes_after, self._cancellable = response.ends, False
+        transport = self._require_transport()
+        self._should_close, self._is_cancellable = response.closes_connection, False
         if isinstance(response.body, bytes):
-            head = write_head(response, length=len(first), is_head=self._is_head, ends=response.ends)
+            head = encode_response_head(
+                response, length=len(first), is_head=self._is_head, close=response.closes_connection
+            )
             transport.write(head if self._is_head or response.status in (204, 304) else head + first)
             if self._writable is not None:
                 await self._drain()
             return len(first)
         length = response.headers.get("Content-Length")
         chunked = length is None
-        head = write_head(response, length=None if length is None else int(length))
+        head = encode_response_head(response, length=None if length is None else int(length))
         transport.write(head)
-        if not chunked and self.peer.takes_sockets:
-            return len(head) + await self._send_pieces(response.body, first)
+        if not chunked and self.peer.supports_zero_copy:
+            return len(head) + await self._send_zero_copy(response.body, first)
         sent = len(head)
-        async for part in slices(response, first):
+        async for part in iter_response_slices(response, first):
             sent += len(part)
-            self._open().write(b"%x\r\n%s\r\n" % (len(part), part) if chunked else part)
+            self._require_transport().write(b"%x\r\n%s\r\n" % (len(part), part) if chunked else part)
             await self._drain()
         if chunked:
-            self._open().write(b"0\r\n\r\n")
+            self._require_transport().write(b"0\r\n\r\n")
         return sent
 
-    async def _send_pieces(self, pieces: AsyncIterator[bytes | LocalPart | SocketPart], first: bytes) -> int:
+    async def _send_zero_copy(self, pieces: AsyncIterator[bytes | LocalPart | SocketPart], first: bytes) -> int:
         """Send a body, and let the kernel copy the pieces that come from files or other sockets."""
-        sent = await self._write(first)
-        sender: SocketSender | None = None
+        sent = await self._write_and_drain(first)
+        sender: ZeroCopySender | None = None
         try:
             async for piece in pieces:
                 if isinstance(piece, bytes):
-                    sent += await self._write(piece)
+                    sent += await self._write_and_drain(piece)
                     continue
                 if sender is None:
                     # Buffered bytes must be flushed first, or the kernel's bytes would overtake them.
-                    self._open().set_write_buffer_limits(high=0)
-                    sender = SocketSender(self._open())
-                while self._open().get_write_buffer_size():
+                    self._require_transport().set_write_buffer_limits(high=0)
+                    sender = ZeroCopySender(self._require_transport())
+                while self._require_transport().get_write_buffer_size():
                     await self._drain()
                     await asyncio.sleep(0)
                 await sender.send(piece)
@@ -405,13 +415,13 @@ class Connection(asyncio.Protocol):
                 self._transport.set_write_buffer_limits()
         return sent
 
-    async def _write(self, piece: bytes) -> int:
-        for part in cut(piece):
-            self._open().write(part)
+    async def _write_and_drain(self, piece: bytes) -> int:
+        for part in split_into_slices(piece):
+            self._require_transport().write(part)
             await self._drain()
         return len(piece)
 
-    def _open(self) -> asyncio.Transport:
+    def _require_transport(self) -> asyncio.Transport:
         if self._transport is None or self._transport.is_closing():
             raise ConnectionResetError("the client disconnected")
         return self._transport
@@ -423,5 +433,5 @@ class Connection(asyncio.Protocol):
                 async with asyncio.timeout(BODY_IDLE_S_MAX):
                     await self._writable
             except TimeoutError:
-                raise too_slow() from None
-        self._open()
+                raise slow_client_error() from None
+        self._require_transport()

@@ -15,7 +15,7 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
 
 from raftfs.errors import RaftfsError
-from raftfs.http.interned_headers import SentHeaders
+from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.response import Response
 from raftfs.limits import INLINE_BYTES_MAX, PATH_BYTES_MAX, SLOW_S
 
@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from raftfs.http.dispatcher import RequestDispatcher
     from raftfs.http.request import Request
 
-VARIABLE: Final = "RAFTFS_LANE"
+FAST_PATH_VARIABLE: Final = "RAFTFS_LANE"
 """The environment variable that disables the fast path when set to ``off``."""
 
-_TARGET: Final = re.compile(r"/v1/files(/(?!\.\.?(/|\Z))[A-Za-z0-9._~=+,@-]{1,255})+")
-_HEADERS: Final = frozenset(
+_SIMPLE_FILE_TARGET: Final = re.compile(r"/v1/files(/(?!\.\.?(/|\Z))[A-Za-z0-9._~=+,@-]{1,255})+")
+_ALLOWED_HEADERS: Final = frozenset(
     {
         *("host", "user-agent", "accept", "accept-encoding", "connection", "content-length"),  # ignored here
         *("authorization", "content-type", "idempotency-key", "raftfs-timeout"),
@@ -36,70 +36,78 @@ _HEADERS: Final = frozenset(
 )
 _WAIT_S_MAX: Final = 2 * SLOW_S
 """The longest wait on the fast path. Requests with a shorter timeout take the slow path, which enforces it exactly."""
-Resume: TypeAlias = Callable[[], Awaitable[Response]]
+Continuation: TypeAlias = Callable[[], Awaitable[Response]]
 """Completes a request on the slow path, from the point that the fast path has reached."""
 
 
-def is_plain(request: Request) -> bool:
+def is_fast_path_eligible(request: Request) -> bool:
     """Return True for a GET or PUT with a normalised path, no query, a small body and only common headers."""
     headers = request.headers
-    if request.method not in ("GET", "PUT") or not isinstance(headers, SentHeaders) or not _are_known(headers):
+    if (
+        request.method not in ("GET", "PUT")
+        or not isinstance(headers, InternedHeaders)
+        or not _are_allowed_headers(headers)
+    ):
         return False
     size_max = INLINE_BYTES_MAX if request.write else 0
-    is_small = request.body.size is not None and request.body.size <= size_max and request.body.complete
-    return is_small and len(request.target) <= PATH_BYTES_MAX and _TARGET.fullmatch(request.target) is not None
+    is_small = request.body.size is not None and request.body.size <= size_max and request.body.is_complete
+    return (
+        is_small and len(request.target) <= PATH_BYTES_MAX and _SIMPLE_FILE_TARGET.fullmatch(request.target) is not None
+    )
 
 
 @lru_cache(1024)
-def _are_known(headers: SentHeaders) -> bool:
+def _are_allowed_headers(headers: InternedHeaders) -> bool:
     """Return True if every header is allowed on the fast path and none is repeated."""
-    found = set(map(str.lower, headers))
-    return found <= _HEADERS and len(found) == len(headers)
+    names = set(map(str.lower, headers))
+    return names <= _ALLOWED_HEADERS and len(names) == len(headers)
 
 
-class Lane(Protocol):
+class FastPath(Protocol):
     """A server's implementation of the fast path."""
 
-    def take(self, call: Call) -> Resume | None:
+    def take(self, call: FastPathCall) -> Continuation | None:
         """Start handling a request, and return the continuation to use if it falls back to the slow path. The call must
         be completed later, never before this method returns. Return None, without side effects, to decline."""
 
 
-class LaneWriter(Protocol):
+class FastPathWriter(Protocol):
     """The connection on which a fast-path request arrived."""
 
-    def write_answer(self, status: int, data: bytes) -> None:
+    def write_response(self, status: int, data: bytes) -> None:
         """Send a complete, serialized HTTP response."""
 
-    def answer_generally(self, request: Request) -> None:
+    def run_on_slow_path(self, request: Request) -> None:
         """Pass the request to the dispatcher."""
 
 
-class Call:
+class FastPathCall:
     """One request on the fast path. Only the first call of ``respond``, ``relay`` or ``fall_back`` has an effect."""
 
     __slots__ = ("_dispatcher", "_resume", "_writer", "request")
 
-    def __init__(self, dispatcher: RequestDispatcher, writer: LaneWriter, request: Request) -> None:
+    def __init__(self, dispatcher: RequestDispatcher, writer: FastPathWriter, request: Request) -> None:
         self._dispatcher, self.request = dispatcher, request
-        self._writer: LaneWriter | None = writer
-        self._resume: Resume | None = None
+        self._writer: FastPathWriter | None = writer
+        self._resume: Continuation | None = None
 
     def __repr__(self) -> str:
-        return f"<Call {self.request.method} {self.request.target}, {'over' if self._writer is None else 'open'}>"
+        return (
+            f"<FastPathCall {self.request.method} {self.request.target}, {'over' if self._writer is None else 'open'}>"
+        )
 
-    def begin(self, lane: Lane) -> bool:
+    def begin(self, fast_path: FastPath) -> bool:
         """Offer the request to the fast path. Return False if it is declined."""
         with suppress(RaftfsError):  # the slow path finds the same error, and rejects the request
-            if self._dispatcher.resolve_plain(self.request) and self.request.timeout_s > _WAIT_S_MAX:
-                self._resume = lane.take(self)
+            if self._dispatcher.resolve_for_fast_path(self.request) and self.request.timeout_s > _WAIT_S_MAX:
+                self._resume = fast_path.take(self)
         if self._resume is None:
             self.request.route = "none"
             return False
-        self._dispatcher.begin()
+        self._dispatcher.record_start()
         return True
 
-    def answer(self, response: Response, data: bytes) -> None:
+    def respond(self, response: Response, data: bytes) -> None:
         """Audit and send a response. ``data`` is its serialized form, as returned by ``encode_response``."""
         if self._writer is not None:
             self._dispatcher.audit(self.request, response)
@@ -109,19 +117,19 @@ class Call:
         """Send a serialized HTTP response, without auditing it."""
         writer, self._writer = self._writer, None
         if writer is not None:
-            self._dispatcher.end(self.request, status, len(data) - data.index(b"\r\n\r\n") - 4)
-            writer.write_answer(status, data)
+            self._dispatcher.record_end(self.request, status, len(data) - data.index(b"\r\n\r\n") - 4)
+            writer.write_response(status, data)
 
-    def leave(self, resume: Resume | None = None) -> None:
+    def fall_back(self, resume: Continuation | None = None) -> None:
         """Move the request to the slow path. ``resume`` overrides the continuation from ``FastPath.take``."""
         writer, self._writer = self._writer, None
         if writer is not None:
             self.request.resume = resume or self._resume
-            writer.answer_generally(self.request)
+            writer.run_on_slow_path(self.request)
 
 
-async def outcome(found: Response | Exception) -> Response:
+async def return_or_raise(result: Response | Exception) -> Response:
     """Pass a result of the fast path on to the slow path; use it as a continuation for ``FastPathCall.fall_back``."""
-    if isinstance(found, Exception):
-        raise found
-    return found
+    if isinstance(result, Exception):
+        raise result
+    return result

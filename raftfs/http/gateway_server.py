@@ -7,28 +7,28 @@ from contextlib import AsyncExitStack
 from typing import ClassVar, Self
 
 from raftfs.errors import RaftfsError
-from raftfs.http.dispatcher import App, RequestDispatcher, ResponseWriter
-from raftfs.http.fast_path import Lane
+from raftfs.http.dispatcher import HttpApp, RequestDispatcher, ResponseWriter
+from raftfs.http.fast_path import FastPath
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.http.server import HttpServer
-from raftfs.net.tls import Credentials, watching
+from raftfs.net.tls import Credentials, watch_certificate_files
 
 
-class _Dispatcher(RequestDispatcher):
+class _GatewayDispatcher(RequestDispatcher):
     """A dispatcher that leaves routing and error responses to the gateway. ``route`` is the label in the metrics."""
 
-    def __init__(self, gateway: App, route: str) -> None:
+    def __init__(self, gateway: HttpApp, route: str) -> None:
         super().__init__(gateway)
         self._route = route
 
     async def _respond(
-        self, request: Request, wire: ResponseWriter, refusal: RaftfsError | None
+        self, request: Request, writer: ResponseWriter, rejection: RaftfsError | None
     ) -> tuple[Response, bytes | None]:
         request.route = self._route
         return await (self._app.respond(request) if request.resume is None else request.resume()), None
 
-    def resolve_plain(self, request: Request) -> bool:
+    def resolve_for_fast_path(self, request: Request) -> bool:
         request.route = self._route
         return True
 
@@ -45,7 +45,7 @@ class GatewayServer(ABC):
     route: ClassVar[str]
     """The route label of the gateway's requests in the metrics."""
 
-    lane: Lane | None = None
+    fast_path: FastPath | None = None
     """If set by ``create_app``, it is offered every request first and decides which ones are eligible."""
 
     def __init__(self, listen: str, tls: Credentials | None) -> None:
@@ -55,17 +55,17 @@ class GatewayServer(ABC):
         self.url = ""
 
     @abstractmethod
-    def open(self, stack: AsyncExitStack) -> App:
+    def create_app(self, stack: AsyncExitStack) -> HttpApp:
         """Create the gateway's application, and register its cleanup on ``stack``."""
 
     async def __aenter__(self) -> Self:
         """Start serving. Raises OSError if the address cannot be bound."""
         async with AsyncExitStack() as stack:
-            gateway = self.open(stack)
+            gateway = self.create_app(stack)
             if self._tls is not None:
-                await stack.enter_async_context(watching([self._tls]))
-            answering = _Dispatcher(gateway, self.route)
-            server = HttpServer(gateway, self._listen, tls=self._tls, answering=answering, lane=self.lane)
+                await stack.enter_async_context(watch_certificate_files([self._tls]))
+            dispatcher = _GatewayDispatcher(gateway, self.route)
+            server = HttpServer(gateway, self._listen, tls=self._tls, dispatcher=dispatcher, fast_path=self.fast_path)
             self.url = (await stack.enter_async_context(server)).url
             self._stack = stack.pop_all()
         return self

@@ -13,9 +13,9 @@ from typing import Any, Final, cast
 READ_METHODS: Final = frozenset({"GET", "HEAD", "PROPFIND"})
 """Methods that are cancelled when the client disconnects. Writes run to completion: a retry may look up the outcome."""
 
-_PREFIX: Final = b"HTTP/1."
+_RESPONSE_PREFIX: Final = b"HTTP/1."
 _FIRST_DELAY_S: Final = 0.05
-_BACKOFF: Final = 1.5
+_BACKOFF_FACTOR: Final = 1.5
 
 
 class _ProbingTransport:
@@ -23,33 +23,35 @@ class _ProbingTransport:
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport
-        self._sent = 0
+        self._sent_bytes = 0
         self._timer: asyncio.TimerHandle | None = None  # None once the response has started
-        self._schedule()
+        self._schedule_probe()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
 
-    def _schedule(self) -> None:
-        self._timer = asyncio.get_running_loop().call_later(_FIRST_DELAY_S * _BACKOFF**self._sent, self._probe)
+    def _schedule_probe(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(
+            _FIRST_DELAY_S * _BACKOFF_FACTOR**self._sent_bytes, self._probe
+        )
 
     def _probe(self) -> None:
-        if self._sent < len(_PREFIX) and not self._transport.is_closing():
-            self._transport.write(_PREFIX[self._sent : self._sent + 1])
-            self._sent += 1
-            self._schedule()
+        if self._sent_bytes < len(_RESPONSE_PREFIX) and not self._transport.is_closing():
+            self._transport.write(_RESPONSE_PREFIX[self._sent_bytes : self._sent_bytes + 1])
+            self._sent_bytes += 1
+            self._schedule_probe()
 
     def write(self, data: bytes) -> None:
         if self._timer is not None:
             self._timer.cancel()
-            self._timer, data = None, data[self._sent :]
+            self._timer, data = None, data[self._sent_bytes :]
         self._transport.write(data)
 
     def writelines(self, pieces: Iterable[bytes]) -> None:
         self.write(b"".join(pieces))
 
 
-def probing(transport: asyncio.Transport) -> asyncio.Transport:
+def wrap_with_probe(transport: asyncio.Transport) -> asyncio.Transport:
     """Wrap the transport of a half-closed connection, so that a disconnected client is soon reported as a lost
     connection. The next write must be the start of a response."""
     return cast(asyncio.Transport, _ProbingTransport(transport))

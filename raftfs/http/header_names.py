@@ -32,11 +32,11 @@ CERTIFICATE: Final = "Raftfs-Certificate"
 own certificate."""
 CLIENT: Final = "Raftfs-Client"
 """Set by a forwarder: the client's address, for the audit log. Trusted under the same condition as ``CERTIFICATE``."""
-FOLDER: Final = "Raftfs-Folder"
+PATH_PREFIX: Final = "Raftfs-Folder"
 """Set by a forwarder: the path prefix under which a reverse proxy exposes the API."""
 AUTH: Final = "Raftfs-Auth"
 """Set to ``required`` by a forwarder if the request came from a network, so the serving node must authenticate it."""
-REQUIRED: Final = "required"
+AUTH_REQUIRED: Final = "required"
 HOST: Final = "Raftfs-Host"
 """Set by a forwarder together with ``Raftfs-Auth``: a host name that the forwarder does not recognise as its own."""
 
@@ -48,7 +48,7 @@ TUS_HEADERS: Final = {"Tus-Resumable": TUS_VERSION, "Tus-Version": TUS_VERSION}
 
 UPLOAD_NAME: Final = re.compile(r"[A-Za-z0-9_-]{22,64}")  # at least 16 random bytes, in base64
 
-PAGE_PREFIX: Final = "/ui/"  # URL path of the dashboard's static files
+DASHBOARD_PREFIX: Final = "/ui/"  # URL path of the dashboard's static files
 
 DOWNLOAD_COOKIE: Final = "raftfs_download"
 """A cookie that carries a token for browser downloads, which cannot send an Authorization header. The dashboard scopes
@@ -67,10 +67,10 @@ END_TO_END: Final = frozenset({"if-match", "if-none-match", "idempotency-key", "
                                "x-http-method-override"})  # fmt: skip
 """Headers that affect a request's result. They are forwarded even if ``Connection`` lists them."""
 
-LISTS: Final = ("If-Match", "If-None-Match", "Accept")
+LIST_VALUED: Final = ("If-Match", "If-None-Match", "Accept")
 """Headers whose repeated lines are joined into one list (RFC 9110, 5.3)."""
 
-ONCE: Final = ("Idempotency-Key", "If-Range", "If-Modified-Since", "If-Unmodified-Since",
+SINGLE_VALUED: Final = ("Idempotency-Key", "If-Range", "If-Modified-Since", "If-Unmodified-Since",
                "Range", "Repr-Digest", "Content-Encoding", "Raftfs-Timeout", "Raftfs-Forwarded", "Authorization",
                "Raftfs-Certificate", "Raftfs-Append", "Raftfs-Offset", "Tus-Resumable", "Upload-Length",
                "Upload-Offset", "Upload-Metadata", "Upload-Checksum", "X-HTTP-Method-Override",
@@ -78,7 +78,7 @@ ONCE: Final = ("Idempotency-Key", "If-Range", "If-Modified-Since", "If-Unmodifie
 """Headers that must not be repeated, because ignoring one of the values could change the request's effect."""
 
 
-WRITES: Final = frozenset({"PUT", "POST", "PATCH", "DELETE"})
+WRITE_METHODS: Final = frozenset({"PUT", "POST", "PATCH", "DELETE"})
 
 
 def etag(revision: int) -> str:

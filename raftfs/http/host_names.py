@@ -16,38 +16,38 @@ from urllib.parse import urlsplit
 
 from raftfs.errors import Forbidden
 from raftfs.http.request import Request
-from raftfs.http.routes import Need
+from raftfs.http.routes import RequiredAccess
 
 
-class HostNames:
+class AllowedHosts:
     """The host names that a server accepts, in addition to IP addresses and names without a dot. ``given`` contains
     URLs, ``host:port`` or names. ``setting`` names the setting that adds a host name, for error messages."""
 
     def __init__(self, given: Iterable[str | None], setting: str) -> None:
-        self._known = {_ascii(_name(_host_and_port(each))) for each in given if each}
+        self._known = {_to_idna(_normalize_host(_host_and_port(each))) for each in given if each}
         self._setting = setting
 
     async def accepts(self, request: Request) -> bool:
         """Return True if the request's host is allowed, or if its route is public, such as a health check."""
-        if request.need is Need.NOTHING and request.route != "page":
+        if request.required_access is RequiredAccess.NOTHING and request.route != "page":
             return True
-        return await self.accepts_name(request.headers.get("Host", ""))
+        return await self.accepts_host(request.headers.get("Host", ""))
 
-    async def accepts_name(self, host: str) -> bool:
+    async def accepts_host(self, host: str) -> bool:
         """Return True if the value of a ``Host`` header names this server. May query the DNS."""
-        return self.knows(host) or _name(host) in await asyncio.to_thread(_machine_names)
+        return self.accepts_without_dns(host) or _normalize_host(host) in await asyncio.to_thread(_machine_names)
 
-    def knows(self, host: str) -> bool:
-        name = _name(host)
+    def accepts_without_dns(self, host: str) -> bool:
+        name = _normalize_host(host)
         return _is_never_public(name) or name in self._known
 
-    def refusal(self, host: str) -> Forbidden:
-        return unknown_host(host, self._setting)
+    def rejection(self, host: str) -> Forbidden:
+        return unknown_host_error(host, self._setting)
 
 
-def unknown_host(host: str, setting: str) -> Forbidden:
+def unknown_host_error(host: str, setting: str) -> Forbidden:
     return Forbidden(
-        f"{_name(host)[:200]!r} is not an allowed host name for this server. Without access control, unknown host "
+        f"{_normalize_host(host)[:200]!r} is not an allowed host name for this server. Without access control, unknown host "
         f"names are rejected to prevent DNS rebinding attacks. If the name is correct, add it to {setting}",
         outcome="not_applied",
     )
@@ -58,14 +58,14 @@ def _host_and_port(given: str) -> str:
 
 
 @lru_cache(256)
-def _name(place: str) -> str:
+def _normalize_host(host: str) -> str:
     """Return a host name in lower case, without its port and trailing dot."""
-    place = place.strip().lower()
-    name = place.partition("]")[0] + "]" if place.startswith("[") else place.partition(":")[0]
+    host = host.strip().lower()
+    name = host.partition("]")[0] + "]" if host.startswith("[") else host.partition(":")[0]
     return name.removesuffix(".")
 
 
-def _ascii(name: str) -> str:
+def _to_idna(name: str) -> str:
     """Return a host name in the ASCII form that browsers send."""
     with suppress(UnicodeError):
         return name.encode("idna").decode()
@@ -83,4 +83,4 @@ def _is_never_public(name: str) -> bool:
 def _machine_names() -> frozenset[str]:
     """Return this machine's host names, including its multicast DNS name. May query the DNS."""
     name = socket.gethostname()
-    return frozenset(map(_name, (name, f"{name.partition('.')[0]}.local", socket.getfqdn(name))))
+    return frozenset(map(_normalize_host, (name, f"{name.partition('.')[0]}.local", socket.getfqdn(name))))

@@ -6,7 +6,7 @@ from __future__ import annotations
 from multidict import CIMultiDictProxy
 
 
-class SentHeaders(CIMultiDictProxy[str]):
+class InternedHeaders(CIMultiDictProxy[str]):
     """Immutable headers that hash by identity, so that ``functools.lru_cache`` can cache results derived from them."""
 
     __hash__ = object.__hash__

@@ -12,29 +12,29 @@ import aiohttp
 
 from raftfs.errors import ConfigError
 
-OLDEST: Final = {"aiohttp": "3.13.4", "pydantic": "2.9"}
+MINIMUM_VERSIONS: Final = {"aiohttp": "3.13.4", "pydantic": "2.9"}
 """The oldest libraries that a server supports. Older aiohttp versions accept any number of headers; see pyproject.toml
 for what older pydantic versions lack."""
 
 
-def check_versions() -> None:
+def check_library_versions() -> None:
     """Raise ConfigError if a library is too old."""
-    for name, version in (("aiohttp", aiohttp.__version__), ("pydantic", _pydantic())):
-        if numbers(version) < numbers(OLDEST[name]):
+    for name, version in (("aiohttp", aiohttp.__version__), ("pydantic", _pydantic_version())):
+        if parse_version(version) < parse_version(MINIMUM_VERSIONS[name]):
             raise ConfigError(
-                f"{name} {version} is installed, and a server needs {OLDEST[name]} or newer; "
-                f"run: pip install '{name}>={OLDEST[name]}'"
+                f"{name} {version} is installed, and a server needs {MINIMUM_VERSIONS[name]} or newer; "
+                f"run: pip install '{name}>={MINIMUM_VERSIONS[name]}'"
             )
 
 
-def _pydantic() -> str:
+def _pydantic_version() -> str:
     """Return pydantic's version without importing it, which would add 0.1 s to a server's startup."""
     spec = find_spec("pydantic")
     assert spec is not None, "raftfs depends on it"
     assert spec.origin is not None, "it is a package with files"
     found = re.search(r"^VERSION = ['\"](.+)['\"]", Path(spec.origin).with_name("version.py").read_text(), re.MULTILINE)
-    return OLDEST["pydantic"] if found is None else found[1]
+    return MINIMUM_VERSIONS["pydantic"] if found is None else found[1]
 
 
-def numbers(version: str) -> list[int]:
+def parse_version(version: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", version)[:3]]

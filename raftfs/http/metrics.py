@@ -14,30 +14,30 @@ from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamil
 from prometheus_client.registry import Collector
 
 from raftfs.http.response import Response
-from raftfs.http.traffic import Traffic
+from raftfs.http.traffic import TrafficCounters
 from raftfs.net.tls import Credentials
 
 _BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 120.0)
-_BOUNDS = (*map(str, _BUCKETS_S), "+Inf")
-_VERSIONS = ("0.0.4", "1.0.0")  # the first is the default
+_BUCKET_LABELS = (*map(str, _BUCKETS_S), "+Inf")
+_TEXT_FORMAT_VERSIONS = ("0.0.4", "1.0.0")  # the first is the default
 _METHODS = frozenset({"GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"})
 
 
-class _Requests:
+class _LatencyHistogram:
     """The latencies of the requests with one combination of route, method and status."""
 
-    __slots__ = ("counts", "seconds")
+    __slots__ = ("counts", "total_s")
 
     def __init__(self) -> None:
         self.counts = [0] * (len(_BUCKETS_S) + 1)  # per bucket; the last one is +Inf
-        self.seconds = 0.0
+        self.total_s = 0.0
 
 
 class HttpMetrics(Collector):
     """The request metrics of one HTTP server. Other collectors can be added to ``registry``. ``traffic`` also counts
     the requests that a node serves itself; it is None on a frontend."""
 
-    def __init__(self, traffic: Traffic | None = None) -> None:
+    def __init__(self, traffic: TrafficCounters | None = None) -> None:
         self.traffic = traffic
         self.registry = CollectorRegistry()
         self.in_flight = 0
@@ -49,19 +49,21 @@ class HttpMetrics(Collector):
         self.certificates: Sequence[Credentials] = ()
         self.registry.register(self)
         # Use ordinary numbers, because prometheus_client's counters take a lock for each update.
-        self._requests: dict[tuple[str, str, int], _Requests] = {}  # by route, method and status
-        self._bytes: dict[str, list[int]] = {}  # route → [bytes received, bytes sent]
+        self._latencies: dict[tuple[str, str, int], _LatencyHistogram] = {}  # by route, method and status
+        self._body_bytes: dict[str, list[int]] = {}  # route → [bytes received, bytes sent]
 
     def observe(self, route: str, method: str, status: int, seconds: float, bytes_in: int, bytes_out: int) -> None:
         """Record one request. Unknown methods are labelled OTHER, so that malformed requests create no new series."""
-        found = self._requests.get((route, method, status))
-        if found is None:
-            found = self._requests.setdefault((route, method if method in _METHODS else "OTHER", status), _Requests())
-        found.counts[bisect_left(_BUCKETS_S, seconds)] += 1
-        found.seconds += seconds
-        sizes = self._bytes.get(route)
+        histogram = self._latencies.get((route, method, status))
+        if histogram is None:
+            histogram = self._latencies.setdefault(
+                (route, method if method in _METHODS else "OTHER", status), _LatencyHistogram()
+            )
+        histogram.counts[bisect_left(_BUCKETS_S, seconds)] += 1
+        histogram.total_s += seconds
+        sizes = self._body_bytes.get(route)
         if sizes is None:
-            sizes = self._bytes[route] = [0, 0]
+            sizes = self._body_bytes[route] = [0, 0]
         sizes[0] += bytes_in
         sizes[1] += bytes_out
 
@@ -75,9 +77,9 @@ class HttpMetrics(Collector):
             "requests",
             labels=["route", "method", "status"],
         )
-        for (route, method, status), one in list(self._requests.items()):
-            buckets = zip(_BOUNDS, accumulate(one.counts), strict=True)
-            seconds.add_metric([route, method, str(status)], list(buckets), one.seconds)
+        for (route, method, status), histogram in list(self._latencies.items()):
+            buckets = zip(_BUCKET_LABELS, accumulate(histogram.counts), strict=True)
+            seconds.add_metric([route, method, str(status)], list(buckets), histogram.total_s)
         received = CounterMetricFamily(
             "raftfs_http_request_bytes", "Bytes received in request bodies", labels=["route"]
         )
@@ -86,7 +88,7 @@ class HttpMetrics(Collector):
             "Bytes sent in responses (for short responses, only the body is counted)",
             labels=["route"],
         )
-        for route, sizes in list(self._bytes.items()):
+        for route, sizes in list(self._body_bytes.items()):
             received.add_metric([route], sizes[0])
             sent.add_metric([route], sizes[1])
         return [seconds, received, sent]
@@ -105,20 +107,20 @@ class HttpMetrics(Collector):
         for each in self.certificates:
             if each.expires_ms is not None:
                 expiry.add_metric([each.name], each.expires_ms / 1000)
-            failures.add_metric([each.name], each.failures)
+            failures.add_metric([each.name], each.reload_failures)
         return [expiry, failures]
 
-    def response(self, accept: str = "") -> Response:
+    def scrape_response(self, accept: str = "") -> Response:
         """Return all metrics in the Prometheus text format, in the version that the Accept header requests."""
-        content_type = f"text/plain; version={_version(accept)}; charset=utf-8"
+        content_type = f"text/plain; version={_negotiate_text_version(accept)}; charset=utf-8"
         return Response(generate_latest(self.registry), headers={"Content-Type": content_type})
 
 
-def _version(accept: str) -> str:
+def _negotiate_text_version(accept: str) -> str:
     """Return the text format version to declare. The output is the same, but a scraper may insist on a version."""
-    for wanted in accept.lower().split(","):
-        kind, *parameters = (part.strip() for part in wanted.split(";"))
-        for version in _VERSIONS:
+    for media_range in accept.lower().split(","):
+        kind, *parameters = (part.strip() for part in media_range.split(";"))
+        for version in _TEXT_FORMAT_VERSIONS:
             if kind == "text/plain" and f"version={version}" in parameters:
                 return version
-    return _VERSIONS[0]
+    return _TEXT_FORMAT_VERSIONS[0]

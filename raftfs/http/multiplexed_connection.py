@@ -6,8 +6,8 @@ frame, so such a request must be retried over HTTP.
 
 ``PROTOCOLS`` lists the protocol versions, newest first. Version 2 added raw HTTP responses, for ``fast_path``.
 
-A ``CANCEL`` request cancels the read with the same number. Older nodes reject that method, and the sender ignores their
-response. Losing the connection cancels all of its reads.
+A ``CANCEL_METHOD`` request cancels the read with the same number. Older nodes reject that method, and the sender
+ignores their response. Losing the connection cancels all of its reads.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ import msgspec
 from multidict import CIMultiDict
 
 from raftfs.http.half_closed import READ_METHODS
-from raftfs.http.interned_headers import SentHeaders
+from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.limits import FRAMED_REQUEST_BYTES_MAX, FRAMED_REQUESTS_MAX, IDEMPOTENCY_KEY_BYTES_MAX
@@ -31,16 +31,16 @@ from raftfs.net.frames import Connection
 
 if TYPE_CHECKING:
     from raftfs.http import connection
-    from raftfs.http.fast_path import Call
+    from raftfs.http.fast_path import FastPathCall
 
 log = logging.getLogger(__name__)
 
-TARGET: Final = "/v1/frames"
+UPGRADE_TARGET: Final = "/v1/frames"
 PROTOCOLS: Final = ("raftfs-frames-2", "raftfs-frames")
-CANCEL: Final = "CANCEL"
+CANCEL_METHOD: Final = "CANCEL"
 
 
-def switched(protocol: str) -> bytes:
+def upgrade_response(protocol: str) -> bytes:
     return f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: {protocol}\r\n\r\n".encode()
 
 
@@ -54,11 +54,11 @@ class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
     target: str
     headers: msgspec.Raw
     body: bytes = b""
-    takes_whole: bool = False
+    accepts_raw: bool = False
     key: Annotated[str, msgspec.Meta(max_length=IDEMPOTENCY_KEY_BYTES_MAX, pattern="^[!-~]*$")] = ""
 
 
-class FramedAnswer(msgspec.Struct, array_like=True, frozen=True):
+class FramedResponse(msgspec.Struct, array_like=True, frozen=True):
     """The response to a ``FramedRequest``. Status 0 means that the response is streamed, so the request must be retried
     over HTTP. ``is_raw``: ``body`` is a serialized HTTP response, including its head."""
 
@@ -66,14 +66,14 @@ class FramedAnswer(msgspec.Struct, array_like=True, frozen=True):
     status: int
     headers: list[tuple[str, str]] = []
     body: bytes = b""
-    whole: bool = False
+    is_raw: bool = False
 
 
-_STRAY: Final = re.compile(r"[\r\n\0]")
-_decode: Final = msgspec.msgpack.Decoder(FramedRequest).decode
+_FORBIDDEN_IN_HEADER: Final = re.compile(r"[\r\n\0]")
+_decode_request: Final = msgspec.msgpack.Decoder(FramedRequest).decode
 _encode: Final = msgspec.msgpack.Encoder().encode
-_decode_lines: Final = msgspec.msgpack.Decoder(list[tuple[str, str]]).decode
-_HEADERS_KEPT: Final = 256
+_decode_header_pairs: Final = msgspec.msgpack.Decoder(list[tuple[str, str]]).decode
+_HEADER_CACHE_SIZE: Final = 256
 
 
 def encode_headers(lines: list[tuple[str, str]]) -> msgspec.Raw:
@@ -81,86 +81,88 @@ def encode_headers(lines: list[tuple[str, str]]) -> msgspec.Raw:
     return msgspec.Raw(_encode(lines))
 
 
-@lru_cache(_HEADERS_KEPT)
-def _read_headers(data: bytes) -> SentHeaders:
+@lru_cache(_HEADER_CACHE_SIZE)
+def _decode_headers(data: bytes) -> InternedHeaders:
     """Decode the headers of a ``FramedRequest``. Raises ValueError or one of UNDECODABLE."""
-    lines = _decode_lines(data)
-    if any(_STRAY.search(text) for line in lines for text in line):
+    lines = _decode_header_pairs(data)
+    if any(_FORBIDDEN_IN_HEADER.search(text) for line in lines for text in line):
         raise ValueError("a header contains characters that are not allowed in HTTP")
-    return SentHeaders(CIMultiDict(lines))
+    return InternedHeaders(CIMultiDict(lines))
 
 
-class FramedRequests:
+class MultiplexedHandler:
     """Serves the requests on one multiplexed connection. ``owner`` is the HTTP connection that was upgraded."""
 
-    def __init__(self, owner: connection.Connection) -> None:
+    def __init__(self, owner: connection.HttpConnection) -> None:
         self._owner = owner
         self._tasks: set[asyncio.Task[None]] = set()
         self._reads: dict[int, asyncio.Task[None]] = {}  # cancellable tasks, by request number
-        self.calls: dict[int, Call] = {}  # fast-path requests, by request number
-        self.connection = Connection(frame_bytes_max=FRAMED_REQUEST_BYTES_MAX, on_frame=self._frame, on_lost=self._lost)
+        self.calls: dict[int, FastPathCall] = {}  # fast-path requests, by request number
+        self.connection = Connection(
+            frame_bytes_max=FRAMED_REQUEST_BYTES_MAX, on_frame=self._on_frame, on_lost=self._on_connection_lost
+        )
 
     @property
-    def waits(self) -> bool:
+    def is_idle(self) -> bool:
         return not (self._tasks or self.calls)
 
-    async def finish(self, grace_s: float) -> None:
+    async def shutdown(self, grace_s: float) -> None:
         """Stop accepting requests, wait up to ``grace_s`` for those in progress, and close the connection."""
         self.connection.pause_reading()
         for call in list(self.calls.values()):
-            call.leave()
+            call.fall_back()
         if self._tasks:
             _, late = await asyncio.wait(self._tasks, timeout=grace_s)
             for task in late:
                 task.cancel()
         self.connection.close()
 
-    def _lost(self, _: Connection) -> None:
+    def _on_connection_lost(self, _: Connection) -> None:
         for number in list(self._reads):
-            self._cancel(number)
+            self._cancel_read(number)
         self._owner.connection_lost(None)
 
-    def _cancel(self, number: int) -> None:
+    def _cancel_read(self, number: int) -> None:
         if (task := self._reads.pop(number, None)) is not None:
             task.get_loop().call_soon(task.cancel)  # after its first step, so that its cleanup runs
 
-    def _frame(self, _: Connection, raw: memoryview) -> None:
+    def _on_frame(self, _: Connection, raw: memoryview) -> None:
         try:
-            request = _decode(raw)
-            headers = _read_headers(bytes(request.headers))
+            framed = _decode_request(raw)
+            headers = _decode_headers(bytes(framed.headers))
         except UNDECODABLE as error:
             log.warning("closed a connection from another raftfs server after a malformed request: %s", error)
             self.connection.abort()
             return
-        if request.method == CANCEL:
-            self._cancel(request.number)
+        if framed.method == CANCEL_METHOD:
+            self._cancel_read(framed.number)
             return
-        found = self._owner.framed_request(request, headers)
-        found.spare_key = request.key or None
-        wire = _Wire(self, request.number)
-        in_hand = len(self.calls) + len(self._tasks)
-        if request.takes_whole and self.connection.is_writable and in_hand < FRAMED_REQUESTS_MAX:
-            call = self._owner.host.enter_lane(found, wire)
+        request = self._owner.request_from_frame(framed, headers)
+        request.spare_key = framed.key or None
+        writer = _FrameWriter(self, framed.number)
+        in_flight = len(self.calls) + len(self._tasks)
+        if framed.accepts_raw and self.connection.is_writable and in_flight < FRAMED_REQUESTS_MAX:
+            call = self._owner.server.try_fast_path(request, writer)
             if call is not None:
-                self.calls[request.number] = call
+                self.calls[framed.number] = call
                 return
-        self.answer(found, wire)
+        self.start_slow_path(request, writer)
 
-    def answer(self, request: Request, wire: _Wire) -> None:
-        task = asyncio.get_running_loop().create_task(self._answer(request, wire))
+    def start_slow_path(self, request: Request, writer: _FrameWriter) -> None:
+        task = asyncio.get_running_loop().create_task(self._run_request(request, writer))
         self._tasks.add(task)
         if request.method in READ_METHODS:
-            self._reads[wire.number] = task
+            self._reads[writer.number] = task
         if len(self._tasks) >= FRAMED_REQUESTS_MAX:
             self.connection.pause_reading()
 
-    async def _answer(self, request: Request, wire: _Wire) -> None:
+    async def _run_request(self, request: Request, writer: _FrameWriter) -> None:
         try:
-            await self._owner.host.answering.answer(request, wire)
+            await self._owner.server.dispatcher.dispatch(request, writer)
         except ConnectionError:
             self.connection.abort()
         finally:
-            self._reads.pop(wire.number, None)
+            self._reads.pop(writer.number, None)
             if len(self._tasks) >= FRAMED_REQUESTS_MAX:
                 self.connection.resume_reading()
             task = asyncio.current_task()
@@ -168,29 +170,29 @@ class FramedRequests:
             self._tasks.discard(task)
 
 
-class _Wire:
+class _FrameWriter:
     """Sends the response to one multiplexed request as a frame."""
 
-    streams = False
+    can_stream = False
 
-    def __init__(self, owner: FramedRequests, number: int) -> None:
+    def __init__(self, owner: MultiplexedHandler, number: int) -> None:
         self._owner, self._connection, self.number = owner, owner.connection, number
 
-    def write_answer(self, status: int, data: bytes) -> None:
+    def write_response(self, status: int, data: bytes) -> None:
         self._owner.calls.pop(self.number, None)
-        self._connection.send(_encode(FramedAnswer(self.number, status, [], data, True)))
+        self._connection.send(_encode(FramedResponse(self.number, status, [], data, True)))
 
-    def answer_generally(self, request: Request) -> None:
+    def run_on_slow_path(self, request: Request) -> None:
         self._owner.calls.pop(self.number, None)
-        self._owner.answer(request, self)
+        self._owner.start_slow_path(request, self)
 
     async def send(self, response: Response, first: bytes) -> int:
         if self._connection.closed:
             raise ConnectionResetError("the other server disconnected")
         headers = [(str(name), value) for name, value in response.headers.items()]  # names may be str subclasses
-        answer = FramedAnswer(self.number, response.status, headers, first)
-        self._connection.send(_encode(answer))
-        await self._connection.writable()
+        framed = FramedResponse(self.number, response.status, headers, first)
+        self._connection.send(_encode(framed))
+        await self._connection.wait_writable()
         return len(first)
 
     def abort(self) -> None:

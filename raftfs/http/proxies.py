@@ -13,7 +13,7 @@ from typing import Final
 from multidict import CIMultiDict, CIMultiDictProxy
 from yarl import URL
 
-_PARAMETER: Final = re.compile(
+_FORWARDED_PARAMETER: Final = re.compile(
     r"""\s*([\w!#$%&'*+.^`|~-]+)=(?:"((?:[^"\\]|\\.)*)"|([^\s"(),/;<=>?@\[\\\]{}]+))\s*([,;]|$)"""
 )
 """One parameter of the ``Forwarded`` header (RFC 7239, 4) and its separator. A comma ends one proxy's parameters."""
@@ -22,44 +22,44 @@ _Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 Headers = CIMultiDict[str] | CIMultiDictProxy[str]
 
 
-class Proxies:
+class ReverseProxies:
     """The reverse proxies in front of one server. ``trusted`` lists their addresses and networks. ``path_prefix`` is
     the path of the public URL without a trailing slash, and may be empty."""
 
     def __init__(self, public_url: str | None = None, trusted: Iterable[str] = ()) -> None:
-        self.folder, self._origin = "", ""
+        self.path_prefix, self._origin = "", ""
         if public_url is not None:
             url = URL(public_url)
-            self.folder, self._origin = url.raw_path.rstrip("/"), str(url.origin())
+            self.path_prefix, self._origin = url.raw_path.rstrip("/"), str(url.origin())
         self._trusted = [ipaddress.ip_network(each) for each in trusted]
 
     def is_trusted(self, address: str) -> bool:
-        return bool(self._trusted) and self._trusts(_address(address))
+        return bool(self._trusted) and self._is_trusted_ip(_parse_ip(address))
 
     def client_address(self, address: str, headers: Headers) -> str:
         """Return the client's address as seen by the outermost trusted proxy. Each proxy appends its sender."""
         if self.is_trusted(address):
             for text in reversed(_sender_addresses(headers)):
-                sender = _address(text)
+                sender = _parse_ip(text)
                 if sender is None:
                     break
                 address = str(sender)
-                if not self._trusts(sender):
+                if not self._is_trusted_ip(sender):
                     break
         return address
 
-    def is_own(self, origin: str, address: str, headers: Headers) -> bool:
+    def is_own_origin(self, origin: str, address: str, headers: Headers) -> bool:
         """Return True if ``origin`` is this server's own origin. ``address`` is the request's direct sender."""
         if origin == self._origin:
             return True
         host = origin.partition("://")[2]
-        return host == headers.get("Host") or (self.is_trusted(address) and host == _host(headers))
+        return host == headers.get("Host") or (self.is_trusted(address) and host == _forwarded_host(headers))
 
-    def _trusts(self, address: _Address | None) -> bool:
+    def _is_trusted_ip(self, address: _Address | None) -> bool:
         return address is not None and any(address in network for network in self._trusted)
 
 
-NO_PROXIES: Final = Proxies()
+NO_PROXIES: Final = ReverseProxies()
 
 
 def _sender_addresses(headers: Headers) -> list[str]:
@@ -67,35 +67,35 @@ def _sender_addresses(headers: Headers) -> list[str]:
     which most proxies pass through from the client unchanged."""
     if lines := headers.getall("X-Forwarded-For", ()):
         return ",".join(lines).split(",")
-    return [said.get("for", "") for said in _forwarded(headers)]
+    return [hop.get("for", "") for hop in _parse_forwarded(headers)]
 
 
-def _host(headers: Headers) -> str | None:
+def _forwarded_host(headers: Headers) -> str | None:
     """Return the host that the client requested, as reported by the proxies."""
     if (text := headers.get("X-Forwarded-Host")) is not None:
         return text.partition(",")[0].strip()
-    return next((said["host"] for said in _forwarded(headers) if "host" in said), None)
+    return next((hop["host"] for hop in _parse_forwarded(headers) if "host" in hop), None)
 
 
-def _forwarded(headers: Headers) -> list[dict[str, str]]:
+def _parse_forwarded(headers: Headers) -> list[dict[str, str]]:
     """Return each proxy's parameters in the ``Forwarded`` header. After a malformed one, skip to the next comma."""
     text, at = ",".join(headers.getall("Forwarded", ())), 0
-    found: list[dict[str, str]] = [{}]
+    hops: list[dict[str, str]] = [{}]
     while at < len(text):
-        parameter = _PARAMETER.match(text, at)
+        parameter = _FORWARDED_PARAMETER.match(text, at)
         if parameter is None:
-            found.append({})
+            hops.append({})
             at = text.find(",", at) + 1 or len(text)
             continue
-        name, quoted, plain, after = parameter.groups()
-        found[-1][name.lower()] = plain if quoted is None else re.sub(r"\\(.)", r"\1", quoted)
+        name, quoted, token, after = parameter.groups()
+        hops[-1][name.lower()] = token if quoted is None else re.sub(r"\\(.)", r"\1", quoted)
         if after == ",":
-            found.append({})
+            hops.append({})
         at = parameter.end()
-    return found
+    return hops
 
 
-def _address(text: str) -> _Address | None:
+def _parse_ip(text: str) -> _Address | None:
     """Parse an IP address with an optional port, such as ``[2001:db8::1]:4711``. Return None if it is malformed."""
     text = text.strip()
     if text.startswith("["):

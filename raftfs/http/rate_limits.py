@@ -10,7 +10,7 @@ from raftfs.errors import TooManyRequests
 from raftfs.limits import ADDRESSES_COUNTED_MAX
 from raftfs.wording import plural
 
-_SPARE_S = 1e-9  # for rounding errors
+_TOLERANCE_S = 1e-9  # for rounding errors
 
 
 class RateLimiter:
@@ -18,8 +18,8 @@ class RateLimiter:
     rate. At most ``known_max`` callers are tracked; the least recently seen one is evicted first."""
 
     def __init__(self, known_max: int) -> None:
-        self._known_max = known_max
-        self._full_s: dict[Hashable, float] = {}
+        self._callers_max = known_max
+        self._paid_off_s: dict[Hashable, float] = {}
         """Maps each caller to the time at which its past requests are paid off, in least-recently-seen order. A request
         is rejected if it would move that time more than a second into the future."""
 
@@ -28,17 +28,17 @@ class RateLimiter:
         ``caller`` exceeds ``per_s`` requests per second; 0 means unlimited."""
         if not per_s:
             return
-        before_s = max(self._full_s.pop(caller, now_s), now_s)
-        full_s = before_s + 1 / per_s
-        refused = full_s > now_s + 1 + _SPARE_S
-        while len(self._full_s) >= self._known_max:
-            del self._full_s[next(iter(self._full_s))]
-        self._full_s[caller] = before_s if refused else full_s
-        if refused:
+        before_s = max(self._paid_off_s.pop(caller, now_s), now_s)
+        paid_off_s = before_s + 1 / per_s
+        rejected = paid_off_s > now_s + 1 + _TOLERANCE_S
+        while len(self._paid_off_s) >= self._callers_max:
+            del self._paid_off_s[next(iter(self._paid_off_s))]
+        self._paid_off_s[caller] = before_s if rejected else paid_off_s
+        if rejected:
             raise TooManyRequests(
                 f"rate limit exceeded: {name} is limited to {plural(per_s, 'request')} per second",
                 outcome="not_applied",
-                retry_after_s=full_s - now_s - 1,
+                retry_after_s=paid_off_s - now_s - 1,
             )
 
 
@@ -46,21 +46,21 @@ class AddressRateLimiter:
     """Limits each IP address to ``requests_per_s``, regardless of tokens; 0 means unlimited."""
 
     def __init__(self, requests_per_s: int) -> None:
-        self._requests_per_s, self._rates = requests_per_s, RateLimiter(ADDRESSES_COUNTED_MAX)
+        self._requests_per_s, self._limiter = requests_per_s, RateLimiter(ADDRESSES_COUNTED_MAX)
 
     def count(self, address: str) -> None:
         """Count a request from ``address``. Raises TooManyRequests."""
         if self._requests_per_s:
             now_s = asyncio.get_running_loop().time()
-            self._rates.take(_network(address), address, self._requests_per_s, now_s)
+            self._limiter.take(_rate_limit_key(address), address, self._requests_per_s, now_s)
 
 
-def _network(address: str) -> str:
+def _rate_limit_key(address: str) -> str:
     """Return the address itself for IPv4, and its /64 network for IPv6, because one owner controls the whole /64."""
     if ":" not in address:
         return address
     try:
-        found = ipaddress.IPv6Address(address)
+        parsed = ipaddress.IPv6Address(address)
     except ValueError:
         return address
-    return str(found.ipv4_mapped or ipaddress.IPv6Network((found.packed[:8] + bytes(8), 64)))
+    return str(parsed.ipv4_mapped or ipaddress.IPv6Network((parsed.packed[:8] + bytes(8), 64)))

@@ -21,19 +21,19 @@ from raftfs.http import header_names
 from raftfs.net.file_parts import LocalPart, SocketPart
 from raftfs.net.headers import TRANSFERRING
 
-PROBLEM_TYPE: Final = "application/problem+json"
+PROBLEM_CONTENT_TYPE: Final = "application/problem+json"
 http_date: Final = lru_cache(1024)(partial(formatdate, usegmt=True))
 """Format seconds since the epoch as an HTTP date."""
 
 
-def _fields(value: object) -> dict[str, Any]:
+def _encode_namespace(value: object) -> dict[str, Any]:
     """Convert a SimpleNamespace to a dict, because msgspec cannot encode it directly."""
     if isinstance(value, SimpleNamespace):
         return vars(value)
     raise NotImplementedError(f"{type(value).__name__} cannot be encoded as JSON")
 
 
-_encode: Final = msgspec.json.Encoder(enc_hook=_fields).encode
+_encode_json: Final = msgspec.json.Encoder(enc_hook=_encode_namespace).encode
 
 
 class Response:
@@ -44,13 +44,13 @@ class Response:
     it always closes ``body``. A piece may be part of a file or, if the peer ``supports_zero_copy``, of another socket.
     """
 
-    __slots__ = ("body", "ends", "headers", "status")
+    __slots__ = ("body", "closes_connection", "headers", "status")
 
     def __init__(
         self, body: bytes | AsyncGenerator[bytes | LocalPart | SocketPart, None] = b"", *, status: int = 200,
         headers: Mapping[str, str] | None = None, content_type: str | None = None,
     ) -> None:  # fmt: skip
-        self.status, self.body, self.ends = status, body, False
+        self.status, self.body, self.closes_connection = status, body, False
         self.headers: CIMultiDict[str] = CIMultiDict(headers or ())
         if content_type is not None:
             self.headers["Content-Type"] = content_type
@@ -59,7 +59,7 @@ class Response:
 def json_response(value: Any, *, status: int = 200, headers: dict[str, str] | None = None) -> Response:
     """Return a JSON response that caches must not store. Accepts SimpleNamespace and anything that msgspec encodes."""
     headers = {"Cache-Control": "no-store", **(headers or {})}
-    return Response(_encode(value), status=status, headers=headers, content_type="application/json")
+    return Response(_encode_json(value), status=status, headers=headers, content_type="application/json")
 
 
 def problem_response(
@@ -86,7 +86,7 @@ def problem_response(
         all_headers["Retry-After"] = str(max(1, math.ceil(error.retry_after_s or 1)))
         if error.retry_after_s is not None:
             all_headers[header_names.RETRY_AFTER_MS] = str(round(error.retry_after_s * 1000))
-    return Response(_encode(problem), status=status, headers=all_headers, content_type=PROBLEM_TYPE)
+    return Response(_encode_json(problem), status=status, headers=all_headers, content_type=PROBLEM_CONTENT_TYPE)
 
 
 def health_response(checks: Sequence[tuple[str, bool, str]], *, verbose: bool, transferring: bool = False) -> Response:

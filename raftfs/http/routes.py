@@ -9,10 +9,10 @@ from enum import Enum
 from typing import Final, NamedTuple
 
 from raftfs.errors import NoSuchRoute
-from raftfs.http.header_names import PAGE_PREFIX, UPLOAD_NAME
+from raftfs.http.header_names import DASHBOARD_PREFIX, UPLOAD_NAME
 
 
-class Need(Enum):
+class RequiredAccess(Enum):
     """The access that a caller needs for one method of a route, if authentication is enabled."""
 
     NOTHING = "no authentication"
@@ -29,103 +29,127 @@ class Route(NamedTuple):
     ``endless`` response streams until either side ends it, and sends data at least every WATCH_HEARTBEAT_S."""
 
     path: str
-    methods: Mapping[str, Need]
+    methods: Mapping[str, RequiredAccess]
     pattern: str = ""
     endless: bool = False
 
 
-_READ: Final = {"GET": Need.PATHS, "HEAD": Need.PATHS}
-_PUBLIC: Final = {"GET": Need.NOTHING, "HEAD": Need.NOTHING}
-_STATUS: Final = {"GET": Need.NAME, "HEAD": Need.NAME}
-_SHARED: Final = {"GET": Need.RIGHTS, "HEAD": Need.RIGHTS}
-_CHANGE: Final = {"POST": Need.PATHS}
+_READ_PATHS: Final = {"GET": RequiredAccess.PATHS, "HEAD": RequiredAccess.PATHS}
+_READ_PUBLIC: Final = {"GET": RequiredAccess.NOTHING, "HEAD": RequiredAccess.NOTHING}
+_READ_AUTHENTICATED: Final = {"GET": RequiredAccess.NAME, "HEAD": RequiredAccess.NAME}
+_READ_ANY_GRANT: Final = {"GET": RequiredAccess.RIGHTS, "HEAD": RequiredAccess.RIGHTS}
+_POST_PATHS: Final = {"POST": RequiredAccess.PATHS}
 
 ROUTES: Final = {
-    "files": Route("/v1/files/{path}", {**_READ, "PUT": Need.PATHS, "PATCH": Need.PATHS, "DELETE": Need.PATHS}),
-    "dirs": Route("/v1/dirs/{path}", {**_READ, "PUT": Need.PATHS, "DELETE": Need.PATHS}, "/v1/dirs(/.*|)"),
-    "thumbnails": Route("/v1/thumbnails/{path}", _READ),
-    "archive": Route("/v1/archive/{path}", _READ, "/v1/archive(/.*|)"),
-    "export": Route("/v1/export", _READ),
-    "export/written": Route("/v1/export/written", _READ),
+    "files": Route(
+        "/v1/files/{path}",
+        {**_READ_PATHS, "PUT": RequiredAccess.PATHS, "PATCH": RequiredAccess.PATHS, "DELETE": RequiredAccess.PATHS},
+    ),
+    "dirs": Route(
+        "/v1/dirs/{path}",
+        {**_READ_PATHS, "PUT": RequiredAccess.PATHS, "DELETE": RequiredAccess.PATHS},
+        "/v1/dirs(/.*|)",
+    ),
+    "thumbnails": Route("/v1/thumbnails/{path}", _READ_PATHS),
+    "archive": Route("/v1/archive/{path}", _READ_PATHS, "/v1/archive(/.*|)"),
+    "export": Route("/v1/export", _READ_PATHS),
+    "export/written": Route("/v1/export/written", _READ_PATHS),
     "uploads": Route(
-        "/v1/uploads", {"OPTIONS": Need.NOTHING, "GET": Need.PATHS, "POST": Need.PATHS, "PUT": Need.PATHS}
+        "/v1/uploads",
+        {
+            "OPTIONS": RequiredAccess.NOTHING,
+            "GET": RequiredAccess.PATHS,
+            "POST": RequiredAccess.PATHS,
+            "PUT": RequiredAccess.PATHS,
+        },
     ),
     "upload": Route(
         "/v1/uploads/{upload}",
-        {"OPTIONS": Need.NOTHING, "HEAD": Need.PATHS, "PATCH": Need.PATHS, "DELETE": Need.PATHS},
+        {
+            "OPTIONS": RequiredAccess.NOTHING,
+            "HEAD": RequiredAccess.PATHS,
+            "PATCH": RequiredAccess.PATHS,
+            "DELETE": RequiredAccess.PATHS,
+        },
         f"/v1/uploads/({UPLOAD_NAME.pattern})",
     ),
-    "rename": Route("/v1/rename", _CHANGE),
-    "copy": Route("/v1/copy", _CHANGE),
-    "undelete": Route("/v1/undelete", _CHANGE),
-    "forget": Route("/v1/forget", _CHANGE),
-    "compose": Route("/v1/compose", _CHANGE),
-    "transactions": Route("/v1/transactions", _CHANGE),
-    "history": Route("/v1/history/{path}", _READ),
-    "watch": Route("/v1/watch", {"GET": Need.PATHS}, endless=True),
-    "bookmark": Route("/v1/bookmark", {"GET": Need.RIGHTS}),
-    "quotas/all": Route("/v1/quotas", _SHARED),
-    "quotas": Route("/v1/quotas/{path}", {**_READ, "PUT": Need.PATHS}),
-    "snapshots": Route("/v1/snapshots", {**_SHARED, "POST": Need.PATHS}),
-    "snapshot": Route("/v1/snapshots/{name}", {"DELETE": Need.PATHS}),
-    "tokens": Route("/v1/tokens", {**_SHARED, "POST": Need.PATHS}),
-    "token": Route("/v1/tokens/{name}", {"DELETE": Need.PATHS}),
-    "token/s3": Route("/v1/tokens/{name}/s3", {"GET": Need.ADMIN}),
-    "shares": Route("/v1/shares", {**_SHARED, "POST": Need.PATHS}),
-    "share": Route("/v1/shares/{name}", {"DELETE": Need.PATHS}),
-    "leases": Route("/v1/leases", {"GET": Need.RIGHTS, "POST": Need.PATHS}),
-    "lease": Route("/v1/leases/{name}", {"PATCH": Need.PATHS, "DELETE": Need.PATHS}, "/v1/leases/(.*)"),
-    "locks": Route("/v1/locks", {"GET": Need.PATHS, "POST": Need.PATHS}),
-    "delegations": Route("/v1/delegations", {"GET": Need.PATHS, "POST": Need.PATHS}),
-    "delegations/return": Route("/v1/delegations/return", _CHANGE),
-    "follow": Route("/v1/follow", {"GET": Need.RIGHTS}),
-    "follow/lag": Route("/v1/follow/lag", _CHANGE),
-    "whoami": Route("/v1/whoami", _STATUS),
-    "cluster": Route("/v1/cluster", _STATUS),
+    "rename": Route("/v1/rename", _POST_PATHS),
+    "copy": Route("/v1/copy", _POST_PATHS),
+    "undelete": Route("/v1/undelete", _POST_PATHS),
+    "forget": Route("/v1/forget", _POST_PATHS),
+    "compose": Route("/v1/compose", _POST_PATHS),
+    "transactions": Route("/v1/transactions", _POST_PATHS),
+    "history": Route("/v1/history/{path}", _READ_PATHS),
+    "watch": Route("/v1/watch", {"GET": RequiredAccess.PATHS}, endless=True),
+    "bookmark": Route("/v1/bookmark", {"GET": RequiredAccess.RIGHTS}),
+    "quotas/all": Route("/v1/quotas", _READ_ANY_GRANT),
+    "quotas": Route("/v1/quotas/{path}", {**_READ_PATHS, "PUT": RequiredAccess.PATHS}),
+    "snapshots": Route("/v1/snapshots", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
+    "snapshot": Route("/v1/snapshots/{name}", {"DELETE": RequiredAccess.PATHS}),
+    "tokens": Route("/v1/tokens", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
+    "token": Route("/v1/tokens/{name}", {"DELETE": RequiredAccess.PATHS}),
+    "token/s3": Route("/v1/tokens/{name}/s3", {"GET": RequiredAccess.ADMIN}),
+    "shares": Route("/v1/shares", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
+    "share": Route("/v1/shares/{name}", {"DELETE": RequiredAccess.PATHS}),
+    "leases": Route("/v1/leases", {"GET": RequiredAccess.RIGHTS, "POST": RequiredAccess.PATHS}),
+    "lease": Route(
+        "/v1/leases/{name}", {"PATCH": RequiredAccess.PATHS, "DELETE": RequiredAccess.PATHS}, "/v1/leases/(.*)"
+    ),
+    "locks": Route("/v1/locks", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
+    "delegations": Route("/v1/delegations", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
+    "delegations/return": Route("/v1/delegations/return", _POST_PATHS),
+    "follow": Route("/v1/follow", {"GET": RequiredAccess.RIGHTS}),
+    "follow/lag": Route("/v1/follow/lag", _POST_PATHS),
+    "whoami": Route("/v1/whoami", _READ_AUTHENTICATED),
+    "cluster": Route("/v1/cluster", _READ_AUTHENTICATED),
     # Public, because forwarders look up the leader without a token of their own.
-    "cluster/leader": Route("/v1/cluster/leader", {**_PUBLIC, "POST": Need.ADMIN}),
-    "cluster/members": Route("/v1/cluster/members", {**_STATUS, "POST": Need.ADMIN}),
-    "cluster/member": Route("/v1/cluster/members/{id}", {"DELETE": Need.ADMIN}),
-    "cluster/placement": Route("/v1/cluster/placement", {**_STATUS, "POST": Need.ADMIN}),
-    "cluster/replace": Route("/v1/cluster/members/{id}/replace", {"POST": Need.ADMIN}),
-    "cluster/move": Route("/v1/cluster/members/{id}/move", {"POST": Need.ADMIN}),
-    "cluster/scrub": Route("/v1/cluster/scrub", {**_SHARED, "POST": Need.ADMIN}),
-    "cluster/settings": Route("/v1/cluster/settings", {**_SHARED, "PATCH": Need.PATHS}),
+    "cluster/leader": Route("/v1/cluster/leader", {**_READ_PUBLIC, "POST": RequiredAccess.ADMIN}),
+    "cluster/members": Route("/v1/cluster/members", {**_READ_AUTHENTICATED, "POST": RequiredAccess.ADMIN}),
+    "cluster/member": Route("/v1/cluster/members/{id}", {"DELETE": RequiredAccess.ADMIN}),
+    "cluster/placement": Route("/v1/cluster/placement", {**_READ_AUTHENTICATED, "POST": RequiredAccess.ADMIN}),
+    "cluster/replace": Route("/v1/cluster/members/{id}/replace", {"POST": RequiredAccess.ADMIN}),
+    "cluster/move": Route("/v1/cluster/members/{id}/move", {"POST": RequiredAccess.ADMIN}),
+    "cluster/scrub": Route("/v1/cluster/scrub", {**_READ_ANY_GRANT, "POST": RequiredAccess.ADMIN}),
+    "cluster/settings": Route("/v1/cluster/settings", {**_READ_ANY_GRANT, "PATCH": RequiredAccess.PATHS}),
     # The secret may be followed by a path below the shared directory.
-    "link": Route("/s/{secret}", {"GET": Need.LINK, "HEAD": Need.LINK, "POST": Need.LINK}, "/s/(.+)"),
-    "livez": Route("/livez", _PUBLIC),
-    "readyz": Route("/readyz", _PUBLIC),
-    "metrics": Route("/metrics", _STATUS),
-    "openapi": Route("/openapi.json", _PUBLIC),
-    "page": Route("/", _PUBLIC, f"(/|{PAGE_PREFIX}.*)"),
+    "link": Route(
+        "/s/{secret}", {"GET": RequiredAccess.LINK, "HEAD": RequiredAccess.LINK, "POST": RequiredAccess.LINK}, "/s/(.+)"
+    ),
+    "livez": Route("/livez", _READ_PUBLIC),
+    "readyz": Route("/readyz", _READ_PUBLIC),
+    "metrics": Route("/metrics", _READ_AUTHENTICATED),
+    "openapi": Route("/openapi.json", _READ_PUBLIC),
+    "page": Route("/", _READ_PUBLIC, f"(/|{DASHBOARD_PREFIX}.*)"),
 }
 """Routes by name. The names are also used as metric labels."""
 
 
-def _pattern(route: Route) -> str:
+def _route_regex(route: Route) -> str:
     """Return a route's regular expression. It always has exactly one group, even if the route has no parameter."""
     path = re.sub(r"{\w+}", "([^/]+)", route.path.replace(".", r"\."))
     return route.pattern or (path if "(" in path else f"{path}()")
 
 
-_NAMES: Final = tuple(ROUTES)
-_TREES: Final = [
+_ROUTE_NAMES: Final = tuple(ROUTES)
+_PREFIX_ROUTES: Final = [
     (above, len(above) - 1, name)
     for name, (above, parameter, _) in ((name, route.path.partition("{path}")) for name, route in ROUTES.items())
     if parameter
 ]
-_PATH: Final = re.compile("|".join(map(_pattern, ROUTES.values())), re.DOTALL)
-NAMED: Final = {name for name, route in ROUTES.items() if re.search("{(id|name)}", route.path)}
+_ALL_ROUTES_REGEX: Final = re.compile("|".join(map(_route_regex, ROUTES.values())), re.DOTALL)
+ROUTES_WITH_SUBJECT: Final = {name for name, route in ROUTES.items() if re.search("{(id|name)}", route.path)}
 """Routes whose parameter is recorded as the request's subject in the audit log."""
-_PLACES: Final = ", ".join(dict.fromkeys(re.findall(r"/v1/\w+", " ".join(route.path for route in ROUTES.values()))))
+_API_PREFIXES_TEXT: Final = ", ".join(
+    dict.fromkeys(re.findall(r"/v1/\w+", " ".join(route.path for route in ROUTES.values())))
+)
 
 
 def find_route(path: str) -> tuple[str, str]:
     """Return the name of the matching route and its still-encoded parameter. Raises NoSuchRoute."""
-    for above, size, name in _TREES:  # faster than the regex, and matches most requests
-        if path.startswith(above):
+    for prefix, size, name in _PREFIX_ROUTES:  # faster than the regex, and matches most requests
+        if path.startswith(prefix):
             return name, path[size:]
-    match = _PATH.fullmatch(path)
+    match = _ALL_ROUTES_REGEX.fullmatch(path)
     if match is None or match.lastindex is None:
-        raise NoSuchRoute(f"there is no route {path!r}; the API is under {_PLACES}")
-    return _NAMES[match.lastindex - 1], match[match.lastindex]
+        raise NoSuchRoute(f"there is no route {path!r}; the API is under {_API_PREFIXES_TEXT}")
+    return _ROUTE_NAMES[match.lastindex - 1], match[match.lastindex]

@@ -9,7 +9,7 @@ import msgspec
 
 from raftfs.limits import TRAFFIC_TIMED_BYTES_MAX
 
-_ROUTES: Final = frozenset(
+_COUNTED_ROUTES: Final = frozenset(
     {
         "files",
         "dirs",
@@ -25,21 +25,21 @@ _ROUTES: Final = frozenset(
         "transactions",
     }
 )
-_SLOTS: Final = 18  # the last one starts at 2**16 / 4 ms = 16 s
+_HISTOGRAM_BUCKETS: Final = 18  # the last one starts at 2**16 / 4 ms = 16 s
 
 
-class Traffic(msgspec.Struct, array_like=True):
+class TrafficCounters(msgspec.Struct, array_like=True):
     """Counters of the file requests that this node serves itself, as in :class:`raftfs.models.TrafficReport`."""
 
     reads: int = 0
     writes: int = 0
     bytes_in: int = 0
     bytes_out: int = 0
-    read_times: list[int] = msgspec.field(default_factory=lambda: [0] * _SLOTS)
-    write_times: list[int] = msgspec.field(default_factory=lambda: [0] * _SLOTS)
+    read_times: list[int] = msgspec.field(default_factory=lambda: [0] * _HISTOGRAM_BUCKETS)
+    write_times: list[int] = msgspec.field(default_factory=lambda: [0] * _HISTOGRAM_BUCKETS)
 
     def count(self, route: str, write: bool, seconds: float, bytes_in: int, bytes_out: int) -> None:
-        if route not in _ROUTES:
+        if route not in _COUNTED_ROUTES:
             return
         self.bytes_in += bytes_in
         self.bytes_out += bytes_out
@@ -49,4 +49,4 @@ class Traffic(msgspec.Struct, array_like=True):
             self.reads += 1
         if bytes_in + bytes_out <= TRAFFIC_TIMED_BYTES_MAX:  # the duration of large transfers reflects file size
             times = self.write_times if write else self.read_times
-            times[min(int(seconds * 4000).bit_length(), _SLOTS - 1)] += 1
+            times[min(int(seconds * 4000).bit_length(), _HISTOGRAM_BUCKETS - 1)] += 1

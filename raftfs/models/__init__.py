@@ -13,7 +13,7 @@ from typing import Annotated, Final, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from raftfs import limits
-from raftfs.models.validation import wrong_fields as wrong_fields
+from raftfs.models.validation import describe_errors as describe_errors
 from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
 
 Consistency = Literal["linearizable", "bounded", "stale"]
@@ -26,7 +26,7 @@ _Seconds = Annotated[float, Field(gt=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class _Answer(BaseModel):
+class _Response(BaseModel):
     """The base of objects that a server sends. Unknown fields are ignored, as newer servers may add some."""
 
     model_config = ConfigDict(extra="ignore", defer_build=True)
@@ -38,7 +38,7 @@ class _Request(BaseModel):
     model_config = ConfigDict(extra="forbid", populate_by_name=True, defer_build=True)
 
 
-class Entry(_Answer):
+class Entry(_Response):
     """A file or directory.
 
     - ``revision``: the revision of its last change. The ETag of a file is ``"r<revision>"``.
@@ -74,7 +74,7 @@ class Entry(_Answer):
         return _EPOCH + timedelta(milliseconds=self.modified_ms)
 
 
-class EntryList(_Answer):
+class EntryList(_Response):
     """One page of a directory listing. To get the next page, pass ``next`` as the ``cursor`` parameter; ``next`` is
     null on the last page. All pages show the file tree at the same ``revision``.
     """
@@ -99,7 +99,7 @@ class ExportEntry(Entry):
     data: str | None = None
 
 
-class ExportPage(_Answer):
+class ExportPage(_Response):
     """One page of an export, which lists a path and then all entries below it. ``next`` and ``revision`` have the same
     meaning as in ``EntryList``.
     """
@@ -109,7 +109,7 @@ class ExportPage(_Answer):
     revision: int
 
 
-class UploadEntry(_Answer):
+class UploadEntry(_Response):
     """An incomplete upload to ``path``.
 
     - ``offset``: the number of bytes stored durably so far.
@@ -126,28 +126,28 @@ class UploadEntry(_Answer):
     expires_ms: int
 
 
-class UploadList(_Answer):
+class UploadList(_Response):
     """One page of uploads, sorted by name. To get the next page, pass ``next`` as the ``after`` parameter."""
 
     uploads: list[UploadEntry]
     next: str | None
 
 
-class LeaderRef(_Answer):
+class LeaderRef(_Response):
     """The leader's node ID and the URL of its HTTP API."""
 
     id: str
     url: str
 
 
-class FormatRange(_Answer):
+class FormatRange(_Response):
     """The lowest and highest data format versions that a release supports."""
 
     min: int
     max: int
 
 
-class TrafficReport(_Answer):
+class TrafficReport(_Response):
     """Statistics on the file requests that a member has served since it started: the number of requests and the bytes
     received and sent.
 
@@ -164,7 +164,7 @@ class TrafficReport(_Answer):
     write_times: list[int]
 
 
-class Member(_Answer):
+class Member(_Response):
     """A cluster member, as seen by the responding node. A field is null if that node does not know its value.
 
     - ``uuid``: identifies the data directory that the cluster accepts for this member ID; null until the member first
@@ -229,7 +229,7 @@ class Member(_Answer):
     cannot_connect: dict[str, str] | None = None
 
 
-class MemberPlacement(_Answer):
+class MemberPlacement(_Response):
     """One member's share of the large-file data. That data is partitioned into 256 slots, which are assigned to
     members.
 
@@ -266,7 +266,7 @@ class PlacementRequest(_Request):
     number: int | None = None
 
 
-class PlacementPlan(_Answer):
+class PlacementPlan(_Response):
     """The effect of a new placement: the resulting capacity of the cluster, the total amount of data that the members
     would fetch, and how long that would take at their rate limit for background transfers.
     """
@@ -277,7 +277,7 @@ class PlacementPlan(_Answer):
     moved_s: int
 
 
-class PlacementReport(_Answer):
+class PlacementReport(_Response):
     """The placement of large-file data on the members, and the cluster's capacity for such data. The data is
     partitioned into 256 slots.
 
@@ -347,19 +347,19 @@ class TokenRequest(_Request):
     s3_secret: str | None = None
 
     @model_validator(mode="after")
-    def _check(self) -> Self:
+    def _check_credential(self) -> Self:
         if (self.sha256 is None) != self.certificate:
             raise ValueError("specify exactly one of sha256 (the hash of a token) and certificate = true")
         return self
 
 
-class S3Secret(_Answer):
+class S3Secret(_Response):
     """The secret with which an S3 client signs its requests."""
 
     secret: str
 
 
-class TokenEntry(_Answer):
+class TokenEntry(_Response):
     """An access token or an authorized client certificate.
 
     - ``expires_ms``: when it expires; null if it never does.
@@ -377,13 +377,13 @@ class TokenEntry(_Answer):
     sha256: str | None = Field(default=None, exclude=True)
 
 
-class TokenList(_Answer):
+class TokenList(_Response):
     """A list of access tokens, sorted by name."""
 
     tokens: list[TokenEntry]
 
 
-class Whoami(_Answer):
+class Whoami(_Response):
     """The caller's name and permissions. ``name`` is null on a server without access control."""
 
     name: str | None
@@ -409,7 +409,7 @@ class ShareRequest(_Request):
     revision: _Revision | None = None
 
     @model_validator(mode="after")
-    def _check(self) -> Self:
+    def _check_link_or_public(self) -> Self:
         if (self.sha256 is None) != self.public:
             raise ValueError("specify exactly one of sha256 (the hash of a share link's secret) and public = true")
         if self.public and self.password is not None:
@@ -417,7 +417,7 @@ class ShareRequest(_Request):
         return self
 
 
-class ShareEntry(_Answer):
+class ShareEntry(_Response):
     """A share: a path that can be read without an access token, either through a share link or, if the share is
     "public", directly.
 
@@ -435,13 +435,15 @@ class ShareEntry(_Answer):
     password: bool
 
 
-class ShareList(_Answer):
+class ShareList(_Response):
     """A list of shares, sorted by path."""
 
     shares: list[ShareEntry]
 
 
-_Lasting = Annotated[float, Field(ge=limits.LEASE_MS_MIN / 1000, le=limits.LEASE_MS_MAX / 1000, allow_inf_nan=False)]
+_LeaseSeconds = Annotated[
+    float, Field(ge=limits.LEASE_MS_MIN / 1000, le=limits.LEASE_MS_MAX / 1000, allow_inf_nan=False)
+]
 
 
 class LeaseRequest(_Request):
@@ -451,17 +453,17 @@ class LeaseRequest(_Request):
 
     name: str
     holder: str = Field(min_length=1, max_length=limits.LEASE_HOLDER_BYTES_MAX)
-    ttl_s: _Lasting = limits.LEASE_S_DEFAULT
+    ttl_s: _LeaseSeconds = limits.LEASE_S_DEFAULT
 
 
 class LeaseRenewal(_Request):
     """The body of ``PATCH /v1/leases/{name}``, which renews the lease so that it expires ``ttl_s`` seconds from now."""
 
     token: int = Field(ge=1, le=REVISION_MAX)
-    ttl_s: _Lasting = limits.LEASE_S_DEFAULT
+    ttl_s: _LeaseSeconds = limits.LEASE_S_DEFAULT
 
 
-class LeaseEntry(_Answer):
+class LeaseEntry(_Response):
     """A lease that a client holds. ``token`` is the fencing token, which is greater than those of all earlier
     holders."""
 
@@ -472,13 +474,13 @@ class LeaseEntry(_Answer):
     expires_ms: int
 
 
-class LeaseList(_Answer):
+class LeaseList(_Response):
     """A list of the leases that are currently held."""
 
     leases: list[LeaseEntry]
 
 
-_Place = Annotated[int, Field(ge=0, lt=2**63)]
+_UInt63 = Annotated[int, Field(ge=0, lt=2**63)]
 
 
 class LockRequest(_Request):
@@ -498,15 +500,15 @@ class LockRequest(_Request):
     path: str
     type: Literal["read", "write", "none"]
     lease: str
-    token: _Place
-    owner: _Place = 0
-    start: _Place = 0
-    stop: _Place = 2**63 - 1
-    inode: _Place | None = None
-    revision: _Place | None = None
+    token: _UInt63
+    owner: _UInt63 = 0
+    start: _UInt63 = 0
+    stop: _UInt63 = 2**63 - 1
+    inode: _UInt63 | None = None
+    revision: _UInt63 | None = None
 
 
-class LockEntry(_Answer):
+class LockEntry(_Response):
     """A lock on the byte range from ``start`` up to, but not including, ``stop``. ``holder`` is the holder of the lease
     that the lock belongs to.
 
@@ -523,7 +525,7 @@ class LockEntry(_Answer):
     holder: str
 
 
-class LockList(_Answer):
+class LockList(_Response):
     """A list of the locks on a file, sorted by position."""
 
     locks: list[LockEntry]
@@ -540,10 +542,10 @@ class DelegationRequest(_Request):
 
     path: str
     lease: str
-    token: _Place
-    number: _Place
-    inode: _Place | None = None
-    revision: _Place | None = None
+    token: _UInt63
+    number: _UInt63
+    inode: _UInt63 | None = None
+    revision: _UInt63 | None = None
 
 
 class DelegatedLock(_Request):
@@ -552,9 +554,9 @@ class DelegatedLock(_Request):
     """
 
     type: Literal["read", "write"]
-    owner: _Place
-    start: _Place
-    stop: _Place
+    owner: _UInt63
+    start: _UInt63
+    stop: _UInt63
 
 
 class DelegationReturn(DelegationRequest):
@@ -565,7 +567,7 @@ class DelegationReturn(DelegationRequest):
     locks: list[DelegatedLock] | None = Field(default=None, max_length=limits.DELEGATED_LOCKS_MAX)
 
 
-class DelegationEntry(_Answer):
+class DelegationEntry(_Response):
     """A delegation held under a lease. ``recalled`` is true if another client is waiting for the delegation to be
     returned. ``path`` is empty if the delegation was requested with an ``inode``.
     """
@@ -576,7 +578,7 @@ class DelegationEntry(_Answer):
     inode: int | None = None
 
 
-class DelegationList(_Answer):
+class DelegationList(_Response):
     """A list of the delegations of a lease, sorted by path."""
 
     delegations: list[DelegationEntry]
@@ -590,7 +592,7 @@ class TransferRequest(_Request):
     to: str | None = None
 
 
-class Check(_Answer):
+class Check(_Response):
     """One of the readiness checks of ``/readyz``. ``text`` describes the result, whether the check passed or failed."""
 
     name: str
@@ -598,7 +600,7 @@ class Check(_Answer):
     text: str
 
 
-class CertificateReport(_Answer):
+class CertificateReport(_Response):
     """The TLS certificate that a node uses on the listener ``name``. ``expires_ms`` is null if that listener has no
     certificate.
     """
@@ -607,7 +609,7 @@ class CertificateReport(_Answer):
     expires_ms: int | None
 
 
-class NodeReport(_Answer):
+class NodeReport(_Response):
     """The responding node's own status.
 
     - ``version``: its raftfs release.
@@ -635,7 +637,7 @@ class NodeReport(_Answer):
     rollback_ms: int | None = None
 
 
-class ClusterStatus(_Answer):
+class ClusterStatus(_Response):
     """The status of the cluster, as seen by the responding node.
 
     - ``format``: the active data format version; 0 while the cluster is being formed.
@@ -669,14 +671,14 @@ class ClusterStatus(_Answer):
     identity: str | None = None
 
 
-class MemberAddress(_Answer):
+class MemberAddress(_Response):
     """A member's ID and the URL of its HTTP API."""
 
     id: str
     url: str
 
 
-class LeaderStatus(_Answer):
+class LeaderStatus(_Response):
     """The current leader as seen by ``node``, or null if that node knows of no leader. ``identity`` has the same
     meaning as in ``ClusterStatus``.
     """
@@ -689,19 +691,19 @@ class LeaderStatus(_Answer):
     identity: str | None = None
 
 
-class NewLeader(_Answer):
+class NewLeader(_Response):
     """The leader after a leadership transfer, as far as the previous leader knows."""
 
     leader: LeaderRef | None
 
 
-class MemberList(_Answer):
+class MemberList(_Response):
     """A list of the cluster members."""
 
     members: list[Member]
 
 
-class Damage(_Answer):
+class Damage(_Response):
     """One instance of data corruption.
 
     - ``what``: the digest of a chunk, or a location in a node's Raft log, state database or pack files. For a small
@@ -713,7 +715,7 @@ class Damage(_Answer):
     repaired_from: str | None
 
 
-class ScrubReport(_Answer):
+class ScrubReport(_Response):
     """The progress and results of scrubbing (checking stored data for corruption) on one node.
 
     - ``part``, ``bytes``: what the latest pass is reading, and how much it has read.
@@ -735,13 +737,13 @@ class ScrubReport(_Answer):
     lost_contents: int = 0
 
 
-class ScrubReports(_Answer):
+class ScrubReports(_Response):
     """The scrub reports of the members."""
 
     members: list[ScrubReport]
 
 
-class Problem(_Answer):
+class Problem(_Response):
     """An error in the RFC 9457 problem details format. ``code`` is a stable identifier that programs can rely on. For a
     write, ``outcome`` says whether the write may have been applied.
     """
@@ -771,7 +773,7 @@ class Version(Entry):
     at: int
 
 
-class Removal(_Answer):
+class Removal(_Response):
     """The deletion of the file at ``path``, which took effect at ``revision``."""
 
     path: str
@@ -779,7 +781,7 @@ class Removal(_Answer):
     removed_ms: int
 
 
-class VersionList(_Answer):
+class VersionList(_Response):
     """One page of the versions and deletions of a path, newest first. To get the next page, pass ``next`` as the
     ``before`` parameter. When listing all files below a directory, also pass ``after``.
     """
@@ -791,7 +793,7 @@ class VersionList(_Answer):
     revision: int
 
 
-class Change(_Answer):
+class Change(_Response):
     """A change to ``path``. A change to a directory applies to all entries in it.
 
     - ``change``: "created" (a file or an empty directory), "modified" (a file's content), "metadata", "removed",
@@ -815,7 +817,7 @@ class Change(_Answer):
     moved_out: bool = False
 
 
-class Bookmark(_Answer):
+class Bookmark(_Response):
     """A position in the cluster's history of changes. A cluster that was recovered or restored from a backup reuses
     revision numbers, so ``timeline`` identifies the history to which ``revision`` belongs. ``timeline`` is null until
     the cluster uses data format 5.
@@ -825,7 +827,7 @@ class Bookmark(_Answer):
     timeline: str | None = None
 
 
-class WatchEvent(_Answer):
+class WatchEvent(_Response):
     """All changes made by one write or transaction, which become visible atomically. ``revision`` is the revision of
     the file tree after these changes. Together with ``timeline``, it forms a bookmark from which a watch can resume.
     """
@@ -872,7 +874,7 @@ class ForgetRequest(_Request):
     as_replicator: bool | None = None
 
 
-class Forgotten(_Answer):
+class Forgotten(_Response):
     """The revisions of the versions and deletion records that were permanently deleted from history. If a snapshot
     still contains one of them, ``detail`` names that snapshot. ``revision`` is the revision of the file tree after the
     request.
@@ -894,7 +896,7 @@ class SnapshotRequest(_Request):
     expires_s: _Seconds | None = None
 
 
-class SnapshotEntry(_Answer):
+class SnapshotEntry(_Response):
     """A named snapshot of the file tree at ``revision``. It is deleted at ``expires_ms``, which is null if the snapshot
     never expires.
     """
@@ -905,13 +907,13 @@ class SnapshotEntry(_Answer):
     expires_ms: int | None
 
 
-class SnapshotList(_Answer):
+class SnapshotList(_Response):
     """A list of snapshots."""
 
     snapshots: list[SnapshotEntry]
 
 
-class Settings(_Answer):
+class Settings(_Response):
     """The cluster-wide settings. Overwritten and deleted versions are retained for ``history_age_s`` seconds, up to a
     maximum of ``history_versions`` versions per file.
     """
@@ -955,7 +957,7 @@ class QuotaRequest(_Request):
     bytes_max: int | None = Field(default=None, ge=0, le=limits.QUOTA_BYTES_MAX)
 
 
-class Quota(_Answer):
+class Quota(_Response):
     """A directory's quota and current usage, in files and bytes. Old versions do not count toward the usage."""
 
     path: str
@@ -965,7 +967,7 @@ class Quota(_Answer):
     bytes_max: int | None
 
 
-class QuotaList(_Answer):
+class QuotaList(_Response):
     """One page of quotas, sorted by path. To get the next page, pass ``next`` as the ``after`` parameter."""
 
     quotas: list[Quota]

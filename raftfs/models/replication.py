@@ -7,14 +7,14 @@ from typing import Annotated
 from pydantic import Field
 
 from raftfs import limits
-from raftfs.models import Bookmark, _Answer, _Request
+from raftfs.models import Bookmark, _Request, _Response
 
-_Number = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
-_Date = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
-_Site = Annotated[str, Field(min_length=1, max_length=limits.SITE_NAME_BYTES_MAX)]
+_UInt62 = Annotated[int, Field(ge=0, le=limits.FOLLOWED_REVISIONS_MAX)]
+_TimestampMs = Annotated[int, Field(ge=0, le=limits.CLOCK_MS_MAX)]
+_Identifier = Annotated[str, Field(min_length=1, max_length=limits.SITE_NAME_BYTES_MAX)]
 
 
-class Marker(_Answer):
+class Marker(_Response):
     """A standby cluster's record of what it has replicated from its source.
 
     - ``source``, ``paths``: the ID of the source cluster, and the replicated paths.
@@ -29,16 +29,16 @@ class Marker(_Answer):
     - ``is_promoted``: true if this cluster has been promoted and is no longer a standby.
     """
 
-    source: _Site
+    source: _Identifier
     paths: list[str] = Field(min_length=1, max_length=limits.FOLLOWED_PATHS_MAX)
-    revision: _Number | None = None
-    time_ms: _Date | None = None
-    goal: _Number | None = None
-    turn: _Number = 1
+    revision: _UInt62 | None = None
+    time_ms: _TimestampMs | None = None
+    goal: _UInt62 | None = None
+    turn: _UInt62 = 1
     is_returning: bool = False
     is_promoted: bool = False
-    source_identity: _Site | None = None
-    timeline: _Site | None = None
+    source_identity: _Identifier | None = None
+    timeline: _Identifier | None = None
 
     @property
     def bookmark(self) -> Bookmark:
@@ -50,7 +50,7 @@ class Marker(_Answer):
         return Bookmark(revision=0)
 
 
-class Copied(_Answer):
+class Copied(_Response):
     """The snapshots and tokens that replicators have created on a standby cluster, and will delete when they are
     deleted on the source.
 
@@ -59,18 +59,18 @@ class Copied(_Answer):
     """
 
     extras: list[str] = Field(default_factory=list)
-    snapshots: dict[str, _Number] = Field(default_factory=dict)
+    snapshots: dict[str, _UInt62] = Field(default_factory=dict)
     tokens: list[str] = Field(default_factory=list)
 
 
-class FailedPath(_Answer):
+class FailedPath(_Response):
     """A path at or below which replication has skipped files, so that the target may differ from the source. ``files``
     is the approximate number of skipped files, and ``reason`` explains why the first one was skipped.
     """
 
     path: str
     reason: str = Field(max_length=limits.FAILURE_REASON_CHARACTERS_MAX)
-    files: _Number = 1
+    files: _UInt62 = 1
 
 
 class MarkerChange(_Request):
@@ -85,17 +85,17 @@ class MarkerChange(_Request):
       the file or directory that the operation writes.
     """
 
-    if_match: _Number
+    if_match: _UInt62
     marker: Marker
     is_hidden: bool = False
     copied: Copied | None = None
-    dates: list[tuple[_Number, _Date, _Date]] = Field(
+    dates: list[tuple[_UInt62, _TimestampMs, _TimestampMs]] = Field(
         default_factory=list, max_length=limits.TRANSACTION_OPERATIONS_MAX
     )
     failures: list[FailedPath] | None = Field(None, max_length=limits.FAILED_PATHS_MAX)
 
 
-class Lag(_Answer):
+class Lag(_Response):
     """The replication lag: the changes on the source that have not yet reached the target.
 
     - ``seconds``: the age of the oldest such change.
@@ -106,10 +106,10 @@ class Lag(_Answer):
     """
 
     seconds: float = Field(ge=0, le=limits.CLOCK_MS_MAX / 1000, allow_inf_nan=False)
-    revisions: _Number
-    bytes: _Number
+    revisions: _UInt62
+    bytes: _UInt62
     is_diverged: bool = False
-    failed_files: _Number = 0
+    failed_files: _UInt62 = 0
 
 
 class LagRequest(_Request):
@@ -117,12 +117,12 @@ class LagRequest(_Request):
     ``lag`` is omitted, the stored report for this pair is deleted.
     """
 
-    source: _Site
-    target: _Site
+    source: _Identifier
+    target: _Identifier
     lag: Lag | None = None
 
 
-class LagReport(_Answer):
+class LagReport(_Response):
     """A replicator's most recent lag report, which was received ``age_s`` seconds ago."""
 
     source: str
@@ -131,7 +131,7 @@ class LagReport(_Answer):
     age_s: float
 
 
-class FollowStatus(_Answer):
+class FollowStatus(_Response):
     """The asynchronous replication status of a cluster.
 
     - ``marker``, ``version``: the cluster's record of what it has replicated, and the version of that record; null and

@@ -7,7 +7,7 @@ from typing import Annotated, Literal, Self
 from pydantic import ConfigDict, Field, model_validator
 
 from raftfs.limits import COMPOSE_PARTS_MAX, FILE_BYTES_MAX, TRANSACTION_OPERATIONS_MAX
-from raftfs.models import EntryType, MetadataPatch, MoveRequest, _Answer, _Request, _Revision
+from raftfs.models import EntryType, MetadataPatch, MoveRequest, _Request, _Response, _Revision
 from raftfs.models.replication import MarkerChange
 
 
@@ -22,13 +22,13 @@ class Precondition(_Request):
     type: EntryType | None = None
 
     @model_validator(mode="after")
-    def _check(self) -> Self:
+    def _check_exists_fields(self) -> Self:
         if not self.exists and (self.revision is not None or self.type is not None):
             raise ValueError("revision and type cannot be combined with exists = false")
         return self
 
 
-class _Bytes(_Request):
+class _FileContent(_Request):
     """Content for a file: either ``data`` (base64), or ``text``, or the ``size`` bytes of the ``upload`` with this
     name."""
 
@@ -40,13 +40,13 @@ class _Bytes(_Request):
     size: int | None = Field(default=None, ge=0, le=FILE_BYTES_MAX)
 
     @model_validator(mode="after")
-    def _check(self) -> Self:
+    def _check_single_source(self) -> Self:
         if [self.data, self.text, self.upload].count(None) != 2 or (self.upload is None) != (self.size is None):
             raise ValueError("specify exactly one of data, text and upload (with its size)")
         return self
 
 
-class WriteOperation(_Bytes):
+class WriteOperation(_FileContent):
     """Create or replace a file. ``if_match`` is the revision that the existing file must have."""
 
     op: Literal["write"] = "write"
@@ -79,7 +79,7 @@ class FilePart(_Request):
     text: str | None = None
 
     @model_validator(mode="after")
-    def _check(self) -> Self:
+    def _check_single_source(self) -> Self:
         if [self.path, self.upload, self.data, self.text].count(None) != 3:
             raise ValueError("specify exactly one of path, upload, data and text")
         if self.path is None and (self.offset, self.length, self.revision) != (0, None, None):
@@ -108,7 +108,7 @@ class ComposeOperation(ComposeRequest):
     op: Literal["compose"] = "compose"
 
 
-class AppendOperation(_Bytes):
+class AppendOperation(_FileContent):
     """Append data to a file. ``offset`` is the size that the file must have before the append. With ``create``, a
     missing file is created, using ``content_type`` and ``parents``.
     """
@@ -198,7 +198,7 @@ class TransactionRequest(_Request):
     marker: MarkerChange | None = None
 
 
-class OperationResult(_Answer):
+class OperationResult(_Response):
     """The result of one operation: the entry at its path immediately afterward. For a rename or copy, this is the entry
     at ``to``; for a deletion, it is the deleted entry.
     """
@@ -208,7 +208,7 @@ class OperationResult(_Answer):
     revision: int
 
 
-class TransactionResult(_Answer):
+class TransactionResult(_Response):
     """The results of a transaction, one per operation. ``revision`` is the revision of the file tree after the
     transaction.
     """

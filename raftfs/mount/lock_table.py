@@ -7,7 +7,7 @@ from typing import Literal, NamedTuple, TypeAlias
 LockType: TypeAlias = Literal["read", "write", "none"]
 
 
-class Target(NamedTuple):
+class LockTarget(NamedTuple):
     """The file to lock: by ``inode``, or by ``path`` if there is no inode. ``revision``: a revision at which the file
     was at ``path``, in case it has since been moved or deleted."""
 
@@ -21,7 +21,7 @@ class Target(NamedTuple):
         return self.path if self.inode is None else self.inode
 
 
-class Lock(NamedTuple):
+class RangeLock(NamedTuple):
     """A lock on the bytes [start, stop), or with ``kind`` "none", a request to unlock them."""
 
     owner: int
@@ -29,21 +29,21 @@ class Lock(NamedTuple):
     start: int
     stop: int
 
-    def overlaps(self, other: Lock) -> bool:
+    def overlaps(self, other: RangeLock) -> bool:
         return self.start < other.stop and other.start < self.stop
 
-    def excludes(self, other: Lock) -> bool:
+    def conflicts_with(self, other: RangeLock) -> bool:
         kinds = (self.kind, other.kind)
         return self.owner != other.owner and self.overlaps(other) and "write" in kinds and "none" not in kinds
 
 
-def with_lock(locks: list[Lock], asked: Lock) -> list[Lock]:
+def apply_lock(locks: list[RangeLock], requested: RangeLock) -> list[RangeLock]:
     """Return the locks after a non-conflicting request, which replaces its owner's existing locks in that range."""
-    after = [] if asked.kind == "none" else [asked]
+    after = [] if requested.kind == "none" else [requested]
     for lock in locks:
-        if lock.owner != asked.owner or not lock.overlaps(asked):
+        if lock.owner != requested.owner or not lock.overlaps(requested):
             after.append(lock)
         else:
-            rests = (lock._replace(stop=asked.start), lock._replace(start=asked.stop))
-            after += [rest for rest in rests if rest.start < rest.stop]
+            remainders = (lock._replace(stop=requested.start), lock._replace(start=requested.stop))
+            after += [rest for rest in remainders if rest.start < rest.stop]
     return after

@@ -14,11 +14,11 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding, responses
-from raftfs.client.http.body import FixedBody
+from raftfs.client.http.body import BufferBody
 from raftfs.client.http.download import open_download
-from raftfs.client.http.multiplexed_transport import LinkedTransport
-from raftfs.client.http.request import Request, change
-from raftfs.client.http.responses import read_answer
+from raftfs.client.http.multiplexed_transport import MultiplexedTransport
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import read_response
 from raftfs.client.http.transport import Transport
 from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.models import (
@@ -35,50 +35,50 @@ from raftfs.models import (
     WatchEvent,
 )
 from raftfs.models.transactions import AppendOperation, MetadataOperation, TransactionRequest, TransactionResult
-from raftfs.mount.lock_table import Lock, Target
+from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.net.tokens import make_key
-from raftfs.outgoing.sessions import Answer
+from raftfs.outgoing.sessions import NodeResponse
 
-Changes: TypeAlias = dict[str, str | None]
+MetadataChanges: TypeAlias = dict[str, str | None]
 """Key -> new value, or None to remove the key."""
 
 
-_REVISION: Final = "Raftfs-Revision"
+_REVISION_HEADER: Final = "Raftfs-Revision"
 
-LATER: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
+TRANSIENT_ERRORS: Final = (Unavailable, DeadlineExceeded, UnknownOutcome)
 """Errors after which the same request may succeed later. All other errors are caused by the request itself."""
 
 
-def with_changes(metadata: Mapping[str, str], changes: Changes) -> dict[str, str]:
+def apply_changes(metadata: Mapping[str, str], changes: MetadataChanges) -> dict[str, str]:
     merged: Mapping[str, str | None] = {**metadata, **changes}
     return {name: value for name, value in merged.items() if value is not None}
 
 
-class Seen(NamedTuple):
+class ObservedEntry(NamedTuple):
     """An entry as the store had it at ``revision``, from a request that was sent at ``sent_s`` (event loop time)."""
 
     entry: Entry
     revision: int
-    asked_s: float = float("-inf")
+    sent_s: float = float("-inf")
 
 
-class Appending(NamedTuple):
+class PreparedAppend(NamedTuple):
     """An idempotent request that appends ``size`` bytes to a file and applies ``changes`` to its metadata."""
 
     request: Request
     size: int
-    changes: Changes
+    changes: MetadataChanges
 
 
-class Store(AsyncClient):
+class MountClient(AsyncClient):
     """A client whose results include the store's revision."""
 
-    past: int | None = None
+    pinned_revision: int | None = None
     """The revision that a point-in-time mount reads; None for the current state."""
 
     @cached_property
     def _transport(self) -> Transport:
-        return LinkedTransport(self.options)  # a program is blocked on each request, so latency matters most
+        return MultiplexedTransport(self.options)  # a program is blocked on each request, so latency matters most
 
     @cached_property
     def _downloads(self) -> Transport:
@@ -88,126 +88,138 @@ class Store(AsyncClient):
         await self._downloads.aclose()
         await super().close()
 
-    async def read_entry(self, path: str, *, is_directory: bool = False) -> Seen:
+    async def read_entry(self, path: str, *, is_directory: bool = False) -> ObservedEntry:
         """Return the entry at a normalized path, or raise NotFound. A correct ``is_directory`` hint saves a request."""
-        asked_s = asyncio.get_running_loop().time()
+        sent_s = asyncio.get_running_loop().time()
 
-        async def consume(response: Answer) -> Seen:
+        async def consume(response: NodeResponse) -> ObservedEntry:
             url = str(response.url)
-            revision = responses.number_of(response.headers, _REVISION, url) if self.past is None else self.past
-            return Seen(responses.entry_of(path, response.headers, url), revision, asked_s)
+            revision = (
+                responses.parse_int_header(response.headers, _REVISION_HEADER, url)
+                if self.pinned_revision is None
+                else self.pinned_revision
+            )
+            return ObservedEntry(responses.parse_entry(path, response.headers, url), revision, sent_s)
 
-        query = encoding.read_query("linearizable", None, self.past)
-        return await self._head(path, consume, is_directory=is_directory, query=query)
+        query = encoding.read_query("linearizable", None, self.pinned_revision)
+        return await self._send_head(path, consume, is_directory=is_directory, query=query)
 
-    async def read_small(self, path: str) -> tuple[Seen, bytes] | None:
+    async def read_small_file(self, path: str) -> tuple[ObservedEntry, bytes] | None:
         """Return the current entry and data of a small file. Return None if there is no small file at the path, or if
         the store rejects the request for a reason that ``read_entry`` will report."""
-        asked_s = asyncio.get_running_loop().time()
+        sent_s = asyncio.get_running_loop().time()
 
-        async def consume(response: Answer) -> tuple[Seen, bytes] | None:
+        async def consume(response: NodeResponse) -> tuple[ObservedEntry, bytes] | None:
             url = str(response.url)
-            entry = responses.entry_of(path, response.headers, url)
-            if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_answer(response)) != entry.size:
+            entry = responses.parse_entry(path, response.headers, url)
+            if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_response(response)) != entry.size:
                 return None
-            return Seen(entry, responses.number_of(response.headers, _REVISION, url), asked_s), data
+            return ObservedEntry(
+                entry, responses.parse_int_header(response.headers, _REVISION_HEADER, url), sent_s
+            ), data
 
-        if self.past is not None:
+        if self.pinned_revision is not None:
             return None
         try:
             return await self._transport.send(Request("GET", encoding.file_target(path)), consume)
-        except LATER:
+        except TRANSIENT_ERRORS:
             raise
         except RaftfsError:
             return None
 
-    async def read_names(self, path: str, limit: int, cursor: str | None = None) -> EntryList:
-        return await self.list_page(path, limit=limit, cursor=cursor, revision=self.past)
+    async def read_directory_page(self, path: str, limit: int, cursor: str | None = None) -> EntryList:
+        return await self.list_page(path, limit=limit, cursor=cursor, revision=self.pinned_revision)
 
-    async def read_version(self, seen: Seen, start: int, stop: int) -> bytes:
+    async def read_version(self, observed: ObservedEntry, start: int, stop: int) -> bytes:
         """Read a range of the observed version, whatever is at its path now. Raise Pruned if the store no longer has
         that version, and Conflict if the path had a different one at that revision."""
-        query = {"revision": str(seen.revision)}
-        download = await open_download(self._downloads, seen.entry.path, query, None, start, stop)
+        query = {"revision": str(observed.revision)}
+        download = await open_download(self._downloads, observed.entry.path, query, None, start, stop)
         async with aclosing(download):
-            if download.pinned.etag != f'"r{seen.entry.revision}"':
-                raise Conflict(f"{seen.entry.path} had a different version at revision {seen.revision}")
+            if download.pinned.etag != f'"r{observed.entry.revision}"':
+                raise Conflict(f"{observed.entry.path} had a different version at revision {observed.revision}")
             return b"".join([piece async for piece in download.chunks()])
 
-    async def send_ahead(self, path: str, data: bytes | bytearray) -> str:
+    async def upload_part(self, path: str, data: bytes | bytearray) -> str:
         """Upload data for the file at ``path``, and return the upload's name. The data must not change meanwhile."""
         stager = ContentStager(self._transport)
-        name = await stager.send(path, FixedBody(data))
+        name = await stager.send(path, BufferBody(data))
         await stager.finish()
         return name
 
     async def prepare_append(
-        self, path: str, revision: int, data: bytes, changes: Changes, lease: HeldLease | None
-    ) -> Appending:
+        self, path: str, revision: int, data: bytes, changes: MetadataChanges, lease: HeldLease | None
+    ) -> PreparedAppend:
         """Prepare a request for ``send_append``, conditional on the file's ``revision``. Large data is uploaded now."""
         if len(data) <= limits.INLINE_BYTES_MAX:
             new = AppendOperation(path=path, data=data, if_match=revision, create=False)
         else:
-            upload = await self.send_ahead(path, data)
+            upload = await self.upload_part(path, data)
             new = AppendOperation(path=path, upload=upload, size=len(data), if_match=revision, create=False)
-        described = MetadataOperation(path=path, metadata=changes)
-        asked = TransactionRequest(operations=[new, described])
-        headers = {"Idempotency-Key": make_key()} | encoding.precondition(None, lease=lease)
-        return Appending(change("POST", "/v1/transactions", asked, None, headers=headers), len(data), changes)
+        set_metadata = MetadataOperation(path=path, metadata=changes)
+        body = TransactionRequest(operations=[new, set_metadata])
+        headers = {"Idempotency-Key": make_key()} | encoding.condition_headers(None, lease=lease)
+        return PreparedAppend(json_request("POST", "/v1/transactions", body, None, headers=headers), len(data), changes)
 
-    async def transact(self, asked: Appending) -> TransactionResult:
+    async def send_append(self, prepared: PreparedAppend) -> TransactionResult:
         """Send or resend a request from ``prepare_append``."""
-        return await self._json(asked.request, TransactionResult)
+        return await self._fetch_json(prepared.request, TransactionResult)
 
-    async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int | None:
+    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int | None:
         """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
         Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""
         lease.check()
-        return await self._post("/v1/locks", LockRequest(
-            **target._asdict(), type=asked.kind, lease=lease.name, token=lease.token, owner=asked.owner,
-            start=asked.start, stop=asked.stop,
+        return await self._post_for_revision("/v1/locks", LockRequest(
+            **target._asdict(), type=requested.kind, lease=lease.name, token=lease.token, owner=requested.owner,
+            start=requested.start, stop=requested.stop,
         ))  # fmt: skip
 
-    async def delegate(self, target: Target, lease: HeldLease, number: int) -> int | None:
+    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int | None:
         """Request the delegation of a file's locks under an unused ``number``. Return and raise like ``lock``."""
-        asked = DelegationRequest(**target._asdict(), lease=lease.name, token=lease.token, number=number)
-        return await self._post("/v1/delegations", asked)
+        body = DelegationRequest(**target._asdict(), lease=lease.name, token=lease.token, number=number)
+        return await self._post_for_revision("/v1/delegations", body)
 
-    async def give_back(self, target: Target, lease: HeldLease, number: int, locks: list[Lock] | None) -> None:
+    async def return_delegation(
+        self, target: LockTarget, lease: HeldLease, number: int, locks: list[RangeLock] | None
+    ) -> None:
         """End a delegation if it still exists, or raise LeaseLost. ``locks``: all of the lease's locks on the file from
         now on; None retains those that the store knows."""
         decided = None if locks is None else [
             DelegatedLock(type="write" if kind == "write" else "read", owner=owner, start=start, stop=stop)
             for owner, kind, start, stop in locks
         ]  # fmt: skip
-        asked = DelegationReturn(**target._asdict(), lease=lease.name, token=lease.token, number=number, locks=decided)
-        await self._post("/v1/delegations/return", asked)
+        body = DelegationReturn(**target._asdict(), lease=lease.name, token=lease.token, number=number, locks=decided)
+        await self._post_for_revision("/v1/delegations/return", body)
 
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
         request = Request("GET", "/v1/delegations", query={"lease": lease.name, "token": str(lease.token)})
-        return (await self._json(request, DelegationList)).delegations
+        return (await self._fetch_json(request, DelegationList)).delegations
 
-    async def _post(self, target: str, asked: LockRequest | DelegationRequest) -> int | None:
+    async def _post_for_revision(self, target: str, body: LockRequest | DelegationRequest) -> int | None:
         """POST a request whose response has no body, and return the store's revision if the response has it."""
 
-        async def consume(response: Answer) -> int | None:
-            await read_answer(response)
-            is_told = _REVISION in response.headers
-            return responses.number_of(response.headers, _REVISION, str(response.url)) if is_told else None
+        async def consume(response: NodeResponse) -> int | None:
+            await read_response(response)
+            has_revision = _REVISION_HEADER in response.headers
+            return (
+                responses.parse_int_header(response.headers, _REVISION_HEADER, str(response.url))
+                if has_revision
+                else None
+            )
 
         return await self._transport.send(
-            replace(change("POST", target, asked, None), expect=frozenset({204})), consume
+            replace(json_request("POST", target, body, None), ok_statuses=frozenset({204})), consume
         )
 
-    async def locks(self, target: Target) -> list[LockEntry]:
+    async def list_locks(self, target: LockTarget) -> list[LockEntry]:
         query = {name: str(value) for name, value in target._asdict().items() if value is not None}
-        return (await self._json(Request("GET", "/v1/locks", query=query), LockList)).locks
+        return (await self._fetch_json(Request("GET", "/v1/locks", query=query), LockList)).locks
 
-    async def changes(self, path: str, since: int) -> AsyncIterator[tuple[int, list[WatchEvent]]]:
+    async def watch_with_progress(self, path: str, since: int) -> AsyncIterator[tuple[int, list[WatchEvent]]]:
         """Yield (revision, events) like ``watch``, including revisions at which nothing below ``path`` changed. On a
         point-in-time mount, block forever."""
-        if self.past is not None:
+        if self.pinned_revision is not None:
             await asyncio.Event().wait()
-        async with aclosing(self._watch_revisions(path, since, progress=True)) as told:
-            async for each in told:
+        async with aclosing(self._watch_revisions(path, since, progress=True)) as steps:
+            async for each in steps:
                 yield each

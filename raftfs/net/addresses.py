@@ -37,8 +37,8 @@ NEEDS_BRACKETS: Final = "needs brackets around its IPv6 address, as in http://[:
 
 def lacks_brackets(url: str) -> bool:
     """Return True if a URL contains an IPv6 address without brackets, which makes its port ambiguous."""
-    place = urlsplit(url).netloc
-    return place.count(":") > 1 and not place.startswith("[")
+    netloc = urlsplit(url).netloc
+    return netloc.count(":") > 1 and not netloc.startswith("[")
 
 
 def is_loopback(address: str) -> bool:

@@ -7,13 +7,13 @@ import sys
 from contextlib import suppress
 from typing import Final
 
-_HUGE_BYTES: Final = 2 * 1024 * 1024
+_HUGE_PAGE_BYTES: Final = 2 * 1024 * 1024
 
 
 def new_buffer(size: int) -> memoryview:
     """Return a zero-filled buffer. From 2 MiB on, it uses huge pages if available, because faulting in 4 MiB as 4 KiB
     pages takes longer than filling them."""
-    if size < _HUGE_BYTES:
+    if size < _HUGE_PAGE_BYTES:
         return memoryview(bytearray(size))
     memory = mmap.mmap(-1, size, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS)
     if sys.platform == "linux":

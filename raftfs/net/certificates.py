@@ -24,15 +24,15 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from raftfs.errors import AlreadyExists, ConfigError
 from raftfs.limits import CA_DAYS_DEFAULT, CERTIFICATE_DAYS_DEFAULT, CERTIFICATE_DAYS_MAX, CERTIFICATE_SKEW_S
-from raftfs.net.pem_files import find_fault, is_only_for_signing
+from raftfs.net.pem_files import diagnose_pem_files, is_signing_only_ca
 
 CA_NAME: Final = "ca"
 CA_SUBJECT: Final = "raftfs CA"
 Extension = TypeVar("Extension", bound=x509.ExtensionType)
-_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
-_SUBJECT = re.compile(r"[ -~]{1,64}")
-_LABEL = "[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?"
-_HOST = re.compile(rf"(?=.{{1,253}}$)(\*\.)?{_LABEL}(\.{_LABEL})*")
+_VALID_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
+_VALID_SUBJECT = re.compile(r"[ -~]{1,64}")
+_DNS_LABEL = "[A-Za-z0-9_]([A-Za-z0-9_-]*[A-Za-z0-9_])?"
+_VALID_HOST = re.compile(rf"(?=.{{1,253}}$)(\*\.)?{_DNS_LABEL}(\.{_DNS_LABEL})*")
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,18 +55,18 @@ class Certificate:
 def make_ca(folder: Path, *, subject: str = CA_SUBJECT, days: float = CA_DAYS_DEFAULT) -> Path:
     """Create ``ca.crt`` and ``ca.key`` in ``folder``, and return the certificate's path. Raises AlreadyExists if either
     file exists, ConfigError for an invalid subject or number of days, and OSError."""
-    if not _SUBJECT.fullmatch(subject):
+    if not _VALID_SUBJECT.fullmatch(subject):
         raise ConfigError(f"the CA name {subject!r} must be 1 to 64 printable ASCII characters")
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, subject)])
     public = key.public_key()
     builder = (
-        _builder(name, name, public, _end_after(days))
+        _certificate_builder(name, name, public, _expiry_after(days))
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .add_extension(_key_usage(ca=True), critical=True)
     )
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return _write_pair(folder, CA_NAME, key, builder.sign(key, hashes.SHA256()))
+    return _write_certificate_and_key(folder, CA_NAME, key, builder.sign(key, hashes.SHA256()))
 
 
 def issue(
@@ -78,55 +78,57 @@ def issue(
     certificate is valid for servers and clients, and never outlives the CA. ``replace`` first removes an existing one.
     Raises AlreadyExists, ConfigError (no CA, an expired CA or an invalid name) and OSError.
     """
-    if not _NAME.fullmatch(name) or name == CA_NAME:
+    if not _VALID_NAME.fullmatch(name) or name == CA_NAME:
         raise ConfigError(
             f"{name!r} is not a valid certificate name: use letters, digits, '.', '_' and '-'; the name 'ca' is "
             "reserved"
         )
     ca, ca_key = _load_ca(folder)
-    end = min(_end_after(days), ca.not_valid_after_utc)
+    end = min(_expiry_after(days), ca.not_valid_after_utc)
     if ca.not_valid_after_utc <= datetime.now(UTC):
         raise ConfigError(f"the CA in {folder} expired on {ca.not_valid_after_utc:%Y-%m-%d}: create a new one")
-    names = list(dict.fromkeys(map(_general_name, (name, *hosts))))
+    names = list(dict.fromkeys(map(_subject_alt_name, (name, *hosts))))
     key = ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
     builder = (
-        _builder(subject, ca.subject, key.public_key(), end)
+        _certificate_builder(subject, ca.subject, key.public_key(), end)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(_key_usage(ca=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         .add_extension(x509.SubjectAlternativeName(names), critical=False)
-        .add_extension(_authority_key(ca), critical=False)
+        .add_extension(_authority_key_identifier(ca), critical=False)
     )
     certificate = builder.sign(ca_key, hashes.SHA256())
     if replace:  # remove the certificate first: a key without a certificate is recognisably incomplete
         (folder / f"{name}.crt").unlink(missing_ok=True)
         (folder / f"{name}.key").unlink(missing_ok=True)
-    return _write_pair(folder, name, key, certificate)
+    return _write_certificate_and_key(folder, name, key, certificate)
 
 
 def read(path: Path) -> list[Certificate]:
     """Return the certificates in a PEM file, in order. Raises ConfigError if there are none, and OSError."""
-    return [_describe(certificate) for certificate in _load(path)]
+    return [_summarize_certificate(certificate) for certificate in _load_pem_certificates(path)]
 
 
-def read_shown(path: Path) -> list[Certificate]:
+def read_own_chain(path: Path) -> list[Certificate]:
     """Like ``read``, for a server's own chain. Also raises ConfigError if the first entry is a signing-only CA."""
-    found = _load(path)
-    if is_only_for_signing(found[0]):
+    loaded = _load_pem_certificates(path)
+    if is_signing_only_ca(loaded[0]):
         raise ConfigError(
             f"{path} contains a CA certificate, which is only for signing other certificates: use one that this CA "
             "has issued"
         )
-    return [_describe(certificate) for certificate in found]
+    return [_summarize_certificate(certificate) for certificate in loaded]
 
 
-def _load(path: Path) -> list[x509.Certificate]:
+def _load_pem_certificates(path: Path) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(path.read_bytes())
     except ValueError as error:
-        raise ConfigError(find_fault(None, ca=path) or f"a certificate in {path} cannot be read: {error}") from None
+        raise ConfigError(
+            diagnose_pem_files(None, ca=path) or f"a certificate in {path} cannot be read: {error}"
+        ) from None
 
 
 def _load_ca(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey]:
@@ -140,13 +142,13 @@ def _load_ca(folder: Path) -> tuple[x509.Certificate, ec.EllipticCurvePrivateKey
         raise ConfigError(f"{key_path} is not an unencrypted private key in PEM format: {error}") from None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ConfigError(f"{key_path} is not an elliptic-curve key")
-    for certificate in _load(crt):
+    for certificate in _load_pem_certificates(crt):
         if certificate.public_key() == key.public_key():
             return certificate, key
     raise ConfigError(f"{key_path} does not match any certificate in {crt}")
 
 
-def _end_after(days: float) -> datetime:
+def _expiry_after(days: float) -> datetime:
     """Return the time ``days`` from now. Raises ConfigError if ``days`` is out of range."""
     if not 0 < days <= CERTIFICATE_DAYS_MAX:
         raise ConfigError(
@@ -156,7 +158,7 @@ def _end_after(days: float) -> datetime:
     return datetime.now(UTC) + timedelta(days=days)
 
 
-def _builder(
+def _certificate_builder(
     subject: x509.Name, issuer: x509.Name, key: CertificateIssuerPublicKeyTypes, end: datetime
 ) -> x509.CertificateBuilder:
     # Backdate the certificate, so that it is already valid on machines with slightly slow clocks.
@@ -173,7 +175,7 @@ def _builder(
     )
 
 
-def _authority_key(ca: x509.Certificate) -> x509.AuthorityKeyIdentifier:
+def _authority_key_identifier(ca: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     identifier = ca.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(identifier)
 
@@ -185,18 +187,20 @@ def _key_usage(*, ca: bool) -> x509.KeyUsage:
     )  # fmt: skip
 
 
-def _general_name(name: str) -> x509.GeneralName:
+def _subject_alt_name(name: str) -> x509.GeneralName:
     """Convert an IP address or host name to its X.509 form. Raises ConfigError if it is neither."""
     try:
         return x509.IPAddress(ipaddress.ip_address(name.strip("[]")))
     except ValueError:
         pass
-    if not _HOST.fullmatch(name):
+    if not _VALID_HOST.fullmatch(name):
         raise ConfigError(f"{name!r} is neither an IP address nor a host name (ASCII, without a port)")
     return x509.DNSName(name)
 
 
-def _write_pair(folder: Path, name: str, key: ec.EllipticCurvePrivateKey, certificate: x509.Certificate) -> Path:
+def _write_certificate_and_key(
+    folder: Path, name: str, key: ec.EllipticCurvePrivateKey, certificate: x509.Certificate
+) -> Path:
     """Write a certificate and its key, either both or neither. Raises AlreadyExists and OSError."""
     crt, key_path = folder / f"{name}.crt", folder / f"{name}.key"
     for path in (crt, key_path):
@@ -222,10 +226,10 @@ def _create_file(path: Path, data: bytes, mode: int) -> None:
     path.write_bytes(data)
 
 
-def _describe(certificate: x509.Certificate) -> Certificate:
-    found = _extension(certificate, x509.SubjectAlternativeName)
-    names = [] if found is None else [found.get_values_for_type(kind) for kind in (x509.DNSName, x509.IPAddress)]
-    constraints = _extension(certificate, x509.BasicConstraints)
+def _summarize_certificate(certificate: x509.Certificate) -> Certificate:
+    alt = _find_extension(certificate, x509.SubjectAlternativeName)
+    names = [] if alt is None else [alt.get_values_for_type(kind) for kind in (x509.DNSName, x509.IPAddress)]
+    constraints = _find_extension(certificate, x509.BasicConstraints)
     return Certificate(
         subject=_display_name(certificate.subject),
         names=tuple(map(str, chain(*names))),
@@ -242,7 +246,7 @@ def _display_name(name: x509.Name) -> str:
     return str(common[0].value) if common else name.rfc4514_string()
 
 
-def _extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
+def _find_extension(certificate: x509.Certificate, kind: type[Extension]) -> Extension | None:
     try:
         return certificate.extensions.get_extension_for_class(kind).value
     except x509.ExtensionNotFound:

@@ -11,8 +11,8 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Final
 
-_WAIT_MS_MAX: Final = 10
-_waiting: Final = threading.BoundedSemaphore(2)
+_POLL_MS_MAX: Final = 10
+_polling_threads: Final = threading.BoundedSemaphore(2)
 """Limits the threads that wait for a client. Waiting briefly for a fast client is cheaper than switching threads."""
 
 
@@ -50,7 +50,7 @@ class LocalPart(ABC):
             try:
                 sent += self._send_some(socket, sent)
             except BlockingIOError:
-                if not _takes_more(socket):
+                if not _wait_briefly_for_writable(socket):
                     break
         return sent
 
@@ -59,9 +59,9 @@ class FilePart(LocalPart):
     """``size`` bytes of an open file from offset ``start``, sent with sendfile. ``on_corruption`` is called, from any
     thread, if they cannot be read."""
 
-    def __init__(self, file: Descriptor, start: int, size: int, on_damage: Callable[[], None]) -> None:
+    def __init__(self, file: Descriptor, start: int, size: int, on_corruption: Callable[[], None]) -> None:
         self._file, self._start, self._size = file, start, size
-        self._on_damage = on_damage
+        self._on_corruption = on_corruption
 
     def __len__(self) -> int:
         return self._size
@@ -70,9 +70,9 @@ class FilePart(LocalPart):
         try:
             data = os.pread(self._file.fd, self._size, self._start)
             if len(data) != self._size:
-                raise _too_short()
+                raise _truncated_file_error()
         except OSError:
-            self._on_damage()
+            self._on_corruption()
             raise
         return data
 
@@ -80,11 +80,11 @@ class FilePart(LocalPart):
         try:
             step = os.sendfile(socket.fd, self._file.fd, self._start + sent, self._size - sent)
             if step == 0:
-                raise _too_short()
+                raise _truncated_file_error()
         except (BlockingIOError, ConnectionError):
             raise
         except OSError:
-            self._on_damage()
+            self._on_corruption()
             raise
         return step
 
@@ -105,16 +105,16 @@ class MemoryPart(LocalPart):
         return os.write(socket.fd, self.data[sent:])
 
 
-def _takes_more(socket: Descriptor) -> bool:
+def _wait_briefly_for_writable(socket: Descriptor) -> bool:
     """Poll until the socket is writable. Return False on timeout, or if too many threads are already polling."""
-    if not _waiting.acquire(blocking=False):
+    if not _polling_threads.acquire(blocking=False):
         return False
     try:
         poll = select.poll()
         poll.register(socket.fd, select.POLLOUT)
-        return bool(poll.poll(_WAIT_MS_MAX))
+        return bool(poll.poll(_POLL_MS_MAX))
     finally:
-        _waiting.release()
+        _polling_threads.release()
 
 
 def socket_of(transport: asyncio.Transport) -> Descriptor:
@@ -135,7 +135,7 @@ class SocketPart:
     def __len__(self) -> int:
         return self._size
 
-    def shorten(self, missing: int) -> bool:
+    def try_truncate(self, missing: int) -> bool:
         """End the part ``missing`` bytes early. Return False if it is not allowed to end early."""
         if self.silence_s is None:
             return False
@@ -143,5 +143,5 @@ class SocketPart:
         return True
 
 
-def _too_short() -> OSError:
+def _truncated_file_error() -> OSError:
     return OSError(errno.EIO, "a data file was truncated while it was being sent")

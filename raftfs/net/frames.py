@@ -9,7 +9,7 @@ from typing import Final, Generic, TypeVar, cast
 
 from raftfs.net.buffers import new_buffer
 
-Answer = TypeVar("Answer")
+ResponseT = TypeVar("ResponseT")
 LENGTH: Final = struct.Struct(">I")
 SHORT_BYTES: Final = 64 * 1024
 
@@ -35,12 +35,12 @@ class Connection(asyncio.BufferedProtocol):
         self.on_frame = on_frame
         self.on_lost = on_lost
         self._on_made = on_made
-        self._short = memoryview(bytearray(SHORT_BYTES))  # for short frames, and the start of a long one
-        self._frame: memoryview | None = None  # the buffer of the long frame that is arriving
-        self._filled = 0  # of the long frame's buffer if there is one, else of the short buffer
+        self._short_buffer = memoryview(bytearray(SHORT_BYTES))  # for short frames, and the start of a long one
+        self._long_frame: memoryview | None = None  # the buffer of the long frame that is arriving
+        self._filled_bytes = 0  # of the long frame's buffer if there is one, else of the short buffer
         self._transport: asyncio.Transport | None = None
         # Short frames, which are written together at the end of this event loop iteration.
-        self._waiting: list[bytes | bytearray | memoryview] = []
+        self._batch: list[bytes | bytearray | memoryview] = []
         self._writable = asyncio.Event()  # cleared while the transport's write buffer is full
         self._writable.set()
         self.closed = False
@@ -48,7 +48,7 @@ class Connection(asyncio.BufferedProtocol):
         """The network error that ended the connection, if any."""
 
     def __repr__(self) -> str:
-        return f"<Connection, {'closed' if self.closed else 'open'}, {self._filled} bytes of a frame>"
+        return f"<Connection, {'closed' if self.closed else 'open'}, {self._filled_bytes} bytes of a frame>"
 
     # --- called by asyncio --------------------------------------------------------------------------------------------
 
@@ -58,48 +58,48 @@ class Connection(asyncio.BufferedProtocol):
             self._on_made(self)
 
     def get_buffer(self, sizehint: int) -> memoryview:
-        if self._frame is not None:
-            return self._frame[self._filled :]
-        return self._short[self._filled :]
+        if self._long_frame is not None:
+            return self._long_frame[self._filled_bytes :]
+        return self._short_buffer[self._filled_bytes :]
 
     def buffer_updated(self, nbytes: int) -> None:
-        self._filled += nbytes
-        if self._frame is None:
-            self._cut()
-        elif self._filled == len(self._frame):
-            frame, self._frame, self._filled = self._frame, None, 0
-            self._give(frame)
+        self._filled_bytes += nbytes
+        if self._long_frame is None:
+            self._parse_short_buffer()
+        elif self._filled_bytes == len(self._long_frame):
+            frame, self._long_frame, self._filled_bytes = self._long_frame, None, 0
+            self._deliver_frame(frame)
 
-    def _cut(self) -> None:
+    def _parse_short_buffer(self) -> None:
         """Deliver the complete frames in the short buffer. Move an incomplete long frame to its own buffer."""
-        start, end = 0, self._filled
+        start, end = 0, self._filled_bytes
         while end - start >= LENGTH.size and not self.closed:
-            (length,) = LENGTH.unpack_from(self._short, start)
+            (length,) = LENGTH.unpack_from(self._short_buffer, start)
             body = start + LENGTH.size
             if length > self.frame_bytes_max:
-                if (after := self._cut_record(length, body, end)) is None:
+                if (after := self._parse_record(length, body, end)) is None:
                     return
                 start = after
                 continue
             if length > end - body:
                 if LENGTH.size + length > SHORT_BYTES:
-                    self._frame, self._filled = new_buffer(length), end - body
-                    self._frame[: end - body] = self._short[body:end]
+                    self._long_frame, self._filled_bytes = new_buffer(length), end - body
+                    self._long_frame[: end - body] = self._short_buffer[body:end]
                     return
                 break
             start = body + length
-            self._give(memoryview(bytes(self._short[body:start])))
-        self._filled = end - start
+            self._deliver_frame(memoryview(bytes(self._short_buffer[body:start])))
+        self._filled_bytes = end - start
         if start:
-            self._short[: end - start] = bytes(self._short[start:end])
+            self._short_buffer[: end - start] = bytes(self._short_buffer[start:end])
 
-    def _cut_record(self, header: int, start: int, end: int) -> int | None:
+    def _parse_record(self, header: int, start: int, end: int) -> int | None:
         """Handle a four-byte header that is not a valid frame length; the bytes after it are at ``start`` to ``end`` in
         the short buffer. Return the offset of the next frame, or None to stop parsing."""
         self.close()
         return None
 
-    def _give(self, frame: memoryview) -> None:
+    def _deliver_frame(self, frame: memoryview) -> None:
         try:
             self.on_frame(self, frame)
         except BaseException:
@@ -126,15 +126,15 @@ class Connection(asyncio.BufferedProtocol):
             return
         length = sum(map(len, parts))
         if length <= SHORT_BYTES:
-            if not self._waiting:
+            if not self._batch:
                 asyncio.get_running_loop().call_soon(self._flush)
-            self._waiting += (LENGTH.pack(length), *parts)
+            self._batch += (LENGTH.pack(length), *parts)
             return
         self._flush()
         for part in (LENGTH.pack(length), *parts):
             self._write(part)
 
-    def send_at_once(self, frame: bytes) -> None:
+    def send_immediately(self, frame: bytes) -> None:
         """Like ``send``, but without waiting for the end of the current event loop iteration."""
         if self.closed:
             return
@@ -146,9 +146,9 @@ class Connection(asyncio.BufferedProtocol):
             self._write(frame)
 
     def _flush(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        if waiting:
-            self._write(b"".join(waiting))
+        batch, self._batch = self._batch, []
+        if batch:
+            self._write(b"".join(batch))
 
     def _write(self, data: bytes | bytearray | memoryview) -> None:
         """Write unless the transport is closing; ``connection_lost`` may not have been called yet."""
@@ -159,11 +159,11 @@ class Connection(asyncio.BufferedProtocol):
     def is_writable(self) -> bool:
         return self._writable.is_set()
 
-    async def writable(self) -> None:
+    async def wait_writable(self) -> None:
         """Wait until the write buffer has drained or the connection is closed."""
         await self._writable.wait()
 
-    def extra(self, name: str) -> object:
+    def get_extra_info(self, name: str) -> object:
         return None if self._transport is None else self._transport.get_extra_info(name)
 
     def pause_reading(self) -> None:
@@ -188,37 +188,37 @@ class Connection(asyncio.BufferedProtocol):
             self._transport.abort()
 
 
-class PendingAnswers(Generic[Answer]):
+class PendingAnswers(Generic[ResponseT]):
     """The outstanding requests of one connection, keyed by request number, because responses arrive in any order."""
 
     def __init__(self) -> None:
-        self._number = 0
-        self._waiting: dict[int, asyncio.Future[Answer]] = {}
+        self._last_number = 0
+        self._futures: dict[int, asyncio.Future[ResponseT]] = {}
 
     def __bool__(self) -> bool:
-        return bool(self._waiting)
+        return bool(self._futures)
 
-    def expect(self) -> tuple[int, asyncio.Future[Answer]]:
+    def register(self) -> tuple[int, asyncio.Future[ResponseT]]:
         """Return a new request number and a future for its response. The caller must always call ``unregister``."""
-        self._number += 1
-        answer = self._waiting[self._number] = asyncio.get_running_loop().create_future()
-        return self._number, answer
+        self._last_number += 1
+        future = self._futures[self._last_number] = asyncio.get_running_loop().create_future()
+        return self._last_number, future
 
-    def forget(self, number: int) -> None:
-        answer = self._waiting.pop(number)
-        if answer.done() and not answer.cancelled():
-            answer.exception()  # mark the exception as retrieved, in case the request was cancelled meanwhile
+    def unregister(self, number: int) -> None:
+        future = self._futures.pop(number)
+        if future.done() and not future.cancelled():
+            future.exception()  # mark the exception as retrieved, in case the request was cancelled meanwhile
 
-    def resolve(self, number: int, answer: Answer | Exception) -> None:
+    def resolve(self, number: int, result: ResponseT | Exception) -> None:
         """Complete a request with a response or an exception. Do nothing if the request is no longer pending."""
-        waiting = self._waiting.get(number)
-        if waiting is None or waiting.done():
+        future = self._futures.get(number)
+        if future is None or future.done():
             return
-        if isinstance(answer, Exception):
-            waiting.set_exception(answer)
+        if isinstance(result, Exception):
+            future.set_exception(result)
         else:
-            waiting.set_result(answer)
+            future.set_result(result)
 
-    def fail(self, error: type[Exception], detail: str) -> None:
-        for number in self._waiting:
+    def fail_all(self, error: type[Exception], detail: str) -> None:
+        for number in self._futures:
             self.resolve(number, error(detail))

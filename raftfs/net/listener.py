@@ -19,14 +19,14 @@ from raftfs.net.tls import Contexts
 
 log = logging.getLogger(__name__)
 
-_ACCEPTED_AT_ONCE_MAX: Final = 64
-_NO_DESCRIPTORS: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
-_NO_DESCRIPTORS_PAUSE_S: Final = 0.5
-_HANDSHAKE: Final = b"\x16"
+_ACCEPT_BATCH_MAX: Final = 64
+_OUT_OF_RESOURCES: Final = (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM)
+_ACCEPT_BACKOFF_S: Final = 0.5
+_TLS_HANDSHAKE_BYTE: Final = b"\x16"
 """The first byte of every TLS connection (RFC 8446, 5.1: the content type of a handshake record)."""
-_REFUSAL_LOGGED_S: Final = 60.0
-_PEEKED_BYTES: Final = 16
-_PLAIN: Final = "the client did not use TLS"
+_LOG_INTERVAL_S: Final = 60.0
+_PEEK_BYTES: Final = 16
+_NOT_TLS_REASON: Final = "the client did not use TLS"
 
 
 class TlsListener:
@@ -47,16 +47,16 @@ class TlsListener:
         handshake_s: float = TLS_HANDSHAKE_S_MAX,
     ) -> None:
         self.sockets: list[socket.socket] = []
-        self.refused = 0
+        self.rejected_count = 0
         """The number of connections whose handshake failed, timed out or never started."""
         self._name = name
         self._tls = tls
         self._factory = factory
-        self._plain = plain
+        self._plain_text_response = plain
         self._handshakes_max = handshakes_max
         self._handshake_s = handshake_s
         self._handshakes: dict[asyncio.Task[None], None] = {}  # in progress, oldest first
-        self._logged: dict[tuple[str, str], float] = {}  # by (address, reason)
+        self._last_logged_s: dict[tuple[str, str], float] = {}  # by (address, reason)
 
     def __repr__(self) -> str:
         return f"<TlsListener {self._name}, {len(self._handshakes)} handshakes>"
@@ -64,7 +64,7 @@ class TlsListener:
     async def start(self, host: str, port: int, *, backlog: int = 100) -> None:
         """Start listening. Raises OSError if an address is in use or unavailable."""
         loop = asyncio.get_running_loop()
-        addresses = await RESOLVER.resolve_to_listen(host)
+        addresses = await RESOLVER.resolve_listen_address(host)
         found = [one for ip in addresses for one in await loop.getaddrinfo(ip, port, type=socket.SOCK_STREAM)]
         try:
             for family, _, _, _, address in dict.fromkeys(found):
@@ -92,16 +92,16 @@ class TlsListener:
         await asyncio.gather(*self._handshakes, return_exceptions=True)
 
     def _accept(self, sock: socket.socket) -> None:
-        for _ in range(_ACCEPTED_AT_ONCE_MAX):
+        for _ in range(_ACCEPT_BATCH_MAX):
             try:
                 conn, address = sock.accept()
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:
-                if error.errno not in _NO_DESCRIPTORS:
+                if error.errno not in _OUT_OF_RESOURCES:
                     raise
                 log.error("%s: cannot accept a connection: %s", self._name, error)
-                self._pause(sock)
+                self._pause_accepting(sock)
                 return
             conn.setblocking(False)
             if len(self._handshakes) >= self._handshakes_max:
@@ -112,7 +112,7 @@ class TlsListener:
             self._handshakes[task] = None
             task.add_done_callback(lambda done: self._handshakes.pop(done, None))
 
-    def _pause(self, sock: socket.socket) -> None:
+    def _pause_accepting(self, sock: socket.socket) -> None:
         """Back off briefly: the connection stays queued, so the selector would otherwise report it in a busy loop."""
         loop = asyncio.get_running_loop()
         loop.remove_reader(sock.fileno())
@@ -121,61 +121,61 @@ class TlsListener:
             if sock in self.sockets:
                 loop.add_reader(sock.fileno(), self._accept, sock)
 
-        loop.call_later(_NO_DESCRIPTORS_PAUSE_S, resume)
+        loop.call_later(_ACCEPT_BACKOFF_S, resume)
 
     async def _handshake(self, conn: socket.socket, address: str) -> None:
         try:
             async with asyncio.timeout(self._handshake_s):
-                if not await self._begins_with_tls(conn, address):
+                if not await self._require_tls(conn, address):
                     return
                 await self._accept_tls(conn)
         except TimeoutError:
-            self._refuse(address, "the TLS handshake timed out")
+            self._record_rejection(address, "the TLS handshake timed out")
         except ssl.SSLError as error:
-            self._refuse(address, error.reason or str(error))
+            self._record_rejection(address, error.reason or str(error))
         except OSError as error:
-            self._refuse(address, error.strerror or str(error) or type(error).__name__)
+            self._record_rejection(address, error.strerror or str(error) or type(error).__name__)
 
     async def _accept_tls(self, conn: socket.socket) -> None:
         """Perform the handshake. On failure, send the TLS alert on a duplicate socket; asyncio closes the original."""
-        spare = conn.dup()
-        spare.setblocking(False)
+        duplicate = conn.dup()
+        duplicate.setblocking(False)
         try:
             await asyncio.get_running_loop().connect_accepted_socket(
                 self._factory, conn, ssl=self._tls.server, ssl_handshake_timeout=self._handshake_s
             )
         except ssl.SSLError as error:
             with contextlib.suppress(OSError):
-                await _answer(spare, getattr(error, "alert", b""))
+                await _send_and_linger(duplicate, getattr(error, "alert", b""))
             raise
         finally:
-            spare.close()
+            duplicate.close()
 
-    async def _begins_with_tls(self, conn: socket.socket, address: str) -> bool:
+    async def _require_tls(self, conn: socket.socket, address: str) -> bool:
         """Return True if the connection starts with a TLS handshake. Otherwise respond with an error and close it."""
-        mine = True
+        must_close = True
         try:
             first = await _peek(conn)
-            mine = not first.startswith(_HANDSHAKE)
-            if mine and first:
-                self._refuse(address, _PLAIN)
-                await _answer(conn, self._plain(first))
+            must_close = not first.startswith(_TLS_HANDSHAKE_BYTE)
+            if must_close and first:
+                self._record_rejection(address, _NOT_TLS_REASON)
+                await _send_and_linger(conn, self._plain_text_response(first))
         finally:
-            if mine:
+            if must_close:
                 conn.close()
-        return not mine
+        return not must_close
 
-    def _refuse(self, address: str, reason: str) -> None:
+    def _record_rejection(self, address: str, reason: str) -> None:
         """Count a rejected connection. Warn only once a minute per address and reason, because clients retry."""
-        self.refused += 1
+        self.rejected_count += 1
         now_s = asyncio.get_running_loop().time()
         level = logging.WARNING
-        if now_s - self._logged.get((address, reason), float("-inf")) < _REFUSAL_LOGGED_S:
+        if now_s - self._last_logged_s.get((address, reason), float("-inf")) < _LOG_INTERVAL_S:
             level = logging.DEBUG
         else:
-            while len(self._logged) >= TLS_REFUSALS_LOGGED_MAX:
-                del self._logged[next(iter(self._logged))]
-            self._logged[(address, reason)] = now_s
+            while len(self._last_logged_s) >= TLS_REFUSALS_LOGGED_MAX:
+                del self._last_logged_s[next(iter(self._last_logged_s))]
+            self._last_logged_s[(address, reason)] = now_s
         log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 
 
@@ -184,7 +184,7 @@ async def _peek(conn: socket.socket) -> bytes:
     loop = asyncio.get_running_loop()
     while True:
         try:
-            return conn.recv(_PEEKED_BYTES, socket.MSG_PEEK)
+            return conn.recv(_PEEK_BYTES, socket.MSG_PEEK)
         except (BlockingIOError, InterruptedError):
             pass
         readable = asyncio.Event()
@@ -195,11 +195,11 @@ async def _peek(conn: socket.socket) -> bytes:
             loop.remove_reader(conn.fileno())
 
 
-async def _answer(conn: socket.socket, answer: bytes) -> None:
+async def _send_and_linger(conn: socket.socket, response: bytes) -> None:
     """Send ``response``, then read until the client closes. Closing a socket with unread data resets the connection,
     which would discard the response."""
     loop = asyncio.get_running_loop()
-    await loop.sock_sendall(conn, answer)
+    await loop.sock_sendall(conn, response)
     conn.shutdown(socket.SHUT_WR)
     while await loop.sock_recv(conn, 65536):
         pass

@@ -17,42 +17,42 @@ from raftfs.net.buffers import new_buffer
 from raftfs.net.frames import LENGTH, SHORT_BYTES, Connection
 from raftfs.net.send_window import SendWindow
 
-Part = bytes | bytearray | memoryview
+FramePart = bytes | bytearray | memoryview
 
 _KIND_SHIFT: Final = 24
-_BEGIN: Final = (1, 2)  # per queue: a segmented frame of this length follows
-_SEGMENT: Final = (3, 4)  # per queue: this many bytes of that frame follow
-_MARK: Final = 5  # the receiver acknowledges it
-_ACK: Final = 6
-_RECEIVING: Final = 7  # progress report: a segment is arriving slowly
-_PING: Final = 8  # the receiver responds with a pong
-_PONG: Final = 9
+_FRAME_START_RECORD: Final = (1, 2)  # per queue: a segmented frame of this length follows
+_SEGMENT_RECORD: Final = (3, 4)  # per queue: this many bytes of that frame follow
+_MARK_RECORD: Final = 5  # the receiver acknowledges it
+_ACK_RECORD: Final = 6
+_PROGRESS_RECORD: Final = 7  # progress report: a segment is arriving slowly
+_PING_RECORD: Final = 8  # the receiver responds with a pong
+_PONG_RECORD: Final = 9
 
-_RECEIVING_S: Final = 0.1  # between two progress records
-_OVERTAKE_S: Final = 0.25  # frames are sent in order until one has waited this long
-_MEASURED_BYTES_MIN: Final = 1024 * 1024  # the transfer time of a shorter frame is mostly latency
-_MEASURED_S_MIN: Final = 0.5  # an unfinished frame yields a throughput sample after this time
+_PROGRESS_INTERVAL_S: Final = 0.1  # between two progress records
+_OVERTAKE_AFTER_S: Final = 0.25  # frames are sent in order until one has waited this long
+_SAMPLED_BYTES_MIN: Final = 1024 * 1024  # the transfer time of a shorter frame is mostly latency
+_SAMPLED_S_MIN: Final = 0.5  # an unfinished frame yields a throughput sample after this time
 
 
-def _record(kind: int, length: int = 0) -> bytes:
+def _record_header(kind: int, length: int = 0) -> bytes:
     return LENGTH.pack(kind << _KIND_SHIFT | length)
 
 
 class QueuedFrame:
     """A frame that is queued or being sent. ``arrived_s`` is when the peer had all but its last few bytes."""
 
-    __slots__ = ("arrived_s", "begun_s", "left_bytes", "number", "parts", "queued_s", "size")
+    __slots__ = ("arrived_s", "number", "parts", "queued_s", "size", "started_s", "unsent_bytes")
 
-    def __init__(self, parts: Iterable[Part], number: int, now_s: float) -> None:
+    def __init__(self, parts: Iterable[FramePart], number: int, now_s: float) -> None:
         self.parts = deque(parts)
-        self.size = self.left_bytes = sum(map(len, self.parts))
-        self.number, self.queued_s, self.begun_s = number, now_s, now_s
+        self.size = self.unsent_bytes = sum(map(len, self.parts))
+        self.number, self.queued_s, self.started_s = number, now_s, now_s
         self.arrived_s: float | None = None
 
-    def take(self, size: int) -> list[Part]:
+    def take(self, size: int) -> list[FramePart]:
         """Remove and return the next ``size`` bytes, without copying them."""
-        taken: list[Part] = []
-        self.left_bytes -= size
+        taken: list[FramePart] = []
+        self.unsent_bytes -= size
         while size:
             part = self.parts.popleft()
             if len(part) > size:
@@ -64,11 +64,11 @@ class QueuedFrame:
         return taken
 
 
-class _Assembly:
+class _PartialFrame:
     """A frame that is being reassembled from its segments."""
 
     def __init__(self, size: int, now_s: float) -> None:
-        self.buffer, self.filled, self.begun_s = new_buffer(size), 0, now_s
+        self.buffer, self.filled, self.started_s = new_buffer(size), 0, now_s
 
 
 class PacedConnection(Connection):
@@ -97,180 +97,191 @@ class PacedConnection(Connection):
         self.throughput = -math.inf, 0.0
         """When a long frame last progressed in either direction, and its rate in bytes per second."""
         self._now = asyncio.get_running_loop().time
-        self._lanes: tuple[deque[QueuedFrame], deque[QueuedFrame]] = deque(), deque()
-        self._lane_bytes = [0, 0]  # sent from each queue since the two started to compete
-        self._frames = 0
+        self._queues: tuple[deque[QueuedFrame], deque[QueuedFrame]] = deque(), deque()
+        self._share_bytes = [0, 0]  # sent from each queue since the two started to compete
+        self._frame_count = 0
         self._timer: asyncio.TimerHandle | None = None  # sends the next segment
         self._in_flight: deque[tuple[int, QueuedFrame]] = deque()  # sent frames, with the mark count at that time
-        self._assemblies: list[_Assembly | None] = [None, None]
-        self._arriving_lane: int | None = None  # of the segment being received; None for a whole frame
+        self._partial_frames: list[_PartialFrame | None] = [None, None]
+        self._arriving_queue: int | None = None  # of the segment being received; None for a whole frame
         self._reported_s = 0.0
 
     # --- sending -------------------------------------------------------------------------------------------------
 
-    def enqueue(self, parts: Iterable[Part], lane: int = 0) -> QueuedFrame:
+    def enqueue(self, parts: Iterable[FramePart], queue: int = 0) -> QueuedFrame:
         """Queue a frame made of ``parts``, which must not change until they are sent."""
-        self._frames += 1
-        frame = QueuedFrame(parts, self._frames, self._now())
+        self._frame_count += 1
+        frame = QueuedFrame(parts, self._frame_count, self._now())
         if not self.closed:
-            self._lanes[lane].append(frame)
+            self._queues[queue].append(frame)
             self.queued_bytes += frame.size
-            self._pump()
+            self._send_queued()
         return frame
 
     def send_in_order(self, frame: bytes) -> None:
         """Like ``enqueue`` on queue 0, but cheaper for a short frame that can be sent immediately."""
         window, size, now_s = self.window, len(frame), self._now()
-        is_free = self.paced and not self.queued_bytes and not self._waiting and not self.closed and self.is_writable
-        if is_free and window.admits(now_s) and size <= window.segment_bytes and not window.wait_s(now_s):
-            self._write(b"".join((LENGTH.pack(size), frame, _record(_MARK) if window.sent(size, now_s) else b"")))
+        is_free = self.paced and not self.queued_bytes and not self._batch and not self.closed and self.is_writable
+        if is_free and window.can_send(now_s) and size <= window.segment_bytes and not window.pacing_delay_s(now_s):
+            self._write(
+                b"".join(
+                    (LENGTH.pack(size), frame, _record_header(_MARK_RECORD) if window.record_sent(size, now_s) else b"")
+                )
+            )
         else:
             self.enqueue([frame])
 
     def withdraw(self, frame: QueuedFrame) -> None:
         """Remove a frame from its queue, unless part of it has already been sent."""
-        if frame.left_bytes == frame.size:
-            for lane in self._lanes:
-                if frame in lane:
-                    lane.remove(frame)
+        if frame.unsent_bytes == frame.size:
+            for queue in self._queues:
+                if frame in queue:
+                    queue.remove(frame)
                     self.queued_bytes -= frame.size
 
-    def advanced_s(self, frame: QueuedFrame) -> float:
+    def last_progress_s(self, frame: QueuedFrame) -> float:
         """Return when ``frame``, or a frame ahead of it, last made progress towards the peer."""
         return self.delivered_s if frame.arrived_s is None else frame.arrived_s
 
     def ping(self) -> None:
         """Trigger ``on_alive`` on both sides, bypassing all queued frames. Requires ``paced``."""
-        self._write(_record(_PING))
+        self._write(_record_header(_PING_RECORD))
 
     def resume_writing(self) -> None:
         super().resume_writing()
         if not self.paced:
             self.delivered_s = self._now()
-        self._pump()
+        self._send_queued()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        for lane in self._lanes:
-            lane.clear()
-        self.queued_bytes, self._assemblies = 0, [None, None]
+        for queue in self._queues:
+            queue.clear()
+        self.queued_bytes, self._partial_frames = 0, [None, None]
         super().connection_lost(exc)
 
-    def _pump(self) -> None:
+    def _send_queued(self) -> None:
         now_s = self._now()
-        while any(self._lanes) and self.is_writable and not self.closed and self.window.admits(now_s):
-            if wait_s := self.window.wait_s(now_s):
+        while any(self._queues) and self.is_writable and not self.closed and self.window.can_send(now_s):
+            if wait_s := self.window.pacing_delay_s(now_s):
                 if self._timer is not None:
                     self._timer.cancel()
-                self._timer = asyncio.get_running_loop().call_later(wait_s, self._pump)
+                self._timer = asyncio.get_running_loop().call_later(wait_s, self._send_queued)
                 return
-            self._send_segment(self._next_lane(now_s), now_s)
+            self._send_segment(self._pick_queue(now_s), now_s)
 
-    def _next_lane(self, now_s: float) -> int:
-        first, second = self._lanes
-        if first and second and now_s - min(first[0].queued_s, second[0].queued_s) >= _OVERTAKE_S:
-            return int(self._lane_bytes[1] < self._lane_bytes[0])
-        self._lane_bytes = [0, 0]
+    def _pick_queue(self, now_s: float) -> int:
+        first, second = self._queues
+        if first and second and now_s - min(first[0].queued_s, second[0].queued_s) >= _OVERTAKE_AFTER_S:
+            return int(self._share_bytes[1] < self._share_bytes[0])
+        self._share_bytes = [0, 0]
         return int(not first or (bool(second) and second[0].number < first[0].number))
 
-    def _send_segment(self, lane: int, now_s: float) -> None:
-        frame = self._lanes[lane][0]
-        size = min(frame.left_bytes, self.window.segment_bytes) if self.paced else frame.size
+    def _send_segment(self, queue: int, now_s: float) -> None:
+        frame = self._queues[queue][0]
+        size = min(frame.unsent_bytes, self.window.segment_bytes) if self.paced else frame.size
         if size == frame.size:
             head = LENGTH.pack(size)
-        elif frame.left_bytes == frame.size:
-            head, frame.begun_s = _record(_BEGIN[lane], frame.size) + _record(_SEGMENT[lane], size), now_s
+        elif frame.unsent_bytes == frame.size:
+            head, frame.started_s = (
+                _record_header(_FRAME_START_RECORD[queue], frame.size) + _record_header(_SEGMENT_RECORD[queue], size),
+                now_s,
+            )
         else:
-            head = _record(_SEGMENT[lane], size)
+            head = _record_header(_SEGMENT_RECORD[queue], size)
         pieces = [head, *frame.take(size)]
         self.queued_bytes -= size
-        self._lane_bytes[lane] += size
-        if self.paced and self.window.sent(size, now_s):
-            pieces.append(_record(_MARK))
-        if not frame.left_bytes:
-            self._in_flight.append((self.window.marks_sent, self._lanes[lane].popleft()))
-            self._note_arrivals(now_s)
+        self._share_bytes[queue] += size
+        if self.paced and self.window.record_sent(size, now_s):
+            pieces.append(_record_header(_MARK_RECORD))
+        if not frame.unsent_bytes:
+            self._in_flight.append((self.window.marks_sent, self._queues[queue].popleft()))
+            self._record_arrivals(now_s)
         if size != frame.size:
-            self._measure(frame.size - frame.left_bytes, frame.size, frame.begun_s, now_s)
+            self._sample_throughput(frame.size - frame.unsent_bytes, frame.size, frame.started_s, now_s)
         self._flush()
         for piece in [b"".join(pieces)] if size <= SHORT_BYTES else pieces:
             self._write(piece)
 
-    def _note_arrivals(self, now_s: float) -> None:
+    def _record_arrivals(self, now_s: float) -> None:
         while self._in_flight and self._in_flight[0][0] <= self.window.marks_acknowledged:
             self._in_flight.popleft()[1].arrived_s = now_s
 
-    def _measure(self, moved_bytes: int, size: int, begun_s: float, now_s: float) -> None:
-        if size >= _MEASURED_BYTES_MIN and (moved_bytes == size or now_s - begun_s >= _MEASURED_S_MIN):
-            self.throughput = now_s, moved_bytes / max(now_s - begun_s, 1e-3)
+    def _sample_throughput(self, moved_bytes: int, size: int, started_s: float, now_s: float) -> None:
+        if size >= _SAMPLED_BYTES_MIN and (moved_bytes == size or now_s - started_s >= _SAMPLED_S_MIN):
+            self.throughput = now_s, moved_bytes / max(now_s - started_s, 1e-3)
 
     # --- receiving -----------------------------------------------------------------------------------------------
 
     def buffer_updated(self, nbytes: int) -> None:
-        was_long = self._frame is not None
+        was_long = self._long_frame is not None
         super().buffer_updated(nbytes)
-        if not (was_long or self._frame is not None) or self.closed:
+        if not (was_long or self._long_frame is not None) or self.closed:
             return
         self.received_s = now_s = self._now()
         if not was_long:
             self._reported_s = now_s
-        elif self.paced and now_s - self._reported_s >= _RECEIVING_S:
+        elif self.paced and now_s - self._reported_s >= _PROGRESS_INTERVAL_S:
             self._reported_s = now_s
-            self._write(_record(_RECEIVING))
+            self._write(_record_header(_PROGRESS_RECORD))
         self.on_alive()
 
-    def _cut_record(self, header: int, start: int, end: int) -> int | None:
+    def _parse_record(self, header: int, start: int, end: int) -> int | None:
         kind, length = header >> _KIND_SHIFT, header & ((1 << _KIND_SHIFT) - 1)
-        if self.paced and kind in _SEGMENT:
-            return self._begin_segment(_SEGMENT.index(kind), length, start, end)
-        if not (self.paced and self._obey(kind, length)):
-            return super()._cut_record(header, start, end)
+        if self.paced and kind in _SEGMENT_RECORD:
+            return self._start_segment(_SEGMENT_RECORD.index(kind), length, start, end)
+        if not (self.paced and self._handle_control_record(kind, length)):
+            return super()._parse_record(header, start, end)
         self.on_alive()
         return start
 
-    def _obey(self, kind: int, length: int) -> bool:
+    def _handle_control_record(self, kind: int, length: int) -> bool:
         """Handle a record without a payload. Return False if it violates the protocol."""
         now_s = self._now()
-        if kind in _BEGIN and 0 < length <= self.frame_bytes_max and self._assemblies[_BEGIN.index(kind)] is None:
-            self._assemblies[_BEGIN.index(kind)] = _Assembly(length, now_s)
-        elif kind in (_MARK, _PING):
-            self._write(_record(_ACK if kind == _MARK else _PONG))
-        elif kind == _ACK and self.window.marks_acknowledged < self.window.marks_sent:
+        if (
+            kind in _FRAME_START_RECORD
+            and 0 < length <= self.frame_bytes_max
+            and self._partial_frames[_FRAME_START_RECORD.index(kind)] is None
+        ):
+            self._partial_frames[_FRAME_START_RECORD.index(kind)] = _PartialFrame(length, now_s)
+        elif kind in (_MARK_RECORD, _PING_RECORD):
+            self._write(_record_header(_ACK_RECORD if kind == _MARK_RECORD else _PONG_RECORD))
+        elif kind == _ACK_RECORD and self.window.marks_acknowledged < self.window.marks_sent:
             self.delivered_s = now_s
-            self.window.acknowledged(now_s)
-            self._note_arrivals(now_s)
-            self._pump()
-        elif kind == _RECEIVING:
+            self.window.record_ack(now_s)
+            self._record_arrivals(now_s)
+            self._send_queued()
+        elif kind == _PROGRESS_RECORD:
             self.delivered_s = now_s
-            self.window.progressed(now_s)
+            self.window.record_progress(now_s)
         else:
-            return kind == _PONG
+            return kind == _PONG_RECORD
         return True
 
-    def _begin_segment(self, lane: int, length: int, start: int, end: int) -> int | None:
-        assembly = self._assemblies[lane]
+    def _start_segment(self, queue: int, length: int, start: int, end: int) -> int | None:
+        assembly = self._partial_frames[queue]
         if assembly is None or not 0 < length <= len(assembly.buffer) - assembly.filled:
             self.close()
             return None
-        segment, here = assembly.buffer[assembly.filled : assembly.filled + length], min(length, end - start)
-        segment[:here] = self._short[start : start + here]
-        self._arriving_lane = lane
-        if here < length:
-            self._frame, self._filled = segment, here
+        segment, available = assembly.buffer[assembly.filled : assembly.filled + length], min(length, end - start)
+        segment[:available] = self._short_buffer[start : start + available]
+        self._arriving_queue = queue
+        if available < length:
+            self._long_frame, self._filled_bytes = segment, available
             return None
-        self._give(segment)
+        self._deliver_frame(segment)
         self.on_alive()
         return start + length
 
-    def _give(self, frame: memoryview) -> None:
-        lane, self._arriving_lane = self._arriving_lane, None
-        if lane is None:
-            return super()._give(frame)
-        assembly = self._assemblies[lane]
+    def _deliver_frame(self, frame: memoryview) -> None:
+        queue, self._arriving_queue = self._arriving_queue, None
+        if queue is None:
+            return super()._deliver_frame(frame)
+        assembly = self._partial_frames[queue]
         assert assembly is not None, "a segment is accepted only for a frame that has begun"
         assembly.filled += len(frame)
         self.received_s = self._now()
-        self._measure(assembly.filled, len(assembly.buffer), assembly.begun_s, self.received_s)
+        self._sample_throughput(assembly.filled, len(assembly.buffer), assembly.started_s, self.received_s)
         if assembly.filled == len(assembly.buffer):
-            self._assemblies[lane] = None
-            super()._give(assembly.buffer)
+            self._partial_frames[queue] = None
+            super()._deliver_frame(assembly.buffer)
         return None

@@ -21,20 +21,20 @@ from typing import Final, TypeVar
 log = logging.getLogger(__name__)
 
 T = TypeVar("T")
-_FRESH_S: Final = 1.0
-_QUICK_S: Final = 0.1  # wait for a refresh before using cached addresses, unless the last one was slow
-_NAMES_MAX: Final = 256
+_CACHE_TTL_S: Final = 1.0
+_REFRESH_WAIT_S: Final = 0.1  # wait for a refresh before using cached addresses, unless the last one was slow
+_CACHED_NAMES_MAX: Final = 256
 _LISTEN_RETRY_S: Final = 1.0
 _LISTEN_S_MAX: Final = 60.0  # how long a starting server waits for the name server
 
 
-def _ask_system(host: str) -> list[str]:
+def _system_lookup(host: str) -> list[str]:
     found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     # getnameinfo preserves the scope of a link-local address.
     return list(dict.fromkeys(socket.getnameinfo(entry[4][:4], socket.NI_NUMERICHOST)[0] for entry in found))
 
 
-class _Name:
+class _HostEntry:
     """The cached addresses and the lookup state of one host name."""
 
     def __init__(self) -> None:
@@ -49,60 +49,60 @@ class Resolver:
     """A thread-safe DNS cache that any number of event loops can share. ``lookup`` returns a name's IP addresses and
     may block. A result is reused for ``fresh_s`` seconds without another lookup."""
 
-    def __init__(self, lookup: Callable[[str], list[str]] = _ask_system, fresh_s: float = _FRESH_S) -> None:
+    def __init__(self, lookup: Callable[[str], list[str]] = _system_lookup, fresh_s: float = _CACHE_TTL_S) -> None:
         self._lookup, self._fresh_s = lookup, fresh_s
         self.reset()
 
     def __repr__(self) -> str:
-        return f"<Resolver of {sorted(self._names)}>"
+        return f"<Resolver of {sorted(self._entries)}>"
 
     def reset(self) -> None:
         """Clear the cache. This is required after a fork, because the parent's threads do not exist in the child."""
-        self._names: dict[str, _Name] = {}
+        self._entries: dict[str, _HostEntry] = {}
         self._lock = threading.Lock()
 
     def prefetch(self, host: str) -> None:
         """Start resolving a name in the background."""
-        if not _is_address(host):
+        if not _is_ip_address(host):
             with self._lock:
                 self._refresh(host)
 
     async def resolve(self, host: str) -> list[str]:
         """Return the IP addresses of a host, at least one. Raises socket.gaierror."""
-        if _is_address(host):
+        if _is_ip_address(host):
             return [host]
         done = asyncio.get_running_loop().create_future()
         with self._lock:
-            name = self._refresh(host)
-            if name.addresses and (name.is_slow or not name.is_running):
-                return name.addresses
-            if name.is_running:
-                name.waiters.add(done)
+            entry = self._refresh(host)
+            if entry.addresses and (entry.is_slow or not entry.is_running):
+                return entry.addresses
+            if entry.is_running:
+                entry.waiters.add(done)
             else:
                 done.set_result(None)
         try:
-            await asyncio.wait([done], timeout=_QUICK_S if name.addresses else None)
+            await asyncio.wait([done], timeout=_REFRESH_WAIT_S if entry.addresses else None)
         finally:
             with self._lock:
-                name.waiters.discard(done)
+                entry.waiters.discard(done)
         with self._lock:
-            name.is_slow |= not done.done()
-            if name.addresses:
-                return name.addresses
-            raise socket.gaierror(*name.error or ())
+            entry.is_slow |= not done.done()
+            if entry.addresses:
+                return entry.addresses
+            raise socket.gaierror(*entry.error or ())
 
-    def _refresh(self, host: str) -> _Name:
+    def _refresh(self, host: str) -> _HostEntry:
         """Start a lookup unless one is running or the cached result is fresh. The caller must hold the lock."""
-        name = self._names[host] = self._names.pop(host) if host in self._names else _Name()
-        if len(self._names) > _NAMES_MAX:
-            del self._names[next(iter(self._names))]
-        if not name.is_running and time.monotonic() - name.resolved_s >= self._fresh_s:
-            threading.Thread(target=self._run, args=(host, name), name="resolver", daemon=True).start()
-            name.is_running = True
-        return name
+        entry = self._entries[host] = self._entries.pop(host) if host in self._entries else _HostEntry()
+        if len(self._entries) > _CACHED_NAMES_MAX:
+            del self._entries[next(iter(self._entries))]
+        if not entry.is_running and time.monotonic() - entry.resolved_s >= self._fresh_s:
+            threading.Thread(target=self._run_lookup, args=(host, entry), name="resolver", daemon=True).start()
+            entry.is_running = True
+        return entry
 
-    def _run(self, host: str, name: _Name) -> None:
-        begun_s, addresses, error = time.monotonic(), [], None
+    def _run_lookup(self, host: str, entry: _HostEntry) -> None:
+        started_s, addresses, error = time.monotonic(), [], None
         try:
             addresses = self._lookup(host)
         except OSError as failure:
@@ -111,10 +111,10 @@ class Resolver:
             error = socket.EAI_NONAME, str(failure)
         with self._lock:
             if error is None or error[0] == socket.EAI_NONAME:  # the address of a deleted name may be reassigned
-                name.addresses = addresses
-            name.error, name.resolved_s, name.is_running = error, time.monotonic(), False
-            name.is_slow = name.resolved_s - begun_s > _QUICK_S
-            waiters, name.waiters = name.waiters, set()
+                entry.addresses = addresses
+            entry.error, entry.resolved_s, entry.is_running = error, time.monotonic(), False
+            entry.is_slow = entry.resolved_s - started_s > _REFRESH_WAIT_S
+            waiters, entry.waiters = entry.waiters, set()
         for waiter in waiters:
             with suppress(RuntimeError):  # its loop is closed
                 waiter.get_loop().call_soon_threadsafe(waiter.set_result, None)
@@ -133,20 +133,20 @@ class Resolver:
         assert failure is not None, "a host has at least one address"
         raise failure
 
-    async def resolve_to_listen(self, host: str) -> list[str]:
+    async def resolve_listen_address(self, host: str) -> list[str]:
         """Like ``resolve``, but retry temporary DNS failures, so that they do not prevent a server from starting."""
-        ends_s = time.monotonic() + _LISTEN_S_MAX
+        deadline_s = time.monotonic() + _LISTEN_S_MAX
         while True:
             try:
                 return await self.resolve(host)
             except socket.gaierror as error:
-                if error.errno != socket.EAI_AGAIN or time.monotonic() >= ends_s:
+                if error.errno != socket.EAI_AGAIN or time.monotonic() >= deadline_s:
                     raise
                 log.warning("cannot resolve %s to listen on it, retrying: %s", host, error.strerror)
             await asyncio.sleep(_LISTEN_RETRY_S)
 
 
-def _is_address(host: str) -> bool:
+def _is_ip_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host)
     except ValueError:

@@ -16,19 +16,19 @@ _WINDOW_BYTES_MAX: Final = 32 * 1024 * 1024
 _SEGMENT_BYTES_MIN: Final = 4 * 1024
 _SEGMENT_BYTES_MAX: Final = 2052 * 1024  # two segments hold a chunk with its header
 _SEGMENTS_PER_WINDOW: Final = 8
-_QUEUE_S: Final = 0.05  # a quarter of the latency is added
-_IDLE_S: Final = 1.0  # after this long without traffic, the path's capacity is measured again
+_TARGET_QUEUE_DELAY_S: Final = 0.05  # a quarter of the latency is added
+_IDLE_RESET_S: Final = 1.0  # after this long without traffic, the path's capacity is measured again
 _GAP_S_MIN: Final = 0.01  # shorter gaps between segments are not worth a timer
 _GAP_S_MAX: Final = 0.1
 _DRAIN_PERIOD_S: Final = 8.0
-_PROBES: Final = 2  # the first probe may still meet the remains of another connection's queue
+_LATENCY_PROBES: Final = 2  # the first probe may still meet the remains of another connection's queue
 
 
-class _Mark(NamedTuple):
+class _SentMark(NamedTuple):
     sent_s: float
     covered_bytes: int  # sent between the previous mark and this one
     flight_bytes: int  # had to cross the path before the acknowledgement
-    is_first: bool  # its round trip replaces the latency estimate
+    resets_latency: bool  # its round trip replaces the latency estimate
 
 
 class SendWindow:
@@ -43,13 +43,13 @@ class SendWindow:
         self._resize(_WINDOW_BYTES_INITIAL)
         self.marks_sent = self.marks_acknowledged = 0
         self._latency_s = 0.0
-        self._marks: deque[_Mark] = deque()  # unacknowledged, oldest first
+        self._marks: deque[_SentMark] = deque()  # unacknowledged, oldest first
         self._flight_bytes = 0  # covered by these marks
         self._unmarked_bytes = 0
-        self._heard_s = 0.0  # the receiver's last report, or the start of the current flight
-        self._period = 0  # the drain period in which the current flight started
-        self._probes = 0  # acknowledgements needed before several segments may be in flight
-        self._pause = 0.0, 0.0  # the longest recent gap between reports, and when it ended
+        self._last_progress_s = 0.0  # the receiver's last report, or the start of the current flight
+        self._drain_period = 0  # the drain period in which the current flight started
+        self._probes_left = 0  # acknowledgements needed before several segments may be in flight
+        self._longest_pause = 0.0, 0.0  # the longest recent gap between reports, and when it ended
 
     def __repr__(self) -> str:
         return f"<SendWindow, {self._flight_bytes} of {self.size_bytes} bytes in flight>"
@@ -62,23 +62,26 @@ class SendWindow:
     @property
     def bytes_per_s(self) -> float:
         """The throughput that the current window allows."""
-        return self.size_bytes / (self._latency_s + self._target_s)
+        return self.size_bytes / (self._latency_s + self._target_delay_s)
 
     @property
-    def _target_s(self) -> float:
-        return _QUEUE_S + self._latency_s / 4
+    def _target_delay_s(self) -> float:
+        return _TARGET_QUEUE_DELAY_S + self._latency_s / 4
 
-    def admits(self, now_s: float) -> bool:
+    def can_send(self, now_s: float) -> bool:
         """Return True if another segment may be sent. If not, an acknowledgement is still outstanding."""
         if self._marks:
-            if now_s // _DRAIN_PERIOD_S != self._period:
-                self._period, self._probes = int(now_s // _DRAIN_PERIOD_S), len(self._marks) + _PROBES
-            return self._flight_bytes < self.size_bytes and not self._probes
-        if now_s - self._heard_s > _IDLE_S and self.size_bytes > _WINDOW_BYTES_INITIAL:
+            if now_s // _DRAIN_PERIOD_S != self._drain_period:
+                self._drain_period, self._probes_left = (
+                    int(now_s // _DRAIN_PERIOD_S),
+                    len(self._marks) + _LATENCY_PROBES,
+                )
+            return self._flight_bytes < self.size_bytes and not self._probes_left
+        if now_s - self._last_progress_s > _IDLE_RESET_S and self.size_bytes > _WINDOW_BYTES_INITIAL:
             self._resize(_WINDOW_BYTES_INITIAL)
         return True
 
-    def wait_s(self, now_s: float) -> float:
+    def pacing_delay_s(self, now_s: float) -> float:
         """Return how long to wait before sending the next segment. On a high-latency path, the window is spread over
         the round trip, because a burst would queue up."""
         if self._flight_bytes < _WINDOW_BYTES_INITIAL:
@@ -88,40 +91,40 @@ class SendWindow:
         wait_s = last.sent_s + gap_s - now_s
         return wait_s if gap_s >= _GAP_S_MIN and wait_s >= _GAP_S_MIN / 2 else 0.0
 
-    def sent(self, size: int, now_s: float) -> bool:
+    def record_sent(self, size: int, now_s: float) -> bool:
         """Count a segment as sent. Return True if a mark must follow it."""
         self._unmarked_bytes += size
         if self._unmarked_bytes < self.segment_bytes:
             return False
-        is_first = not self._marks and self._probes != 1  # the last probe may only lower the estimate
+        resets_latency = not self._marks and self._probes_left != 1  # the last probe may only lower the estimate
         if not self._marks:
-            self._heard_s, self._period = now_s, int(now_s // _DRAIN_PERIOD_S)
+            self._last_progress_s, self._drain_period = now_s, int(now_s // _DRAIN_PERIOD_S)
         # Small unmarked frames may have arrived long ago, so they say nothing about throughput.
-        self._marks.append(_Mark(now_s, self._unmarked_bytes, self._flight_bytes + size, is_first))
+        self._marks.append(_SentMark(now_s, self._unmarked_bytes, self._flight_bytes + size, resets_latency))
         self._flight_bytes += self._unmarked_bytes
         self._unmarked_bytes = 0
         self.marks_sent += 1
         return True
 
-    def progressed(self, now_s: float) -> None:
+    def record_progress(self, now_s: float) -> None:
         """Record the receiver's report that it is in the middle of a segment."""
-        self._heard_s = now_s
+        self._last_progress_s = now_s
 
-    def acknowledged(self, now_s: float) -> None:
+    def record_ack(self, now_s: float) -> None:
         """Record the acknowledgement of the oldest mark, and adjust the window. Raises IndexError if there is none."""
         mark = self._marks.popleft()
         self.marks_acknowledged += 1
         self._flight_bytes -= mark.covered_bytes
         round_trip_s = max(now_s - mark.sent_s, 1e-6)
-        self._latency_s = round_trip_s if mark.is_first else min(round_trip_s, self._latency_s)
-        if now_s - self._heard_s > self._pause[0] or self._pause[1] <= mark.sent_s:
-            self._pause = now_s - self._heard_s, now_s
-        self._heard_s, self._probes = now_s, max(0, self._probes - 1)
-        queue_s, target_s = round_trip_s - self._latency_s, self._target_s
+        self._latency_s = round_trip_s if mark.resets_latency else min(round_trip_s, self._latency_s)
+        if now_s - self._last_progress_s > self._longest_pause[0] or self._longest_pause[1] <= mark.sent_s:
+            self._longest_pause = now_s - self._last_progress_s, now_s
+        self._last_progress_s, self._probes_left = now_s, max(0, self._probes_left - 1)
+        queue_s, target_s = round_trip_s - self._latency_s, self._target_delay_s
         ideal = int(mark.flight_bytes * (self._latency_s + target_s) / round_trip_s)
         if queue_s > target_s:
-            ideal = int(mark.flight_bytes * (max(self._latency_s, self._pause[0]) + target_s) / round_trip_s)
-            if round_trip_s - self._pause[0] > target_s:
+            ideal = int(mark.flight_bytes * (max(self._latency_s, self._longest_pause[0]) + target_s) / round_trip_s)
+            if round_trip_s - self._longest_pause[0] > target_s:
                 self._resize(max(_WINDOW_BYTES_MIN, min(self.size_bytes, ideal)))
             return
         if queue_s < target_s / 2:

@@ -15,9 +15,9 @@ async def stall_timeout(timeout_s: float, progress_s: Callable[[], float]) -> As
 
     def check(planned_s: float) -> None:
         nonlocal timer
-        ends_s = progress_s() + timeout_s
-        if ends_s > planned_s:
-            timer = loop.call_at(ends_s, check, ends_s)
+        deadline_s = progress_s() + timeout_s
+        if deadline_s > planned_s:
+            timer = loop.call_at(deadline_s, check, deadline_s)
         else:
             timeout.reschedule(loop.time())
 

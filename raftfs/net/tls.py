@@ -32,18 +32,18 @@ log = logging.getLogger(__name__)
 _NO_PASSWORD: Final = ""
 """An empty key password. Without one, OpenSSL would prompt on the terminal for an encrypted key, and block."""
 
-_RESTART: Final = (
+_RESTART_HINT: Final = (
     "systemd passes credentials to a service only when it starts. Renew the files named in LoadCredential=, and "
     "restart this server"
 )
 
 # Certificate-related TLS alerts (RFC 8446, 6.2), which occur only during a handshake.
-_ALERT = re.compile(
+_CERTIFICATE_ALERT = re.compile(
     r"ALERT_(CERTIFICATE_REQUIRED|UNKNOWN_CA|BAD_CERTIFICATE|CERTIFICATE_EXPIRED|CERTIFICATE_UNKNOWN"
     r"|CERTIFICATE_REVOKED|UNSUPPORTED_CERTIFICATE|ACCESS_DENIED|HANDSHAKE_FAILURE)"
 )
 
-_NO_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH", "HTTP_REQUEST")
+_NOT_TLS_REASONS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH", "HTTP_REQUEST")
 
 
 class Contexts(Protocol):
@@ -59,7 +59,7 @@ Files: TypeAlias = tuple[Path | None, Path | None, Path | None]
 """The paths of a certificate, its key, and a CA."""
 
 
-class Made(NamedTuple):
+class LoadedContexts(NamedTuple):
     """The TLS contexts from one load of the certificate files, and the local certificate's expiry time, if any."""
 
     server: ssl.SSLContext | None
@@ -73,8 +73,8 @@ def server_context(
 ) -> ssl.SSLContext:  # fmt: skip
     """Return a context for accepting connections. With ``ca``, clients must present a certificate from that CA, or may
     connect without one if ``need`` is False. Raises OSError, including ssl.SSLError."""
-    context = _ServerContext(ssl.PROTOCOL_TLS_SERVER)
-    context.sslobject_class = _ServerSide
+    context = _AlertCapturingContext(ssl.PROTOCOL_TLS_SERVER)
+    context.sslobject_class = _AlertCapturingSSLObject
     if ca is not None:
         context.load_verify_locations(cafile=ca)
         context.verify_mode = ssl.CERT_REQUIRED if need else ssl.CERT_OPTIONAL
@@ -102,14 +102,14 @@ def client_context(
 
 def explain(error: BaseException) -> str | None:
     """Return a user-facing explanation of a failed TLS handshake, or None if ``error`` is not one."""
-    causes = list(_causes(error))
+    causes = list(_exception_chain(error))
     for cause in reversed(causes):  # OpenSSL's original error is more specific than those that wrap it
         if isinstance(cause, ssl.SSLCertVerificationError):
             return f"its certificate failed verification: {getattr(cause, 'verify_message', None) or cause}"
     text = " ".join(map(str, causes))
-    if (alert := _alert(text)) is not None:
+    if (alert := _parse_alert(text)) is not None:
         return f"it rejected our client certificate, or requires one: {alert}"
-    if any(word in text for word in _NO_TLS):
+    if any(word in text for word in _NOT_TLS_REASONS):
         return "it does not use TLS on that port (try http:// instead of https://)"
     reasons = [getattr(cause, "reason", None) or str(cause) for cause in causes if isinstance(cause, ssl.SSLError)]
     return f"the TLS connection failed: {reasons[-1]}" if reasons else None
@@ -118,10 +118,10 @@ def explain(error: BaseException) -> str | None:
 def refused_by_server(error: BaseException) -> bool:
     """Return True if the server rejected the client's certificate. In TLS 1.3 the client learns this only after it has
     sent a request, but the server has not processed that request."""
-    return any(_alert(str(cause)) is not None for cause in _causes(error))
+    return any(_parse_alert(str(cause)) is not None for cause in _exception_chain(error))
 
 
-def _causes(error: BaseException) -> Iterator[BaseException]:
+def _exception_chain(error: BaseException) -> Iterator[BaseException]:
     """Yield an exception, followed by its chain of causes."""
     cause: BaseException | None = error
     while cause is not None:
@@ -129,9 +129,9 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
         cause = cause.__cause__
 
 
-def _alert(text: str) -> str | None:
+def _parse_alert(text: str) -> str | None:
     """Return the certificate-related TLS alert in an OpenSSL error message, such as ``certificate required``."""
-    found = _ALERT.search(text)
+    found = _CERTIFICATE_ALERT.search(text)
     return None if found is None else found[1].lower().replace("_", " ")
 
 
@@ -148,7 +148,7 @@ def common_name(certificate: object) -> str | None:
     return found if found and found.isascii() and found.isprintable() else None
 
 
-class _ServerSide(ssl.SSLObject):
+class _AlertCapturingSSLObject(ssl.SSLObject):
     """Attaches OpenSSL's outgoing alert to a handshake error, as the attribute ``alert``. asyncio closes the connection
     without sending the alert, so the listener has to send it."""
 
@@ -164,17 +164,17 @@ class _ServerSide(ssl.SSLObject):
             raise
 
 
-class _ServerContext(ssl.SSLContext):
+class _AlertCapturingContext(ssl.SSLContext):
     """A server context whose connections are ``_AlertCapturingSSLObject`` instances."""
 
     def wrap_bio(
         self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, server_side: bool = False,
         server_hostname: str | bytes | None = None, session: ssl.SSLSession | None = None,
     ) -> ssl.SSLObject:  # fmt: skip
-        made = super().wrap_bio(incoming, outgoing, server_side, server_hostname, session)
-        assert isinstance(made, _ServerSide)
-        made.outgoing = outgoing
-        return made
+        wrapped = super().wrap_bio(incoming, outgoing, server_side, server_hostname, session)
+        assert isinstance(wrapped, _AlertCapturingSSLObject)
+        wrapped.outgoing = outgoing
+        return wrapped
 
 
 class Credentials:
@@ -182,47 +182,49 @@ class Credentials:
     configuration section, for logs and errors. The constructor raises ConfigError for unusable files; after a failed
     reload, the last valid contexts stay in use."""
 
-    def __init__(self, name: str, table: str, files: Files, make: Callable[[], Made]) -> None:
+    def __init__(self, name: str, table: str, files: Files, make: Callable[[], LoadedContexts]) -> None:
         self.name = name
         self.table = table
-        self.failures = 0
-        self._named = files
+        self.reload_failures = 0
+        self._cert_key_ca = files
         self._files = tuple(path for path in files if path is not None)
-        handed_over = os.environ.get("CREDENTIALS_DIRECTORY")  # holds systemd's copies of the files
-        self._is_handed_over = handed_over is not None and any(path.is_relative_to(handed_over) for path in self._files)
-        self._make, self._reloading = make, threading.Lock()
-        self._tried = self._seen = self._fingerprint()
-        self._made = self._load()
+        systemd_dir = os.environ.get("CREDENTIALS_DIRECTORY")  # holds systemd's copies of the files
+        self._is_from_systemd = systemd_dir is not None and any(
+            path.is_relative_to(systemd_dir) for path in self._files
+        )
+        self._build_contexts, self._reload_lock = make, threading.Lock()
+        self._tried_digest = self._seen_digest = self._fingerprint()
+        self._contexts = self._load()
         self._warned_s = float("-inf")
-        self.warn()
+        self.warn_if_expiring()
 
     def __repr__(self) -> str:
         return f"Credentials({self.name!r}, {[str(path) for path in self._files]})"
 
     @property
     def server(self) -> ssl.SSLContext:
-        assert self._made.server is not None
-        return self._made.server
+        assert self._contexts.server is not None
+        return self._contexts.server
 
     @property
     def client(self) -> ssl.SSLContext:
-        assert self._made.client is not None
-        return self._made.client
+        assert self._contexts.client is not None
+        return self._contexts.client
 
     @property
     def expires_ms(self) -> int | None:
         """The current certificate's expiry time in milliseconds since the epoch, or None without a certificate."""
-        return self._made.expires_ms
+        return self._contexts.expires_ms
 
-    async def reload_changed(self) -> None:
+    async def reload_if_changed(self) -> None:
         """Reload changed files once they have been stable between two calls, because a certificate and its key cannot
         be replaced atomically. Also warn if the certificate expires soon."""
-        before, self._seen = self._seen, await asyncio.to_thread(self._fingerprint)
-        if self._seen == before and self._seen != self._tried:
+        before, self._seen_digest = self._seen_digest, await asyncio.to_thread(self._fingerprint)
+        if self._seen_digest == before and self._seen_digest != self._tried_digest:
             await asyncio.to_thread(self.reload)
-        self.warn()
+        self.warn_if_expiring()
 
-    def warn(self) -> None:
+    def warn_if_expiring(self) -> None:
         """Log a warning if the certificate expires soon or has expired, at most once per TLS_WARN_S."""
         now_s = time()
         if self.expires_ms is None or now_s - self._warned_s < TLS_WARN_S:
@@ -231,22 +233,22 @@ class Credentials:
         if left_s < CERTIFICATE_WARNING_S:
             self._warned_s = now_s
             when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
-            way = _RESTART if self._is_handed_over else "replace it with a new one"
-            log.warning("%s: the certificate in %s %s: %s", self.table, self._files[0], when, way)
+            advice = _RESTART_HINT if self._is_from_systemd else "replace it with a new one"
+            log.warning("%s: the certificate in %s %s: %s", self.table, self._files[0], when, advice)
 
     def reload(self) -> bool:
         """Load the files for new handshakes. If they are invalid, log an error and return False. Thread-safe."""
-        with self._reloading:
-            before, self._tried = self._tried, self._fingerprint()
+        with self._reload_lock:
+            before, self._tried_digest = self._tried_digest, self._fingerprint()
             try:
-                self._made = self._load()
+                self._contexts = self._load()
             except ConfigError as error:
-                self.failures += 1
+                self.reload_failures += 1
                 log.error("%s; the previous certificates remain in use", error)
                 return False
             self._warned_s = float("-inf")
-            if self._is_handed_over and self._tried == before:
-                log.warning("%s: the certificate files have not changed: %s", self.table, _RESTART)
+            if self._is_from_systemd and self._tried_digest == before:
+                log.warning("%s: the certificate files have not changed: %s", self.table, _RESTART_HINT)
             else:
                 log.info("%s: reloaded the certificate files; new connections will use them", self.table)
             return True
@@ -262,22 +264,22 @@ class Credentials:
                 digest.update(f"error {error.errno} ".encode())
         return digest.digest()
 
-    def _load(self) -> Made:
+    def _load(self) -> LoadedContexts:
         try:
-            return self._make()
+            return self._build_contexts()
         except OSError as error:  # ssl.SSLError is one, too
-            raise ConfigError(f"{self.table}: {name_fault(error, *self._named)}") from error
+            raise ConfigError(f"{self.table}: {explain_certificate_error(error, *self._cert_key_ca)}") from error
         except ConfigError as error:
             raise ConfigError(f"{self.table}: {error}") from error
 
 
-def name_fault(error: OSError, cert: Path | None, key: Path | None, ca: Path | None) -> str:
+def explain_certificate_error(error: OSError, cert: Path | None, key: Path | None, ca: Path | None) -> str:
     """Return a user-facing reason why certificate files are unusable; OpenSSL's ``error`` does not name the file."""
-    from raftfs.net.pem_files import find_fault  # slow to import, and only needed after an error
+    from raftfs.net.pem_files import diagnose_pem_files  # slow to import, and only needed after an error
 
     try:
-        if (fault := find_fault(cert, key, ca)) is not None:
-            return fault
+        if (problem := diagnose_pem_files(cert, key, ca)) is not None:
+            return problem
     except FileNotFoundError as missing:
         return f"{missing.filename} does not exist"
     except PermissionError as refused:
@@ -291,57 +293,59 @@ def name_fault(error: OSError, cert: Path | None, key: Path | None, ca: Path | N
 def peer_credentials(files: PeerTLS) -> Credentials:
     """Return the credentials for both directions of the peer port: mutual TLS 1.3 with a single CA."""
     cert, key, ca, lowest = files.cert, files.key, files.ca, ssl.TLSVersion.TLSv1_3
-    return Credentials("peer", "peer_tls", (cert, key, ca), lambda: Made(
-        server_context(cert, key, ca=ca, lowest=lowest), client_context(ca, cert, key, lowest=lowest), _expiry(cert)
+    return Credentials("peer", "peer_tls", (cert, key, ca), lambda: LoadedContexts(
+        server_context(cert, key, ca=ca, lowest=lowest), client_context(ca, cert, key, lowest=lowest), _chain_expiry_ms(cert)
     ))  # fmt: skip
 
 
 def node_credentials(files: ClientTLS, *, ask: bool = False) -> Credentials:
     """Return the credentials for a node's client port and for forwarding. ``ask`` allows client certificates."""
     cert, key, ca, need = files.cert, files.key, files.ca, files.require_client_cert
-    return Credentials("client", "client_tls", (cert, key, ca), lambda: Made(
+    return Credentials("client", "client_tls", (cert, key, ca), lambda: LoadedContexts(
         server_context(cert, key, ca=ca if need or ask else None, need=need), client_context(ca, cert, key),
-        _expiry(cert),
+        _chain_expiry_ms(cert),
     ))  # fmt: skip
 
 
 def frontend_credentials(files: FrontendTLS) -> Credentials:
     """Return the server-only credentials for a frontend's port. With a CA, clients may present a certificate."""
     cert, key, ca = files.cert, files.key, files.ca
-    return Credentials("frontend", "tls", (cert, key, ca), lambda: Made(
-        server_context(cert, key, ca=ca, need=files.require_client_cert), None, _expiry(cert)
+    return Credentials("frontend", "tls", (cert, key, ca), lambda: LoadedContexts(
+        server_context(cert, key, ca=ca, need=files.require_client_cert), None, _chain_expiry_ms(cert)
     ))  # fmt: skip
 
 
 def dialing_credentials(files: NodesTLS) -> Credentials:
     """Return the client-only credentials with which a frontend connects to nodes."""
     cert, key, ca = files.cert, files.key, files.ca
-    return Credentials("nodes", "nodes_tls", (cert, key, ca), lambda: Made(
-        None, client_context(ca, cert, key), None if cert is None else _expiry(cert)
+    return Credentials("nodes", "nodes_tls", (cert, key, ca), lambda: LoadedContexts(
+        None, client_context(ca, cert, key), None if cert is None else _chain_expiry_ms(cert)
     ))  # fmt: skip
 
 
-def _expiry(cert: Path) -> int:
+def _chain_expiry_ms(cert: Path) -> int:
     """Return the earliest expiry time in a certificate chain. Raises ConfigError if clients would reject the chain."""
-    from raftfs.net.certificates import read_shown  # slow to import, so only on demand
+    from raftfs.net.certificates import read_own_chain  # slow to import, so only on demand
 
-    return min(certificate.not_after_ms for certificate in read_shown(cert))
+    return min(certificate.not_after_ms for certificate in read_own_chain(cert))
 
 
 @asynccontextmanager
-async def watching(credentials: Sequence[Credentials], *, period_s: float = TLS_LOOK_S) -> AsyncIterator[None]:
+async def watch_certificate_files(
+    credentials: Sequence[Credentials], *, period_s: float = TLS_LOOK_S
+) -> AsyncIterator[None]:
     """Check the files for changes every ``period_s`` seconds until the ``with`` block ends."""
 
-    async def look_for_ever() -> None:
+    async def poll_forever() -> None:
         while True:
             await asyncio.sleep(period_s)
             for each in credentials:
                 try:
-                    await each.reload_changed()
+                    await each.reload_if_changed()
                 except Exception:
                     log.exception("%s: cannot check the certificate files for changes", each.table)
 
-    task = asyncio.create_task(look_for_ever(), name="certificates")
+    task = asyncio.create_task(poll_forever(), name="certificates")
     try:
         yield
     finally:

@@ -19,15 +19,15 @@ from typing import Final
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 
-_PREFIX: Final = "raftfs_"  # lets secret scanners find tokens in repositories and logs
-_BYTES: Final = 32
-_S3_LETTERS: Final = string.ascii_letters + string.digits
-_UPLOAD_BYTES: Final = 24
-_KEY_BYTES: Final = 10
-_NAME_DIGITS: Final = 12
+_TOKEN_PREFIX: Final = "raftfs_"  # lets secret scanners find tokens in repositories and logs
+_SECRET_BYTES: Final = 32
+_S3_SECRET_ALPHABET: Final = string.ascii_letters + string.digits
+_UPLOAD_NAME_BYTES: Final = 24
+_KEY_RANDOM_BYTES: Final = 10
+_SHARE_NAME_DIGITS: Final = 12
 SHARE_SECRET: Final = re.compile(r"[A-Za-z0-9_-]{43}")
 """The format of the secret in a share link."""
-_TOKEN: Final = re.compile(rf"{_PREFIX}[A-Za-z0-9_-]{{43}}")
+_TOKEN_PATTERN: Final = re.compile(rf"{_TOKEN_PREFIX}[A-Za-z0-9_-]{{43}}")
 
 
 HOLD_PREFIX: Final = "backup-"
@@ -36,23 +36,23 @@ read everything may create one for up to HOLD_S_MAX."""
 
 
 def make_token() -> str:
-    return _PREFIX + secrets.token_urlsafe(_BYTES)
+    return _TOKEN_PREFIX + secrets.token_urlsafe(_SECRET_BYTES)
 
 
 def make_s3_secret() -> str:
     """Return a new S3 secret key in the usual form: 40 letters and digits. It signs requests, but is never sent."""
-    return "".join(secrets.choice(_S3_LETTERS) for _ in range(40))
+    return "".join(secrets.choice(_S3_SECRET_ALPHABET) for _ in range(40))
 
 
 def s3_token(secret: str) -> str:
     """Derive the token of an S3 key from its secret. Nodes use the token to look up the key's permissions."""
     digest = hashlib.sha256(b"raftfs S3 key\0" + secret.encode("ascii")).digest()
-    return _PREFIX + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
+    return _TOKEN_PREFIX + base64.urlsafe_b64encode(digest).rstrip(b"=").decode()
 
 
 def make_share_secret() -> str:
     """Return a random secret for a new share link. Nodes distinguish it from a token by the missing prefix."""
-    return secrets.token_urlsafe(_BYTES)
+    return secrets.token_urlsafe(_SECRET_BYTES)
 
 
 def share_digest(secret: str) -> bytes | None:
@@ -62,17 +62,17 @@ def share_digest(secret: str) -> bytes | None:
 
 def share_name(digest: bytes) -> str:
     """Return the name by which a share is listed and revoked. A public share uses the digest of its path."""
-    return digest.hex()[:_NAME_DIGITS]
+    return digest.hex()[:_SHARE_NAME_DIGITS]
 
 
-def open_share_name(path: str) -> str:
+def public_share_name(path: str) -> str:
     """Return the name of the share that makes a normalised path readable by everyone."""
     return share_name(hashlib.sha256(path.encode()).digest())
 
 
 def make_upload_name() -> str:
     """Return a random upload name of 32 characters. It must be unguessable: anyone who knows it can write to it."""
-    return secrets.token_urlsafe(_UPLOAD_BYTES)
+    return secrets.token_urlsafe(_UPLOAD_NAME_BYTES)
 
 
 def part_name(name: str, number: int) -> str:
@@ -83,45 +83,45 @@ def part_name(name: str, number: int) -> str:
 def make_key() -> str:
     """Return a unique idempotency key. It starts with a timestamp, so that nodes append new keys to the end of their
     index instead of scattering writes across the disk."""
-    return f"{time.time_ns() // 1_000_000:012x}{os.urandom(_KEY_BYTES).hex()}"
+    return f"{time.time_ns() // 1_000_000:012x}{os.urandom(_KEY_RANDOM_BYTES).hex()}"
 
 
-def keep_token(path: Path) -> str:
+def read_or_create_token(path: Path) -> str:
     """Return the token in a file, first creating the file with a new token and mode 0600 if it does not exist. Raises
     OSError, or ConfigError if the file is not text."""
     with suppress(FileExistsError), open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
         file.write(make_token() + "\n")
-    return _saved(path)
+    return _read_token_file(path)
 
 
 def digest_of(token: str) -> bytes | None:
     """Return the SHA-256 digest of a token, or None if the text is not a raftfs token (a password, for example)."""
-    return hashlib.sha256(token.encode("ascii")).digest() if _TOKEN.fullmatch(token) else None
+    return hashlib.sha256(token.encode("ascii")).digest() if _TOKEN_PATTERN.fullmatch(token) else None
 
 
-def anywhere(given: str) -> str:
+def absolute_token_reference(given: str) -> str:
     """Make the path in ``@FILE`` absolute, so that it works from any directory. Return a literal token unchanged."""
     return f"@{os.path.abspath(given[1:])}" if given.startswith("@") else given
 
 
 def read_token(given: str) -> str:
     """Return a token that is given literally or as ``@FILE``. Raises ConfigError if it is invalid."""
-    found, where = given.strip(), "token"
+    token, where = given.strip(), "token"
     if given.startswith("@"):
         where = given[1:]
         try:
-            found = _saved(Path(where))
+            token = _read_token_file(Path(where))
         except OSError as error:
             raise ConfigError(f"the token cannot be read from {where}: {error.strerror}") from None
-    if digest_of(found) is None:
+    if digest_of(token) is None:
         raise ConfigError(
             f"{where} does not contain a raftfs access token: a token begins with raftfs_ and has 50 characters"
         )
-    return found
+    return token
 
 
-def _saved(path: Path) -> str:
+def _read_token_file(path: Path) -> str:
     try:
         return text_files.read(path).strip()
-    except text_files.NotText as error:
+    except text_files.NotTextError as error:
         raise ConfigError(f"the token cannot be read from {path}: {error}") from None

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 
-class Rest:
+class Backoff:
     """A period without requests. It doubles with each consecutive failure, from ``min_s`` up to ``max_s``."""
 
     __slots__ = ("_max_s", "_min_s", "_next_s", "_until_s")
@@ -15,13 +15,13 @@ class Rest:
         self._next_s, self._until_s = min_s, 0.0
 
     @property
-    def lasts(self) -> bool:
+    def is_active(self) -> bool:
         return self._until_s > 0.0 and self._until_s > asyncio.get_running_loop().time()
 
-    def begin(self) -> None:
+    def start(self) -> None:
         self._until_s = asyncio.get_running_loop().time() + self._next_s
         self._next_s = min(self._next_s * 2, self._max_s)
 
-    def end(self) -> None:
+    def reset(self) -> None:
         """End the backoff because the node has recovered. The next one lasts ``min_s`` again."""
         self._next_s, self._until_s = self._min_s, 0.0

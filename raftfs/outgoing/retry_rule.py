@@ -11,32 +11,32 @@ from raftfs import errors
 from raftfs.errors import RaftfsError
 
 
-def _codes(*classes: type[RaftfsError]) -> frozenset[str]:
+def _error_codes(*classes: type[RaftfsError]) -> frozenset[str]:
     """Return the codes of these errors and of their subclasses."""
     return frozenset(code for code, error in errors.BY_CODE.items() if issubclass(error, classes))
 
 
-REPEATED_BY_CLIENTS: Final = _codes(errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)
+RETRIED_BY_CLIENTS: Final = _error_codes(errors.Unavailable, errors.DeadlineExceeded, errors.UnknownOutcome)
 """The error codes after which a client retries, once ``Retry-After`` has passed."""
 
-REPEATED_FOR_UPLOADS: Final = REPEATED_BY_CLIENTS | _codes(errors.IncompleteBody, errors.Conflict)
+RETRIED_FOR_UPLOADS: Final = RETRIED_BY_CLIENTS | _error_codes(errors.IncompleteBody, errors.Conflict)
 """The error codes after which a named upload is retried. A delayed earlier attempt may add its bytes first (Conflict)
 or interrupt the current attempt (IncompleteBody)."""
 
-REPEATED_BY_FRONTENDS: Final = frozenset(
+RETRIED_BY_FRONTENDS: Final = frozenset(
     error.code for error in (errors.NotLeader, errors.Unavailable, errors.UnknownOutcome)
 )
 """The error codes after which a frontend retries. Only the client retries Overloaded and DeadlineExceeded, because a
 second layer of retries would add to the load."""
 
-REPEATED_WITH_ACK_ALL: Final = REPEATED_BY_FRONTENDS - {errors.Unavailable.code}
+RETRIED_WITH_ACK_ALL: Final = RETRIED_BY_FRONTENDS - {errors.Unavailable.code}
 """The error codes after which a frontend retries an ack-all write. Unavailable then means that a member is missing,
 which must be reported to the client."""
 
-_NOT_LET_IN: Final = (401, 403, 429)  # sent before the server looks up the idempotency key
+_ADMISSION_STATUSES: Final = (401, 403, 429)  # sent before the server looks up the idempotency key
 
 
-class Next(Enum):
+class RetryDecision(Enum):
     """The next step after an attempt: accept its result, retry, or report an unknown outcome."""
 
     FINAL = "the result of the attempt is the result of the request"
@@ -44,41 +44,43 @@ class Next(Enum):
     UNKNOWN = "the write may or may not have been applied"
 
 
-class Attempt(NamedTuple):
+class AttemptResult(NamedTuple):
     """The classification of one attempt, which is the input of ``decide_retry``."""
 
-    passes: bool
+    retryable: bool
     """Another attempt may succeed."""
-    doubtful: bool
+    maybe_applied: bool
     """The attempt was a write that may have been applied."""
-    settles: bool
+    definitive: bool
     """The response states the write's outcome, regardless of what happened to earlier attempts."""
 
 
-def lost(*, connected: bool, sent: bool, write: bool = True) -> Attempt:
+def classify_no_response(*, connected: bool, sent: bool, write: bool = True) -> AttemptResult:
     """Classify an attempt that got no complete response. ``sent``: the whole request body may have arrived; a partial
     body is never applied."""
-    return Attempt(passes=True, doubtful=write and connected and sent, settles=False)
+    return AttemptResult(retryable=True, maybe_applied=write and connected and sent, definitive=False)
 
 
-def answered(
-    status: int, code: str | None, outcome: str | None, *, repeated: Container[str | None],
+def classify_response(
+    status: int, code: str | None, outcome: str | None, *, retried: Container[str | None],
     has_key: bool = True, write: bool = True,
-) -> Attempt:  # fmt: skip
+) -> AttemptResult:  # fmt: skip
     """Classify an attempt that got a response. ``retried``: the error codes that the caller retries. ``has_key``: the
     cluster records the outcome under an idempotency key, which it does not do for a part of an upload."""
-    passes = code in repeated
+    retryable = code in retried
     # A server looks up the key before it rejects a write, unless it fails or does not admit the caller. Without a key,
     # a missing or longer upload may be the result of an earlier attempt.
-    looked_up = status < 500 and status not in _NOT_LET_IN and (has_key or status not in (404, 409))
-    doubtful = write and outcome != "not_applied"
-    return Attempt(passes, doubtful, settles=outcome == "applied" or (looked_up and not passes))
+    looked_up = status < 500 and status not in _ADMISSION_STATUSES and (has_key or status not in (404, 409))
+    maybe_applied = write and outcome != "not_applied"
+    return AttemptResult(retryable, maybe_applied, definitive=outcome == "applied" or (looked_up and not retryable))
 
 
-def decide(attempt: Attempt, *, doubt: bool = False, keyed: bool = True, repeatable: bool = True) -> Next:
+def decide_retry(
+    attempt: AttemptResult, *, maybe_applied: bool = False, keyed: bool = True, repeatable: bool = True
+) -> RetryDecision:
     """Return the next step after an attempt. ``maybe_applied``: an earlier attempt may have been applied. ``keyed``:
     all attempts share an idempotency key. ``repeatable``: time remains, and the body can be sent again."""
-    doubt = doubt or attempt.doubtful
-    if attempt.passes and repeatable and (keyed or not doubt):
-        return Next.RETRY
-    return Next.UNKNOWN if doubt and not attempt.settles else Next.FINAL
+    maybe_applied = maybe_applied or attempt.maybe_applied
+    if attempt.retryable and repeatable and (keyed or not maybe_applied):
+        return RetryDecision.RETRY
+    return RetryDecision.UNKNOWN if maybe_applied and not attempt.definitive else RetryDecision.FINAL

@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from aiohttp.tracing import Trace
 
     from raftfs.errors import RaftfsError
-    from raftfs.outgoing.multiplexing import WholeAnswer
+    from raftfs.outgoing.multiplexing import BufferedResponse
 
-Tls: TypeAlias = ssl.SSLContext | bool
+TlsSetting: TypeAlias = ssl.SSLContext | bool
 """An SSL context, or True to trust the system's CAs."""
-Answer: TypeAlias = "aiohttp.ClientResponse | WholeAnswer"
+NodeResponse: TypeAlias = "aiohttp.ClientResponse | BufferedResponse"
 """A response whose headers have arrived."""
 
 
@@ -33,7 +33,7 @@ class ConnectFailed(aiohttp.ClientConnectionError):
     """No usable connection was established, so the node received nothing."""
 
 
-class CertificateRefused(aiohttp.ClientConnectionError):
+class CertificateRejected(aiohttp.ClientConnectionError):
     """The node aborted the TLS handshake because the client certificate is invalid or missing."""
 
 
@@ -44,7 +44,7 @@ CONNECT_ERRORS: Final = (
     aiohttp.ClientConnectorError,
     aiohttp.ConnectionTimeoutError,
     ConnectFailed,
-    CertificateRefused,
+    CertificateRejected,
 )
 """The errors that guarantee that the node did nothing: no byte of the request was sent, or none was read."""
 
@@ -67,7 +67,7 @@ class CachingResolver(AbstractResolver):
         pass
 
 
-class Connector(aiohttp.TCPConnector):
+class NodeConnector(aiohttp.TCPConnector):
     """aiohttp's connection pool, with cached DNS lookups and a check for unsolicited data on reused connections."""
 
     def __init__(self, **options: Any) -> None:
@@ -84,7 +84,7 @@ class Connector(aiohttp.TCPConnector):
         return connection
 
 
-async def _no_hidden_retry(request: aiohttp.ClientRequest, handler: ClientHandlerType) -> aiohttp.ClientResponse:
+async def _prevent_implicit_retry(request: aiohttp.ClientRequest, handler: ClientHandlerType) -> aiohttp.ClientResponse:
     """Send a request, and convert its errors to classes that aiohttp does not retry. Otherwise aiohttp resends a PUT
     when a pooled connection turns out to be closed, although the start of the body may already be consumed."""
     try:
@@ -92,11 +92,11 @@ async def _no_hidden_retry(request: aiohttp.ClientRequest, handler: ClientHandle
     except aiohttp.ClientConnectorError:
         raise
     except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
-        refused = refused_by_server(error)
-        raise (CertificateRefused if refused else aiohttp.ClientConnectionError)(str(error)) from error
+        rejected = refused_by_server(error)
+        raise (CertificateRejected if rejected else aiohttp.ClientConnectionError)(str(error)) from error
 
 
-def new_session(connector: Connector, connect_s: float, **options: Any) -> aiohttp.ClientSession:
+def new_session(connector: NodeConnector, connect_s: float, **options: Any) -> aiohttp.ClientSession:
     """Return a session that never retries, stores no cookies and does not decompress bodies."""
     return aiohttp.ClientSession(
         connector=connector,
@@ -105,42 +105,42 @@ def new_session(connector: Connector, connect_s: float, **options: Any) -> aioht
         auto_decompress=False,
         max_line_size=limits.HEADER_LINE_BYTES_MAX,
         max_field_size=limits.ANSWER_HEADER_LINE_BYTES_MAX,
-        middlewares=(_no_hidden_retry,),
+        middlewares=(_prevent_implicit_retry,),
         **options,
     )
 
 
-def url_of(answer: Answer) -> str:
-    return str(answer.url) if isinstance(answer, aiohttp.ClientResponse) else answer.address
+def response_url(response: NodeResponse) -> str:
+    return str(response.url) if isinstance(response, aiohttp.ClientResponse) else response.url_text
 
 
-async def next_piece(answer: Answer) -> bytes:
+async def read_next_piece(response: NodeResponse) -> bytes:
     """Return the next bytes of a response's body, or empty bytes at its end. Raises ATTEMPT_ERRORS."""
-    if answer.content_length is None:
-        return await answer.content.readany()
+    if response.content_length is None:
+        return await response.content.readany()
     # Avoid readany: it joins the buffered pieces, and that copy takes longer than receiving them.
-    return (await answer.content.readchunk())[0]
+    return (await response.content.readchunk())[0]
 
 
-async def read_body(answer: Answer, bytes_max: int, too_long: type[RaftfsError]) -> bytes:
+async def read_body(response: NodeResponse, bytes_max: int, too_long: type[RaftfsError]) -> bytes:
     """Return a response's body. Raises ATTEMPT_ERRORS, or ``too_long`` if the body exceeds ``bytes_max``."""
     pieces, size = [], 0
-    while piece := await next_piece(answer):
+    while piece := await read_next_piece(response):
         size += len(piece)
         if size > bytes_max:
-            raise too_long(f"the response from {answer.host} is larger than {bytes_max} bytes")
+            raise too_long(f"the response from {response.host} is larger than {bytes_max} bytes")
         pieces.append(piece)
     return b"".join(pieces)
 
 
-def take_socket(answer: Answer | None, left_bytes: int) -> tuple[bytes, Descriptor] | None:
+def detach_socket(response: NodeResponse | None, left_bytes: int) -> tuple[bytes, Descriptor] | None:
     """Stop reading a response, and return its buffered bytes and its socket, so that the kernel can splice the rest.
     Return None if fewer than RELAYED_BYTES_MIN remain, or if TLS or a transfer encoding is in use."""
-    if left_bytes < limits.RELAYED_BYTES_MIN or not isinstance(answer, aiohttp.ClientResponse):
+    if left_bytes < limits.RELAYED_BYTES_MIN or not isinstance(response, aiohttp.ClientResponse):
         return None
-    transport = None if answer.connection is None or answer.content.exception() else answer.connection.transport
-    if transport is None or transport.get_extra_info("sslcontext") or "Transfer-Encoding" in answer.headers:
+    transport = None if response.connection is None or response.content.exception() else response.connection.transport
+    if transport is None or transport.get_extra_info("sslcontext") or "Transfer-Encoding" in response.headers:
         return None
-    arrived = answer.content.read_nowait()
+    arrived = response.content.read_nowait()
     transport.pause_reading()  # only now, because aiohttp resumes reading whenever its buffer is drained
     return arrived, socket_of(transport)

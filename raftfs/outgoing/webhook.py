@@ -22,9 +22,9 @@ from raftfs.outgoing.sessions import CachingResolver
 log = logging.getLogger(__name__)
 
 _SECRET_HINT: Final = 'create a secret with `echo "whsec_$(openssl rand -base64 32)" > FILE`'
-_ENCODED: Final = "whsec_"
+_SECRET_PREFIX: Final = "whsec_"
 _SECRET_BYTES_MIN: Final = limits.WEBHOOK_SECRET_BYTES_MIN
-_ANSWER_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
+_RESPONSE_S_MAX: Final = limits.WEBHOOK_ANSWER_S_MAX
 
 
 class Webhook:
@@ -37,10 +37,10 @@ class Webhook:
             self._url = URL()
         if self._url.scheme not in ("http", "https") or not self._url.host:
             raise ConfigError("a webhook URL must begin with http:// or https://")
-        self._key = _read_key(secret)
+        self._key = _read_signing_key(secret)
 
     async def __aenter__(self) -> Self:
-        timeout, cookies = aiohttp.ClientTimeout(total=_ANSWER_S_MAX), aiohttp.DummyCookieJar()
+        timeout, cookies = aiohttp.ClientTimeout(total=_RESPONSE_S_MAX), aiohttp.DummyCookieJar()
         connector = aiohttp.TCPConnector(resolver=CachingResolver())
         self._session = aiohttp.ClientSession(connector=connector, timeout=timeout, cookie_jar=cookies, trust_env=True)
         return self
@@ -48,16 +48,16 @@ class Webhook:
     async def __aexit__(self, *_: object) -> None:
         await self._session.close()
 
-    async def post(self, id: str, body: bytes, what: str, say: Callable[[str], None]) -> None:
+    async def post(self, id: str, body: bytes, what: str, on_failure: Callable[[str], None]) -> None:
         """Post a JSON document, retrying until it is accepted. ``id`` must be stable for an event. ``on_failure`` gets
         a message about ``what`` for each failure; it names only the host, because the URL's path may be secret."""
-        pause_s = limits.WEBHOOK_PAUSE_S_MIN
-        while (why := await self._send(id.replace(".", "_"), body)) is not None:  # dots delimit the signed text
-            say(f"could not deliver {what} to {self._url.host}: {why}. Retrying in {pause_s:g} s")
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, limits.WEBHOOK_PAUSE_S_MAX)
+        backoff_s = limits.WEBHOOK_PAUSE_S_MIN
+        while (reason := await self._post_once(id.replace(".", "_"), body)) is not None:  # dots delimit the signed text
+            on_failure(f"could not deliver {what} to {self._url.host}: {reason}. Retrying in {backoff_s:g} s")
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, limits.WEBHOOK_PAUSE_S_MAX)
 
-    async def _send(self, name: str, body: bytes) -> str | None:
+    async def _post_once(self, name: str, body: bytes) -> str | None:
         """Return the reason for a failed delivery, or None on success."""
         now = str(int(time.time()))
         signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
@@ -66,15 +66,15 @@ class Webhook:
             "webhook-signature": f"v1,{signature}",
         }  # fmt: skip
         try:
-            async with self._session.post(self._url, data=body, headers=headers, allow_redirects=False) as answer:
-                return None if answer.status // 100 == 2 else f"status {answer.status}"
+            async with self._session.post(self._url, data=body, headers=headers, allow_redirects=False) as response:
+                return None if response.status // 100 == 2 else f"status {response.status}"
         except TimeoutError:
-            return f"no response within {_ANSWER_S_MAX:g} s"
+            return f"no response within {_RESPONSE_S_MAX:g} s"
         except (aiohttp.ClientError, OSError) as error:
             return error.message if isinstance(error, aiohttp.ClientResponseError) else str(error)
 
 
-def _read_key(path: Path) -> bytes:
+def _read_signing_key(path: Path) -> bytes:
     """Return the key in a secret file: the decoded base64 after ``whsec_``, or otherwise the text itself.
 
     The Standard Webhooks libraries also decode a secret without the prefix. Adding a second signature for them would
@@ -82,27 +82,27 @@ def _read_key(path: Path) -> bytes:
     """
     try:
         text = text_files.read(path).strip()
-    except (OSError, text_files.NotText) as error:
+    except (OSError, text_files.NotTextError) as error:
         raise ConfigError(f"cannot read the secret from {path}: {error}") from None
-    key = _decode(text.removeprefix(_ENCODED)) if text.startswith(_ENCODED) else text.encode()
+    key = _decode_base64(text.removeprefix(_SECRET_PREFIX)) if text.startswith(_SECRET_PREFIX) else text.encode()
     if key is None:
         raise ConfigError(
-            f"cannot read the secret from {path}: the text after {_ENCODED} is not base64; {_SECRET_HINT}"
+            f"cannot read the secret from {path}: the text after {_SECRET_PREFIX} is not base64; {_SECRET_HINT}"
         )
     if len(key) < _SECRET_BYTES_MIN:
         raise ConfigError(f"the secret in {path} is shorter than {_SECRET_BYTES_MIN} bytes; {_SECRET_HINT}")
-    if not text.startswith(_ENCODED):
+    if not text.startswith(_SECRET_PREFIX):
         log.warning(
             "the secret in %s does not start with %s, so its text is used as the signing key. To verify signatures "
             "with a Standard Webhooks library, encode that text in base64, or %s",
             path,
-            _ENCODED,
+            _SECRET_PREFIX,
             _SECRET_HINT,
         )
     return key
 
 
-def _decode(text: str) -> bytes | None:
+def _decode_base64(text: str) -> bytes | None:
     """Decode base64 that may be line-wrapped or unpadded. Return None if the text is not base64."""
     joined = "".join(text.splitlines()).rstrip("=")
     try:

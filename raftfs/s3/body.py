@@ -13,13 +13,13 @@ from collections.abc import AsyncIterator
 from typing import Final
 
 from raftfs.errors import IncompleteBody
-from raftfs.http import Body
-from raftfs.s3.auth.signature_v4 import EMPTY, UNSIGNED, Signer
+from raftfs.http import RequestBody
+from raftfs.s3.auth.signature_v4 import EMPTY_SHA256, UNSIGNED_PAYLOAD, Signer
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.request import S3Request
 
-_STREAMS: Final = {
+_STREAMING_MODES: Final = {
     "STREAMING-UNSIGNED-PAYLOAD-TRAILER": (False, True),
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD": (True, False),
     "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER": (True, True),
@@ -27,10 +27,10 @@ _STREAMS: Final = {
 """``x-amz-content-sha256`` of an ``aws-chunked`` body → (whether chunks are signed, whether there is a trailer)."""
 _LINE_BYTES_MAX: Final = 16 * 1024
 _TRAILER_LINES_MAX: Final = 64
-_SIGNATURE: Final = "x-amz-trailer-signature"
+_TRAILER_SIGNATURE: Final = "x-amz-trailer-signature"
 
 
-class Content:
+class VerifiedBody:
     """A request body that is decoded and verified as it is read.
 
     ``payload`` is the value of ``x-amz-content-sha256``. ``algorithm`` names a checksum to compute even if the client
@@ -39,25 +39,27 @@ class Content:
     """
 
     def __init__(
-        self, request: Request, signer: Signer, payload: str, algorithm: str | None = None,
+        self, request: S3Request, signer: Signer, payload: str, algorithm: str | None = None,
         source: AsyncIterator[bytes] | None = None,
     ) -> None:  # fmt: skip
         self._body, self._source, self._signer, self._payload = request.body, source, signer, payload
-        self._stream = _STREAMS.get(payload)
-        if self._stream is None and payload != UNSIGNED and not _is_digest(payload):
+        self._streaming_mode = _STREAMING_MODES.get(payload)
+        if self._streaming_mode is None and payload != UNSIGNED_PAYLOAD and not _is_sha256_hex(payload):
             raise S3Error("InvalidArgument", "x-amz-content-sha256 must be UNSIGNED-PAYLOAD, or a valid sha256 value.")
-        self.size = None if source is not None else self._announced(request)
+        self.size = None if source is not None else self._declared_size(request)
         self._md5 = hashlib.md5(usedforsecurity=False)
-        self._wanted_md5 = _content_md5(request.headers.get("Content-MD5"))
-        self._sha256 = None if self._stream or payload == UNSIGNED else hashlib.sha256()
-        self.algorithm, self._wanted = _announced_checksum(request, self._stream is not None and self._stream[1])
+        self._expected_md5 = _parse_content_md5(request.headers.get("Content-MD5"))
+        self._sha256 = None if self._streaming_mode or payload == UNSIGNED_PAYLOAD else hashlib.sha256()
+        self.algorithm, self._expected_sum = _declared_checksum(
+            request, self._streaming_mode is not None and self._streaming_mode[1]
+        )
         self.algorithm = self.algorithm or algorithm
-        self._sum = None if self.algorithm is None else checksums.start(self.algorithm)
+        self._hasher = None if self.algorithm is None else checksums.new_hasher(self.algorithm)
         self.length, self.md5 = 0, b""
         self.checksum: tuple[str, bytes] | None = None
 
-    def _announced(self, request: Request) -> int | None:
-        if self._stream is None:
+    def _declared_size(self, request: S3Request) -> int | None:
+        if self._streaming_mode is None:
             return self._body.size
         text = request.header("x-amz-decoded-content-length")
         if not (text.isascii() and text.isdigit() and len(text) < 20):
@@ -70,15 +72,15 @@ class Content:
     async def pieces(self) -> AsyncIterator[bytes]:
         """Yield the decoded data. Raise S3Error if it does not match the declared size, checksums or signatures."""
         try:
-            async for piece in self._source or (self._decoded() if self._stream else self._body):
+            async for piece in self._source or (self._decode_chunks() if self._streaming_mode else self._body):
                 self.length += len(piece)
                 if self.size is not None and self.length > self.size:
                     break
                 self._md5.update(piece)
                 if self._sha256 is not None:
                     self._sha256.update(piece)
-                if self._sum is not None:
-                    self._sum.update(piece)
+                if self._hasher is not None:
+                    self._hasher.update(piece)
                 yield piece
         except IncompleteBody as error:
             raise S3Error("IncompleteBody", error.detail) from None
@@ -86,115 +88,120 @@ class Content:
             raise S3Error(
                 "IncompleteBody", f"The size of the request body does not match the declared {self.size} bytes"
             )
-        self._check()
+        self._verify_digests()
 
-    def _check(self) -> None:
+    def _verify_digests(self) -> None:
         self.md5 = self._md5.digest()
         if self._sha256 is not None and (found := self._sha256.hexdigest()) != self._payload:
             raise S3Error(
                 "XAmzContentSHA256Mismatch", ClientComputedContentSHA256=self._payload, S3ComputedContentSHA256=found
             )
-        if self._wanted_md5 not in (None, self.md5):
+        if self._expected_md5 not in (None, self.md5):
             raise S3Error("BadDigest")
-        if self._sum is not None and self.algorithm is not None:
-            self.checksum = self.algorithm, self._sum.digest()
-            if self._wanted not in (None, self.checksum[1]):
+        if self._hasher is not None and self.algorithm is not None:
+            self.checksum = self.algorithm, self._hasher.digest()
+            if self._expected_sum not in (None, self.checksum[1]):
                 raise S3Error(
                     "BadDigest", f"The {self.algorithm.upper()} you specified did not match the calculated checksum."
                 )
 
-    async def _decoded(self) -> AsyncIterator[bytes]:
+    async def _decode_chunks(self) -> AsyncIterator[bytes]:
         """Yield the data of an ``aws-chunked`` body. Each chunk is a line ``SIZE[;chunk-signature=...]`` and data."""
-        assert self._stream is not None
-        signed, has_trailer = self._stream
-        source, before = _Source(self._body), self._signer.seed
+        assert self._streaming_mode is not None
+        signed, has_trailer = self._streaming_mode
+        source, previous = _BufferedReader(self._body), self._signer.seed_signature
         while True:
-            size, signature = _chunk_head(await source.read_line())
+            size, signature = _parse_chunk_header(await source.read_line())
             digest = hashlib.sha256() if signed else None
-            left = size
-            while left:
-                piece = await source.read_some(left)
-                left -= len(piece)
+            remaining = size
+            while remaining:
+                piece = await source.read_some(remaining)
+                remaining -= len(piece)
                 if digest is not None:
                     digest.update(piece)
                 yield piece
             if digest is not None:
-                before = self._verify(signature, "PAYLOAD", before, EMPTY, digest.hexdigest())
+                previous = self._verify_signature(signature, "PAYLOAD", previous, EMPTY_SHA256, digest.hexdigest())
             if not size:
                 break
             if await source.read_line():
                 raise S3Error("IncompleteBody", "A chunk of the request body is longer than its declared size")
-        await self._read_trailer(source, before if signed and has_trailer else None)
+        await self._read_trailer(source, previous if signed and has_trailer else None)
 
-    def _verify(self, signature: str, kind: str, *lines: str) -> str:
+    def _verify_signature(self, signature: str, kind: str, *lines: str) -> str:
         """Return ``signature`` if it is correct; otherwise raise S3Error."""
         if not hmac.compare_digest(signature.encode(), self._signer.sign(kind, *lines).encode()):
             raise S3Error("SignatureDoesNotMatch", AWSAccessKeyId=self._signer.access_key)
         return signature
 
-    async def _read_trailer(self, source: _Source, before: str | None) -> None:
+    async def _read_trailer(self, source: _BufferedReader, previous: str | None) -> None:
         """Read the trailer and record its checksum. ``previous`` is the last chunk's signature, or None if the trailer
         is unsigned. Some clients send an empty line before the trailer's signature."""
         signed, signature = "", None
         for _ in range(_TRAILER_LINES_MAX):
-            if (line := await source.read_line_or_end()) is None:
+            if (line := await source.read_line_or_none()) is None:
                 break
             name, _, value = line.decode("ascii", "replace").partition(":")
             name, value = name.strip().lower(), value.strip()
-            if name == _SIGNATURE:
+            if name == _TRAILER_SIGNATURE:
                 signature = value
-            elif self.algorithm is not None and name == checksums.HEADER + self.algorithm:
+            elif self.algorithm is not None and name == checksums.HEADER_PREFIX + self.algorithm:
                 signed += f"{name}:{value}\n"
-                self._wanted = checksums.decode(self.algorithm, value)
+                self._expected_sum = checksums.decode(self.algorithm, value)
             elif line:
                 raise S3Error("InvalidRequest", f"The trailer contains {name}, which is not declared in x-amz-trailer")
         else:
             raise S3Error("InvalidRequest", "the trailer has too many lines")
-        if before is not None:
-            self._verify(signature or "", "TRAILER", before, hashlib.sha256(signed.encode()).hexdigest())
-        if self._stream is not None and self._stream[1] and self.algorithm is not None and self._wanted is None:
+        if previous is not None:
+            self._verify_signature(signature or "", "TRAILER", previous, hashlib.sha256(signed.encode()).hexdigest())
+        if (
+            self._streaming_mode is not None
+            and self._streaming_mode[1]
+            and self.algorithm is not None
+            and self._expected_sum is None
+        ):
             raise S3Error("InvalidRequest", "The trailer does not contain the headers declared in x-amz-trailer")
 
 
-class _Source:
+class _BufferedReader:
     """A reader that returns a body line by line or in pieces of limited size."""
 
-    def __init__(self, body: Body) -> None:
-        self._pieces, self._held = aiter(body), b""
+    def __init__(self, body: RequestBody) -> None:
+        self._pieces, self._buffer = aiter(body), b""
 
-    async def _read_more(self) -> bool:
+    async def _fill_buffer(self) -> bool:
         """Append the next piece to the buffer. Return False at the end of the body."""
         piece = await anext(self._pieces, b"")
-        self._held += piece
+        self._buffer += piece
         return bool(piece)
 
     async def read_line(self) -> bytes:
         """Return the next line without its line break. Raise S3Error at the end of the body."""
-        if (line := await self.read_line_or_end()) is None:
+        if (line := await self.read_line_or_none()) is None:
             raise S3Error("IncompleteBody")
         return line
 
-    async def read_line_or_end(self) -> bytes | None:
+    async def read_line_or_none(self) -> bytes | None:
         """Return the next line without its line break, or None at the end of the body."""
-        while (end := self._held.find(b"\n")) < 0:
-            if len(self._held) > _LINE_BYTES_MAX:
+        while (end := self._buffer.find(b"\n")) < 0:
+            if len(self._buffer) > _LINE_BYTES_MAX:
                 raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked")
-            if not await self._read_more():
-                if not self._held:
+            if not await self._fill_buffer():
+                if not self._buffer:
                     return None
                 raise S3Error("IncompleteBody")
-        line, self._held = self._held[:end], self._held[end + 1 :]
+        line, self._buffer = self._buffer[:end], self._buffer[end + 1 :]
         return line.removesuffix(b"\r")
 
-    async def read_some(self, most: int) -> bytes:
+    async def read_some(self, limit: int) -> bytes:
         """Return between 1 and ``limit`` bytes."""
-        if not self._held and not await self._read_more():
+        if not self._buffer and not await self._fill_buffer():
             raise S3Error("IncompleteBody")
-        piece, self._held = self._held[:most], self._held[most:]
+        piece, self._buffer = self._buffer[:limit], self._buffer[limit:]
         return piece
 
 
-def _chunk_head(line: bytes) -> tuple[int, str]:
+def _parse_chunk_header(line: bytes) -> tuple[int, str]:
     """Return the size and the signature (empty if unsigned) of a chunk."""
     size, _, extension = line.decode("ascii", "replace").partition(";")
     try:
@@ -205,11 +212,11 @@ def _chunk_head(line: bytes) -> tuple[int, str]:
         raise S3Error("InvalidRequest", "the body is not encoded as aws-chunked") from None
 
 
-def _is_digest(text: str) -> bool:
+def _is_sha256_hex(text: str) -> bool:
     return len(text) == 64 and all(character in "0123456789abcdef" for character in text)
 
 
-def _content_md5(text: str | None) -> bytes | None:
+def _parse_content_md5(text: str | None) -> bytes | None:
     if text is None:
         return None
     try:
@@ -221,28 +228,28 @@ def _content_md5(text: str | None) -> bytes | None:
     return found
 
 
-def _announced_checksum(request: Request, has_trailer: bool) -> tuple[str | None, bytes | None]:
+def _declared_checksum(request: S3Request, has_trailer: bool) -> tuple[str | None, bytes | None]:
     """Return the algorithm and digest of the client's checksum. The digest is None if it follows in the trailer."""
     found = {
         algorithm: checksums.decode(algorithm, value)
         for name, value in request.headers.items()
         if (algorithm := checksums.algorithm_of(name)) is not None
     }
-    later = list[str]()
+    trailing = list[str]()
     for name in filter(None, map(str.strip, request.header("x-amz-trailer").split(","))):
         if not has_trailer or (algorithm := checksums.algorithm_of(name)) is None:
             raise S3Error(
                 "InvalidRequest", f"x-amz-trailer declares {name}, which is not supported with this request body"
             )
-        later.append(algorithm)
-    if len(found) + len(later) > 1:
+        trailing.append(algorithm)
+    if len(found) + len(trailing) > 1:
         raise S3Error(
             "InvalidRequest", "Expecting a single x-amz-checksum- header. Multiple checksum Types are not allowed."
         )
     if found:
         return next(iter(found.items()))
-    if later:
-        return later[0], None
+    if trailing:
+        return trailing[0], None
     if request.header("x-amz-sdk-checksum-algorithm") and "Content-MD5" not in request.headers:
         raise S3Error(
             "InvalidRequest",

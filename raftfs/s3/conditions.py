@@ -15,13 +15,13 @@ from typing import Final, NamedTuple, TypeVar
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.http.proxies import Headers
 from raftfs.models import Entry
-from raftfs.s3.call import Call
+from raftfs.s3.call import S3Call
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, not_implemented
 
 _S = TypeVar("_S")
 _T = TypeVar("_T")
-_OF_READS: Final = ("If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since")
+_READ_CONDITION_HEADERS: Final = ("If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since")
 
 
 class WriteCondition(NamedTuple):
@@ -39,32 +39,32 @@ class DeleteCondition(NamedTuple):
     modified: datetime | None = None
 
     @classmethod
-    def read(cls, etag: str | None, size: str | None, modified: str | None) -> DeleteCondition:
+    def parse(cls, etag: str | None, size: str | None, modified: str | None) -> DeleteCondition:
         """Build a condition from the values of headers or XML elements."""
         if size is not None and not (size.isascii() and size.isdigit()):
             raise S3Error("InvalidArgument", f"The size {size!r} is not a number of bytes")
-        when = None if modified is None else read_date(modified)
+        when = None if modified is None else parse_date(modified)
         if modified is not None and when is None:
             raise S3Error("InvalidArgument", f"The time {modified!r} is not a date")
         return cls(etag, None if size is None else int(size), when)
 
     def check(self, entry: Entry) -> None:
         """Raise PreconditionFailed unless the object meets the preconditions."""
-        if self.etag is not None and not matches(self.etag, attributes.sums(entry).etag):
+        if self.etag is not None and not etag_matches(self.etag, attributes.stored_sums(entry).etag):
             raise S3Error("PreconditionFailed", Condition="If-Match")
         if self.size not in (None, entry.size):
             raise S3Error("PreconditionFailed", Condition="x-amz-if-match-size")
-        if self.modified not in (None, modified_at(entry)):
+        if self.modified not in (None, last_modified(entry)):
             raise S3Error("PreconditionFailed", Condition="x-amz-if-match-last-modified-time")
 
 
-def matches(text: str, etag: str) -> bool:
+def etag_matches(text: str, etag: str) -> bool:
     """Return True if ``text``, a list of quoted or unquoted ETags, contains ``etag`` or is ``*``."""
     named = (tag.strip().removeprefix("W/").strip('"') for tag in text.split(","))
     return text.strip() == "*" or etag in named
 
 
-def read_date(text: str | None) -> datetime | None:
+def parse_date(text: str | None) -> datetime | None:
     """Parse an HTTP or ISO 8601 date, truncated to whole seconds. Return None if it is neither."""
     if text is None:
         return None
@@ -75,59 +75,61 @@ def read_date(text: str | None) -> datetime | None:
     return None
 
 
-def modified_at(entry: Entry) -> datetime:
+def last_modified(entry: Entry) -> datetime:
     """Return an object's modification time, truncated to whole seconds as in HTTP headers."""
     return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
 
 
-def check_read(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
+def check_read_conditions(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
     """Evaluate a read's conditional headers, whose names start with ``prefix``. Return the header by which the object
     is "not modified", or "" if it must be sent. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
-    if not any(prefix + name in headers for name in _OF_READS):
+    if not any(prefix + name in headers for name in _READ_CONDITION_HEADERS):
         return ""
-    etag, modified = attributes.sums(entry).etag, modified_at(entry)
+    etag, modified = attributes.stored_sums(entry).etag, last_modified(entry)
 
-    def said(name: str) -> str | None:
+    def header_value(name: str) -> str | None:
         return ", ".join(headers.getall(prefix + name)) if prefix + name in headers else None
 
-    if (text := said("If-Match")) is not None:
-        if not matches(text, etag):
+    if (text := header_value("If-Match")) is not None:
+        if not etag_matches(text, etag):
             raise S3Error("PreconditionFailed", Condition=f"{prefix}If-Match")
-    elif (date := read_date(said("If-Unmodified-Since"))) is not None and modified > date:
+    elif (date := parse_date(header_value("If-Unmodified-Since"))) is not None and modified > date:
         raise S3Error("PreconditionFailed", Condition=f"{prefix}If-Unmodified-Since")
-    if (text := said("If-None-Match")) is not None:
-        return f"{prefix}If-None-Match" if matches(text, etag) else ""
-    date = read_date(said("If-Modified-Since"))
+    if (text := header_value("If-None-Match")) is not None:
+        return f"{prefix}If-None-Match" if etag_matches(text, etag) else ""
+    date = parse_date(header_value("If-Modified-Since"))
     return "" if date is None or modified > date else f"{prefix}If-Modified-Since"
 
 
-async def condition_of_write(call: Call) -> WriteCondition:
+async def write_condition(call: S3Call) -> WriteCondition:
     """Return the store precondition for a write's conditional headers. Raise S3Error if it already fails."""
-    wanted, unwanted = call.request.headers.get("If-Match"), call.request.headers.get("If-None-Match")
-    if unwanted is not None:
-        if wanted is not None or unwanted.strip() != "*":
+    if_match, if_none_match = call.request.headers.get("If-Match"), call.request.headers.get("If-None-Match")
+    if if_none_match is not None:
+        if if_match is not None or if_none_match.strip() != "*":
             raise not_implemented("If-None-Match with anything but *")
         return WriteCondition(if_absent=True)
-    if wanted is None:
+    if if_match is None:
         return WriteCondition()
     try:
         entry = await call.store.stat(call.path)
     except (NotFound, NotADirectory):
-        raise await call.missing() from None
-    if not matches(wanted, attributes.sums(entry).etag):
+        raise await call.not_found_error() from None
+    if not etag_matches(if_match, attributes.stored_sums(entry).etag):
         raise S3Error("PreconditionFailed", Condition="If-Match")
     return WriteCondition(if_match=entry.revision)
 
 
-async def write_conditionally(seen: _S, look: Callable[[], Awaitable[_S]], write: Callable[[_S], Awaitable[_T]]) -> _T:
+async def write_conditionally(
+    condition: _S, refresh: Callable[[], Awaitable[_S]], write: Callable[[_S], Awaitable[_T]]
+) -> _T:
     """Call ``write(condition)``. If the precondition fails, retry for as long as ``refresh`` returns a different one.
 
     A metadata change gives an object a new revision but keeps its ETag, so the client's condition may still hold.
     """
     while True:
         try:
-            return await write(seen)
+            return await write(condition)
         except S3Error as error:
-            if error.code != "PreconditionFailed" or (now := await look()) == seen:
+            if error.code != "PreconditionFailed" or (current := await refresh()) == condition:
                 raise
-            seen = now
+            condition = current

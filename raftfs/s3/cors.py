@@ -10,15 +10,15 @@ from typing import Any, Final, TypedDict
 from raftfs import limits
 from raftfs.http.request import is_digits
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
-_METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
+_ALLOWED_METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
 _RULES_MAX: Final = limits.S3_CORS_RULES_MAX
 _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
 
 
-class Rule(TypedDict):
+class CorsRule(TypedDict):
     """A ``CORSRule`` element in its stored JSON form."""
 
     id: str | None
@@ -29,44 +29,44 @@ class Rule(TypedDict):
     max_age_s: int | None
 
 
-def parse(document: Element) -> list[Rule]:
-    rules = [_rule(found) for found in document.all("CORSRule")]
+def parse_rules(document: Element) -> list[CorsRule]:
+    rules = [_parse_rule(found) for found in document.find_all("CORSRule")]
     if not 1 <= len(rules) <= _RULES_MAX:
         raise S3Error("MalformedXML")
     return rules
 
 
-def _rule(found: Element) -> Rule:
+def _parse_rule(element: Element) -> CorsRule:
     def texts(name: str) -> list[str]:
-        return [each.content.strip() for each in found.all(name)]
+        return [each.content.strip() for each in element.find_all(name)]
 
-    origins, methods, age = texts("AllowedOrigin"), texts("AllowedMethod"), found.stripped_text("MaxAgeSeconds")
+    origins, methods, age = texts("AllowedOrigin"), texts("AllowedMethod"), element.stripped_text("MaxAgeSeconds")
     if not origins or not methods or (age is not None and not is_digits(age)):
         raise S3Error("MalformedXML")
     for method in methods:
-        if method not in _METHODS:
+        if method not in _ALLOWED_METHODS:
             raise S3Error(
                 "InvalidRequest", f"Found unsupported HTTP method in CORS config. Unsupported method is {method}"
             )
     for text in (*origins, *texts("AllowedHeader")):
         if text.count("*") > 1:
             raise S3Error("InvalidRequest", f'"{text}" can not have more than one wildcard.')
-    return Rule(
-        id=found.text("ID"), origins=origins, methods=methods, headers=texts("AllowedHeader"),
+    return CorsRule(
+        id=element.child_text("ID"), origins=origins, methods=methods, headers=texts("AllowedHeader"),
         exposed=texts("ExposeHeader"), max_age_s=None if age is None else int(age),
     )  # fmt: skip
 
 
-def dump(rules: list[Rule]) -> str:
+def to_json(rules: list[CorsRule]) -> str:
     return json.dumps(rules, ensure_ascii=False, separators=(",", ":"))
 
 
-def load(text: str) -> list[Rule]:
+def from_json(text: str) -> list[CorsRule]:
     found: Any = json.loads(text)
     return list(found)
 
 
-def elements(rules: list[Rule]) -> list[Value]:
+def to_xml(rules: list[CorsRule]) -> list[Value]:
     return [
         {
             "ID": rule["id"], "AllowedOrigin": rule["origins"], "AllowedMethod": rule["methods"],
@@ -76,30 +76,30 @@ def elements(rules: list[Rule]) -> list[Value]:
     ]  # fmt: skip
 
 
-def _fits(patterns: Iterable[str], text: str) -> bool:
+def _matches_any(patterns: Iterable[str], text: str) -> bool:
     return any(re.fullmatch(re.escape(each).replace(r"\*", ".*"), text, re.IGNORECASE) for each in patterns)
 
 
-def headers(rules: list[Rule], request: Request) -> Mapping[str, str]:
+def response_headers(rules: list[CorsRule], request: S3Request) -> Mapping[str, str]:
     """Return the CORS response headers of the first rule that matches the request, or no headers if none does."""
-    origin, is_question = request.header("Origin"), request.method == "OPTIONS"
-    method = request.header("Access-Control-Request-Method") if is_question else request.method
-    wanted = [name.strip() for name in request.header("Access-Control-Request-Headers").split(",") if name.strip()]
+    origin, is_preflight = request.header("Origin"), request.method == "OPTIONS"
+    method = request.header("Access-Control-Request-Method") if is_preflight else request.method
+    requested = [name.strip() for name in request.header("Access-Control-Request-Headers").split(",") if name.strip()]
     for rule in rules:
-        if not (origin and _fits(rule["origins"], origin) and method in rule["methods"]):
+        if not (origin and _matches_any(rule["origins"], origin) and method in rule["methods"]):
             continue
-        if is_question and not all(_fits(rule["headers"], name) for name in wanted):
+        if is_preflight and not all(_matches_any(rule["headers"], name) for name in requested):
             continue
-        anyone = "*" in rule["origins"]
-        found = {"Access-Control-Allow-Origin": "*" if anyone else origin, "Vary": _VARY}
+        any_origin = "*" in rule["origins"]
+        found = {"Access-Control-Allow-Origin": "*" if any_origin else origin, "Vary": _VARY}
         found["Access-Control-Allow-Methods"] = ", ".join(rule["methods"])
-        if not anyone:
+        if not any_origin:
             found["Access-Control-Allow-Credentials"] = "true"
         if rule["exposed"]:
             found["Access-Control-Expose-Headers"] = ", ".join(rule["exposed"])
-        if is_question and wanted:
-            found["Access-Control-Allow-Headers"] = ", ".join(wanted).lower()
-        if is_question and rule["max_age_s"] is not None:
+        if is_preflight and requested:
+            found["Access-Control-Allow-Headers"] = ", ".join(requested).lower()
+        if is_preflight and rule["max_age_s"] is not None:
             found["Access-Control-Max-Age"] = str(rule["max_age_s"])
         return found
     return {}

@@ -15,186 +15,194 @@ from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import http, limits
 from raftfs.client.http.encoding import file_target
-from raftfs.client.http.pending_read import BegunRead
-from raftfs.client.http.responses import entry_of
+from raftfs.client.http.pending_read import PendingRead
+from raftfs.client.http.responses import parse_entry
 from raftfs.errors import BadAnswer, RaftfsError
 from raftfs.http import Response
-from raftfs.http.connection import SERVER, write_head
-from raftfs.http.fast_path import Call, Resume
-from raftfs.http.interned_headers import SentHeaders
-from raftfs.http.multiplexed_connection import FramedAnswer
+from raftfs.http.connection import SERVER_NAME, encode_response_head
+from raftfs.http.fast_path import Continuation, FastPathCall
+from raftfs.http.interned_headers import InternedHeaders
+from raftfs.http.multiplexed_connection import FramedResponse
 from raftfs.http.proxies import Headers
 from raftfs.http.response import http_date
-from raftfs.http.slow_call_timer import WaitingCalls
-from raftfs.net.overload import Lateness
-from raftfs.outgoing.multiplexing import split_whole
+from raftfs.http.slow_call_timer import SlowCallTimer
+from raftfs.net.overload import AdaptiveTimeout
+from raftfs.outgoing.multiplexing import split_raw_response
 from raftfs.s3.auth import signature_v4
-from raftfs.s3.auth.access_keys import Keys
-from raftfs.s3.bucket_settings import Buckets, BucketSettings
+from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache
 from raftfs.s3.call import bucket_path, object_path
-from raftfs.s3.operations.objects import describe, wants_sums
+from raftfs.s3.operations.objects import object_headers, wants_checksum
 from raftfs.s3.protocol import parameters
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request, new_id
+from raftfs.s3.protocol.request import S3Request, new_request_id
 
-Answer: TypeAlias = Callable[[http.Request, BegunRead], Awaitable[Response]]
-_HEADERS: Final = frozenset({
+SlowPath: TypeAlias = Callable[[http.Request, PendingRead], Awaitable[Response]]
+_KNOWN_HEADERS: Final = frozenset({
     "host", "user-agent", "accept", "accept-encoding", "connection", "content-length",  # do not affect the response
     "amz-sdk-invocation-id", "amz-sdk-request",
     "authorization", "date", "x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode",
 })  # fmt: skip
-_QUERIES: Final = ("", "x-id=GetObject")  # some SDKs name the operation in each request
-_ID: Final = "x-amz-request-id"
-_URLS_MAX: Final = 1024
+_KNOWN_QUERIES: Final = ("", "x-id=GetObject")  # some SDKs name the operation in each request
+_REQUEST_ID: Final = "x-amz-request-id"
+_CACHED_URLS_MAX: Final = 1024
 
 
-class _Wanted(NamedTuple):
+class _VerifiedGet(NamedTuple):
     """A GetObject request whose signature has been verified, with the signature's validity period."""
 
     access_key: str
     secret: str
-    begins: datetime
-    ends: datetime
+    valid_from: datetime
+    valid_until: datetime
     path: str
-    target: str
-    bucket: str
+    node_target: str
+    bucket_path: str
     with_sums: bool
 
 
-class ObjectLane:
+class S3FastPath:
     """The fast path for GetObject requests whose access key and bucket settings are cached."""
 
-    def __init__(self, keys: Keys, buckets: Buckets, domains: Sequence[str], answer: Answer) -> None:
-        self._keys, self.buckets, self._domains, self._answer = keys, buckets, domains, answer
-        self.lateness = Lateness(time.monotonic)
-        self.waiting = WaitingCalls(self.lateness)
-        self._urls: dict[tuple[str, Headers], _Wanted] = {}  # by URL and headers
+    def __init__(
+        self, keys: AccessKeys, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath
+    ) -> None:
+        self._keys, self.bucket_cache, self._domains, self._slow_path = keys, buckets, domains, slow_path
+        self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
+        self.slow_call_timer = SlowCallTimer(self.adaptive_timeout)
+        self._presigned_cache: dict[tuple[str, Headers], _VerifiedGet] = {}  # by URL and headers
 
     def __repr__(self) -> str:
-        return f"<ObjectLane, {self.waiting!r}>"
+        return f"<S3FastPath, {self.slow_call_timer!r}>"
 
-    def take(self, call: Call) -> Resume | None:
-        asked, now = call.request, datetime.now(UTC)
-        if asked.method != "GET" or asked.body.size != 0 or len(self.waiting) >= limits.UPSTREAM_REQUESTS_MAX:
+    def take(self, call: FastPathCall) -> Continuation | None:
+        request, now = call.request, datetime.now(UTC)
+        if (
+            request.method != "GET"
+            or request.body.size != 0
+            or len(self.slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
+        ):
             return None
-        wanted = self._urls.get((asked.target, asked.headers))
-        if wanted is None or not wanted.begins <= now <= wanted.ends:
-            wanted = self._find(asked, now)
-        if wanted is None or self._keys.known_secret(wanted.access_key) != wanted.secret:
+        verified = self._presigned_cache.get((request.target, request.headers))
+        if verified is None or not verified.valid_from <= now <= verified.valid_until:
+            verified = self._verify_request(request, now)
+        if verified is None or self._keys.cached_secret(verified.access_key) != verified.secret:
             return None
-        get = _Get(self, call, wanted)
-        begun = self._keys.store_of(wanted.secret).begin_read(wanted.target, get.tell)
-        if begun is None:
+        get = _PendingGet(self, call, verified)
+        read = self._keys.store_for_secret(verified.secret).start_read(verified.node_target, get.on_response)
+        if read is None:
             return None
-        get.sent_s = begun.sent_s
+        get.sent_s = read.sent_s
         if not self._keys.nodes_check_tokens:
-            get.secret = self._keys.begin_read(wanted.access_key)
-        self.waiting.add(call, begun.sent_s)
-        return partial(self._answer, asked, begun)
+            get.secret_read = self._keys.start_secret_read(verified.access_key)
+        self.slow_call_timer.add(call, read.sent_s)
+        return partial(self._slow_path, request, read)
 
-    def _find(self, asked: http.Request, now: datetime) -> _Wanted | None:
+    def _verify_request(self, raw: http.Request, now: datetime) -> _VerifiedGet | None:
         """Return the verified request, or None if it is not eligible for the fast path or its signature is wrong."""
-        if not _are_plain(tuple(asked.headers)):
+        if not _are_headers_eligible(tuple(raw.headers)):
             return None
         try:
-            request = Request(asked, self._domains)
-            if not _is_plain(request):
+            request = S3Request(raw, self._domains)
+            if not _is_request_eligible(request):
                 return None
-            path, claim = object_path(request.bucket, request.key), signature_v4.read_claim(request, now)
-            secret = self._keys.known_secret(claim.credential.access_key)
+            path, claim = object_path(request.bucket, request.key), signature_v4.parse_signature(request, now)
+            secret = self._keys.cached_secret(claim.credential.access_key)
             if secret is None:
                 return None
             claim.verify(request, secret)
-            parameters.check(request, "GetObject")  # logs the ignored names
+            parameters.check_request(request, "GetObject")  # logs the ignored names
         except S3Error:  # the slow path reports it
             return None
-        found = _Wanted(
-            claim.credential.access_key, secret, claim.begins, claim.ends, path, file_target(path),
-            bucket_path(request.bucket), wants_sums(request),
+        found = _VerifiedGet(
+            claim.credential.access_key, secret, claim.valid_from, claim.valid_until, path, file_target(path),
+            bucket_path(request.bucket), wants_checksum(request),
         )  # fmt: skip
-        if claim.in_url:
-            if len(self._urls) >= _URLS_MAX:
-                self._urls.clear()
-            self._urls[asked.target, asked.headers] = found
+        if claim.is_presigned:
+            if len(self._presigned_cache) >= _CACHED_URLS_MAX:
+                self._presigned_cache.clear()
+            self._presigned_cache[raw.target, raw.headers] = found
         return found
 
 
-class _Get:
+class _PendingGet:
     """A fast-path GET that is waiting for the leader's response."""
 
-    __slots__ = ("_call", "_lane", "_wanted", "secret", "sent_s")
+    __slots__ = ("_call", "_fast_path", "_verified", "secret_read", "sent_s")
 
-    def __init__(self, lane: ObjectLane, call: Call, wanted: _Wanted) -> None:
-        self._lane, self._call, self._wanted = lane, call, wanted
+    def __init__(self, fast_path: S3FastPath, call: FastPathCall, verified: _VerifiedGet) -> None:
+        self._fast_path, self._call, self._verified = fast_path, call, verified
         self.sent_s = 0.0  # event loop time
-        self.secret: asyncio.Task[str | None] | None = None  # detects a revoked key if the nodes do not
+        self.secret_read: asyncio.Task[str | None] | None = None  # detects a revoked key if the nodes do not
 
-    def tell(self, found: FramedAnswer | Exception) -> None:
+    def on_response(self, result: FramedResponse | Exception) -> None:
         """Relay the leader's response to the client, or hand the request to the slow path."""
-        if self.secret is not None and not self.secret.done():
-            self.secret.add_done_callback(lambda _: self.tell(found))
+        if self.secret_read is not None and not self.secret_read.done():
+            self.secret_read.add_done_callback(lambda _: self.on_response(result))
             return
-        self._lane.waiting.discard(self._call)
+        self._fast_path.slow_call_timer.discard(self._call)
         data = None
-        if not isinstance(found, Exception) and found.whole and found.status == 200 and self._is_key_valid():
-            data = self._response(found.body)
+        if not isinstance(result, Exception) and result.is_raw and result.status == 200 and self._is_key_valid():
+            data = self._build_response(result.body)
         if data is None:
-            self._call.leave()
+            self._call.fall_back()
         else:
-            self._lane.lateness.note(self._call.request.clock() - self.sent_s)
+            self._fast_path.adaptive_timeout.record_delay(self._call.request.clock() - self.sent_s)
             self._call.relay(200, data)
 
     def _is_key_valid(self) -> bool:
-        if (read := self.secret) is None:
+        if (read := self.secret_read) is None:
             return True
-        return not read.cancelled() and read.exception() is None and read.result() == self._wanted.secret
+        return not read.cancelled() and read.exception() is None and read.result() == self._verified.secret
 
-    def _response(self, found: bytes) -> bytes | None:
+    def _build_response(self, payload: bytes) -> bytes | None:
         """Convert the leader's response into a serialized S3 response, or return None if the slow path must do it."""
-        wanted = self._wanted
-        settings = self._lane.buckets.known(wanted.bucket)
+        verified = self._verified
+        settings = self._fast_path.bucket_cache.get_cached(verified.bucket_path)
         if settings is None:
             return None
-        lasting, _, body = split_whole(found)
+        headers, _, body = split_raw_response(payload)
         try:
-            head = _head(wanted.path, lasting, len(body), settings, wanted.with_sums)
+            head = _head_prefix(verified.path, headers, len(body), settings, verified.with_sums)
         except (RaftfsError, ValueError):  # the slow path reports it
             return None
-        return b"".join((head, new_id().encode(), _end(int(time.time())), body))
+        return b"".join((head, new_request_id().encode(), _head_suffix(int(time.time())), body))
 
 
 @lru_cache(1024)
-def _are_plain(headers: tuple[str, ...]) -> bool:
+def _are_headers_eligible(headers: tuple[str, ...]) -> bool:
     """Return True if every header is known or ignored, and none is repeated."""
     found = set(map(str.lower, headers))
-    are_ignored = all(parameters.judge_header("GetObject", name, True) == "ignore" for name in found - _HEADERS)
+    are_ignored = all(
+        parameters.classify_header("GetObject", name, True) == "ignore" for name in found - _KNOWN_HEADERS
+    )
     return are_ignored and len(found) == len(headers)
 
 
-def _is_plain(request: Request) -> bool:
+def _is_request_eligible(request: S3Request) -> bool:
     """Return True if the request reads a whole object and its query has at most a signature or the operation name."""
     if not request.key or request.key.endswith("/") or request.header("x-amz-checksum-mode") not in ("", "ENABLED"):
         return False
     if "Authorization" in request.headers:
-        return request.query_text in _QUERIES
-    return signature_v4.is_alone(request.query)
+        return request.query_text in _KNOWN_QUERIES
+    return signature_v4.has_only_signature(request.query)
 
 
 @lru_cache(1024)
-def _head(path: str, lasting: SentHeaders, size: int, settings: BucketSettings, with_sums: bool) -> bytes:
+def _head_prefix(path: str, stable: InternedHeaders, size: int, settings: BucketSettings, with_sums: bool) -> bytes:
     """Return the serialized response head up to the value of the request id. ``stable`` comes from the leader's
-    response. Raise BadAnswer for a wrong length, and ValueError like ``write_head``."""
-    if lasting.get("Content-Length") != str(size):
+    response. Raise BadAnswer for a wrong length, and ValueError like ``encode_response_head``."""
+    if stable.get("Content-Length") != str(size):
         raise BadAnswer("the length of the response does not match its Content-Length")
-    entry = entry_of(path, lasting, path, size)
-    headers = describe(entry, with_sums=with_sums)
-    headers.update({**settings.version_header(entry), "Content-Length": str(size), _ID: ""})
-    mark = f"{_ID}: ".encode()
-    before, found, _ = write_head(Response(headers=headers), length=size).rpartition(mark)
+    entry = parse_entry(path, stable, path, size)
+    headers = object_headers(entry, with_sums=with_sums)
+    headers.update({**settings.version_header(entry), "Content-Length": str(size), _REQUEST_ID: ""})
+    mark = f"{_REQUEST_ID}: ".encode()
+    before, found, _ = encode_response_head(Response(headers=headers), length=size).rpartition(mark)
     return before + found
 
 
 @lru_cache(1)
-def _end(now_s: int) -> bytes:
-    """Return the part of the response head that follows the request id, formatted as ``write_head`` does."""
-    return f"\r\nDate: {http_date(now_s)}\r\nServer: {SERVER}\r\n\r\n".encode()
+def _head_suffix(now_s: int) -> bytes:
+    """Return the part of the response head that follows the request id, formatted as ``encode_response_head`` does."""
+    return f"\r\nDate: {http_date(now_s)}\r\nServer: {SERVER_NAME}\r\n\r\n".encode()

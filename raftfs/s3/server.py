@@ -12,9 +12,9 @@ from raftfs.http.gateway_server import GatewayServer
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.auth.access_keys import Keys
-from raftfs.s3.call import Settings
-from raftfs.s3.gateway import Gateway
+from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.call import S3Settings
+from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.notify.notifier import Notifier
 
 
@@ -23,7 +23,7 @@ class S3Config(NamedTuple):
     the duration of a request. ``receivers`` maps names to the webhooks that can receive bucket notifications."""
 
     listen: str
-    settings: Settings = Settings()
+    settings: S3Settings = S3Settings()
     tls: Credentials | None = None
     deadline_s: float = REQUEST_DEADLINE_S_DEFAULT
     receivers: Mapping[str, Webhook] = MappingProxyType({})
@@ -35,22 +35,24 @@ class S3Server(GatewayServer):
     name = "S3 endpoint"
     route = "s3"
 
-    def __init__(self, config: S3Config, keys: Keys) -> None:
+    def __init__(self, config: S3Config, keys: AccessKeys) -> None:
         super().__init__(config.listen, config.tls)
         self._config, self._keys = config, keys
 
-    def open(self, stack: AsyncExitStack) -> Gateway:
+    def create_app(self, stack: AsyncExitStack) -> S3Gateway:
         stack.push_async_callback(self._keys.close)
-        config, store = self._config, self._keys.own
+        config, store = self._config, self._keys.gateway_store
         notifiers = [Notifier(store, name, hook, config.settings.region) for name, hook in config.receivers.items()]
-        stack.push_async_callback(_cancel, [asyncio.create_task(each.run()) for each in notifiers])
-        gateway = Gateway(self._keys, config.settings, config.deadline_s, {each.name: each.file for each in notifiers})
+        stack.push_async_callback(_cancel_tasks, [asyncio.create_task(each.run()) for each in notifiers])
+        gateway = S3Gateway(
+            self._keys, config.settings, config.deadline_s, {each.name: each.position_file for each in notifiers}
+        )
         stack.push_async_callback(gateway.close)
-        self.lane = gateway.lane
+        self.fast_path = gateway.fast_path
         return gateway
 
 
-async def _cancel(tasks: list[asyncio.Task[None]]) -> None:
+async def _cancel_tasks(tasks: list[asyncio.Task[None]]) -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)

@@ -20,7 +20,7 @@ from raftfs.server.consensus import TermFile
 if TYPE_CHECKING:
     from raftfs.settings import NodeSettings
 
-_IDENTITY: Final = "node.json"
+_IDENTITY_FILE: Final = "node.json"
 
 
 class Identity(msgspec.Struct, frozen=True):
@@ -31,7 +31,7 @@ class Identity(msgspec.Struct, frozen=True):
     id: str
     cluster_id: str
 
-    def require(self, config: NodeSettings) -> None:
+    def check_matches(self, config: NodeSettings) -> None:
         if (self.id, self.cluster_id) != (config.id, config.cluster_id):
             raise ConfigError(
                 f"data_dir {config.data_dir.absolute()} belongs to member {self.id!r} of cluster {self.cluster_id!r}, "
@@ -39,13 +39,13 @@ class Identity(msgspec.Struct, frozen=True):
             )
 
 
-class _Stored(Identity, frozen=True):
+class _StoredIdentity(Identity, frozen=True):
     """The on-disk form. ``crc``: CRC32C of the other fields, because a corrupt UUID can still look valid."""
 
     crc: int
 
     @classmethod
-    def of(cls, identity: Identity) -> _Stored:
+    def of(cls, identity: Identity) -> _StoredIdentity:
         fields = identity.uuid, identity.id, identity.cluster_id
         return cls(*fields, google_crc32c.value(msgspec.json.encode(fields)))
 
@@ -53,7 +53,7 @@ class _Stored(Identity, frozen=True):
 def lock(data_dir: Path) -> int:
     """Lock a data directory until the returned descriptor is closed. Raises ConfigError if it is in use."""
     try:
-        if not (data_dir / _IDENTITY).exists():
+        if not (data_dir / _IDENTITY_FILE).exists():
             fsync.make_directory(data_dir)  # its contents are durable only if its own entry is
         fd = os.open(data_dir / "lock", os.O_RDWR | os.O_CREAT, 0o600)
     except OSError as error:
@@ -69,14 +69,14 @@ def lock(data_dir: Path) -> int:
 def made_ms(data_dir: Path) -> int:
     """Return the creation time of the data directory, by the machine's clock at that time; 0 if unknown."""
     try:
-        return (data_dir / _IDENTITY).stat().st_mtime_ns // 1_000_000
+        return (data_dir / _IDENTITY_FILE).stat().st_mtime_ns // 1_000_000
     except OSError:
         return 0
 
 
 def read_identity(data_dir: Path) -> Identity | None:
     """Return the identity of a data directory; None if no node was ever started on it. Raises CorruptData."""
-    path = data_dir / _IDENTITY
+    path = data_dir / _IDENTITY_FILE
     if not path.exists():
         if any((data_dir / "journal").glob("*.segment")):
             raise CorruptData(
@@ -84,30 +84,30 @@ def read_identity(data_dir: Path) -> Identity | None:
             )
         return None
     try:
-        stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
+        stored = msgspec.json.decode(path.read_bytes(), type=_StoredIdentity)
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt: {error}") from error
     identity = Identity(stored.uuid, stored.id, stored.cluster_id)
-    if stored != _Stored.of(identity):
+    if stored != _StoredIdentity.of(identity):
         raise CorruptData(f"{path} is corrupt: checksum mismatch")
     return identity
 
 
 def write_identity(data_dir: Path, identity: Identity) -> None:
     """Store the identity durably."""
-    fsync.write_durably(data_dir / _IDENTITY, msgspec.json.encode(_Stored.of(identity)))
+    fsync.write_durably(data_dir / _IDENTITY_FILE, msgspec.json.encode(_StoredIdentity.of(identity)))
 
 
-def check_identity(config: NodeSettings, make: Callable[[], uuid.UUID] = uuid.uuid4) -> str:
+def check_identity(config: NodeSettings, new_uuid: Callable[[], uuid.UUID] = uuid.uuid4) -> str:
     """Return the UUID of the node's data directory, creating an identity first if the directory is new. Raises
     ConfigError if the directory belongs to another member, or CorruptData if its record of votes is lost."""
     identity, term = read_identity(config.data_dir), config.data_dir / "journal" / "term"
     if identity is not None:
-        TermFile(term, may_begin=False).close()  # a member with an identity may have voted, so the file must exist
+        TermFile(term, may_create=False).close()  # a member with an identity may have voted, so the file must exist
     else:
         fsync.make_directory(term.parent)
         TermFile.create(term)
-        identity = Identity(str(make()), config.id, config.cluster_id)
+        identity = Identity(str(new_uuid()), config.id, config.cluster_id)
         write_identity(config.data_dir, identity)
-    identity.require(config)
+    identity.check_matches(config)
     return identity.uuid

@@ -22,10 +22,10 @@ from typing import TYPE_CHECKING, Any, Self
 
 from raftfs.errors import ConfigError, RaftfsError, UpgradeUnfinished
 from raftfs.net.tls import client_context
-from raftfs.net.tokens import keep_token
-from raftfs.testing.layout import FRONTEND, S3, Layout, dir_option, exclusive
-from raftfs.testing.ports import BLOCK_PORTS, free_block, is_free
-from raftfs.testing.processes import Leash, Process, spawn, stop_all
+from raftfs.net.tokens import read_or_create_token
+from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, dir_option, lock_cluster
+from raftfs.testing.ports import PORTS_PER_BLOCK, free_block, is_port_free
+from raftfs.testing.processes import ParentExitPipe, Process, spawn, stop_all
 
 if TYPE_CHECKING:
     from raftfs.client import Client
@@ -34,8 +34,8 @@ STOP_S_MAX = 15.0
 """A server that has not stopped after this time is killed."""
 
 READY_S_MAX = 120.0
-_ASK_S_MAX = 2.0
-_S3_NAME = "dev"
+_REQUEST_S_MAX = 2.0
+_S3_KEY_NAME = "dev"
 _FREEZE_S_MAX = 30.0
 _POLL_S = 0.03
 _LOG_TAIL_LINES = 15
@@ -81,12 +81,12 @@ class LocalCluster:
         **node_options: Any,
     ) -> None:
         self._temporary = dir is None
-        where = Path(tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir)
-        self._may_change_ports = not port and not Layout.exists(
-            where
+        directory = Path(tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir)
+        self._may_change_ports = not port and not ClusterLayout.exists(
+            directory
         )  # only a new cluster can change its ports, because they are part of the members' addresses
-        self._layout = Layout.plan(where, nodes, port, node_options, tls, auth, s3)
-        self._leash: Leash | None = None
+        self._layout = ClusterLayout.load_or_create(directory, nodes, port, node_options, tls, auth, s3)
+        self._exit_pipe: ParentExitPipe | None = None
         self._detach = detach
 
     @classmethod
@@ -95,9 +95,9 @@ class LocalCluster:
         keep running after this process exits."""
         cluster = cls.__new__(cls)
         cluster._temporary = False
-        cluster._layout = Layout.load(Path(dir))
+        cluster._layout = ClusterLayout.load(Path(dir))
         cluster._may_change_ports = False
-        cluster._leash = None
+        cluster._exit_pipe = None
         cluster._detach = True
         return cluster
 
@@ -108,16 +108,16 @@ class LocalCluster:
         try:
             self.up()
         except BaseException:
-            self._leave()
+            self._tear_down()
             raise
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._leave()
+        self._tear_down()
 
-    def _leave(self) -> None:
+    def _tear_down(self) -> None:
         self.down()
         if self._temporary:
             shutil.rmtree(self.dir, ignore_errors=True)
@@ -136,7 +136,7 @@ class LocalCluster:
     @property
     def nodes(self) -> list[str]:
         """The names of the nodes: "n1", "n2", ..."""
-        return self._layout.ids
+        return self._layout.node_ids
 
     @property
     def servers(self) -> list[str]:
@@ -146,17 +146,17 @@ class LocalCluster:
     @property
     def node_urls(self) -> dict[str, str]:
         """The URL of each node's HTTP API, by name."""
-        return {node: self._layout.node_url(node) for node in self._layout.ids}
+        return {node: self._layout.node_url(node) for node in self._layout.node_ids}
 
     @property
     def ca(self) -> Path | None:
         """The cluster's CA certificate file, or None without TLS. The other certificates are in the same directory."""
-        return self._layout.certificates / "ca.crt" if self._layout.tls else None
+        return self._layout.tls_dir / "ca.crt" if self._layout.tls else None
 
     @property
     def token(self) -> Path | None:
         """The file that holds an access token with all permissions, or None without access control."""
-        return self._layout.token if self._layout.auth else None
+        return self._layout.token_file if self._layout.auth else None
 
     @property
     def environment(self) -> dict[str, str]:
@@ -174,8 +174,8 @@ class LocalCluster:
         if not self._layout.s3:
             return {}
         found = {
-            "AWS_ENDPOINT_URL": self._layout.s3_url, "AWS_ACCESS_KEY_ID": _S3_NAME,
-            "AWS_SECRET_ACCESS_KEY": self._layout.s3_key.read_text(), "AWS_REGION": "us-east-1",
+            "AWS_ENDPOINT_URL": self._layout.s3_url, "AWS_ACCESS_KEY_ID": _S3_KEY_NAME,
+            "AWS_SECRET_ACCESS_KEY": self._layout.s3_secret_file.read_text(), "AWS_REGION": "us-east-1",
         }  # fmt: skip
         return found if self.ca is None else {**found, "AWS_CA_BUNDLE": str(self.ca)}
 
@@ -187,7 +187,7 @@ class LocalCluster:
         return self._layout.data_dir(node)
 
     def log_path(self, name: str) -> Path:
-        return self._layout.log(name)
+        return self._layout.log_file(name)
 
     def client(self, *endpoints: str, **options: Any) -> Client:
         """Return a client for the frontend, or for the given URLs. The caller must close it."""
@@ -207,8 +207,8 @@ class LocalCluster:
         Raises ConfigError if a port is in use or an option is invalid, and ClusterError if a server crashes or does not
         become ready.
         """
-        with exclusive(self.dir):
-            if self._may_change_ports and not all(map(is_free, self._layout.ports())):
+        with lock_cluster(self.dir):
+            if self._may_change_ports and not all(map(is_port_free, self._layout.ports())):
                 self._layout = replace(self._layout, port=free_block())
             self._may_change_ports = False
             missing = [name for name in self.servers if self.process(name) is None]
@@ -221,40 +221,40 @@ class LocalCluster:
                 if (process := self.process(name)) and process.stopped:
                     process.send(SIGCONT)
         self.wait_ready()
-        if self._layout.s3 and not self._layout.s3_key.exists():
-            self._make_s3_key()
+        if self._layout.s3 and not self._layout.s3_secret_file.exists():
+            self._create_s3_key()
 
-    def _make_s3_key(self) -> None:
+    def _create_s3_key(self) -> None:
         """Create the S3 access key. A new cluster starts with the oldest format, so retry until it supports S3 keys."""
         deadline = time.monotonic() + READY_S_MAX
         with self.client() as client:
             while True:
                 try:
-                    secret = client.token_create(_S3_NAME, ["admin:/"], s3=True)
+                    secret = client.token_create(_S3_KEY_NAME, ["admin:/"], s3=True)
                     break
                 except UpgradeUnfinished:
                     if time.monotonic() > deadline:
                         raise
                     time.sleep(_POLL_S)
-        with open(os.open(self._layout.s3_key, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
+        with open(os.open(self._layout.s3_secret_file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "w") as file:
             file.write(secret)
 
     def down(self) -> None:
         """Stop all servers with SIGTERM, followed by SIGKILL for those that do not exit in time. The data is kept."""
-        with exclusive(self.dir):
+        with lock_cluster(self.dir):
             names = self.servers
             stop_all([process for name in names if (process := self.process(name))], STOP_S_MAX)
             for name in names:
                 self._layout.pid_file(name).unlink(missing_ok=True)
-        if self._leash:
-            self._leash.close()
-            self._leash = None
+        if self._exit_pipe:
+            self._exit_pipe.close()
+            self._exit_pipe = None
 
     def start(self, name: str, *, wait: bool = True, program: Sequence[str] | None = None) -> None:
         """Start a server and wait until it is ready. Has no effect if it is already running. ``program`` is the command
         with which to run the server, for testing another release of raftfs."""
-        with exclusive(self.dir):
-            self._layout.home(name)
+        with lock_cluster(self.dir):
+            self._layout.server_dir(name)
             if self.process(name) is None:
                 self._layout.write()
                 self._check_ports(name)
@@ -265,16 +265,16 @@ class LocalCluster:
     def grow(self) -> str:
         """Start one more node with an empty data directory, and return its name. To make it a member, call
         ``Client.cluster_add``."""
-        with exclusive(self.dir):
+        with lock_cluster(self.dir):
             self._layout = replace(self._layout, nodes=self._layout.nodes + 1)
             self._layout.write()
-        name = self._layout.ids[-1]
+        name = self._layout.node_ids[-1]
         self.start(name, wait=False)
         return name
 
     def peer(self, node: str) -> str:
         """Return the ``host:port`` of a node's peer port."""
-        return self._layout.peer(node)
+        return self._layout.peer_address(node)
 
     def stop(self, name: str) -> None:
         """Stop a server with SIGTERM, and wait until it has exited."""
@@ -285,8 +285,8 @@ class LocalCluster:
 
         Raises ConfigError for an unknown name, and ClusterError if the server is not running or does not exit.
         """
-        with exclusive(self.dir):
-            process = self._running(name)
+        with lock_cluster(self.dir):
+            process = self._require_process(name)
             process.send(signal)
             if signal not in (SIGKILL, SIGTERM):
                 return
@@ -299,7 +299,7 @@ class LocalCluster:
     def pause(self, name: str) -> None:
         """Freeze a server with SIGSTOP. It keeps its connections open but does not respond. Returns when all its
         threads have stopped."""
-        if not self._running(name).freeze(_FREEZE_S_MAX):
+        if not self._require_process(name).freeze(_FREEZE_S_MAX):
             raise ClusterError(
                 f"{name} has not stopped {_FREEZE_S_MAX:g} s after SIGSTOP: it may be blocked on disk I/O"
             )
@@ -327,28 +327,28 @@ class LocalCluster:
 
     def resume(self, name: str) -> None:
         """Resume a paused server with SIGCONT."""
-        self._running(name).send(SIGCONT)
+        self._require_process(name).send(SIGCONT)
 
     def _check_ports(self, name: str) -> None:
         config = self._layout
-        addresses = [self.url_of(name), *([config.peer(name)] if name in self.nodes else [])]
+        addresses = [self.url_of(name), *([config.peer_address(name)] if name in self.nodes else [])]
         for port in (int(address.rsplit(":", 1)[1]) for address in addresses):
-            if not is_free(port):
+            if not is_port_free(port):
                 other = "start a new cluster in another directory"
-                if not Layout.exists(self.dir):
-                    other = (
-                        f"choose a base port other than {config.port} (a cluster uses {BLOCK_PORTS} consecutive ports)"
-                    )
-                raise ConfigError(f"port {port}, needed for {name}, is in use by {Layout.holding(port)}; or {other}")
+                if not ClusterLayout.exists(self.dir):
+                    other = f"choose a base port other than {config.port} (a cluster uses {PORTS_PER_BLOCK} consecutive ports)"
+                raise ConfigError(
+                    f"port {port}, needed for {name}, is in use by {ClusterLayout.describe_port_owner(port)}; or {other}"
+                )
 
     def _spawn(self, name: str, program: Sequence[str] | None = None) -> None:
-        if not self._detach and self._leash is None:
-            self._leash = Leash()
+        if not self._detach and self._exit_pipe is None:
+            self._exit_pipe = ParentExitPipe()
         kind = "frontend" if name == FRONTEND else "node"
-        arguments = [kind, "run", "--config", str(self._layout.config(name))]
+        arguments = [kind, "run", "--config", str(self._layout.config_file(name))]
         if name == S3:
             arguments = self._layout.s3_arguments()
-        process = spawn(arguments, log=self._layout.log(name), leash=self._leash, program=program)
+        process = spawn(arguments, log=self._layout.log_file(name), exit_pipe=self._exit_pipe, program=program)
         process.save(self._layout.pid_file(name))
 
     # Status
@@ -358,7 +358,7 @@ class LocalCluster:
         process = Process.load(self._layout.pid_file(name))
         return process if process and process.alive else None
 
-    def _running(self, name: str) -> Process:
+    def _require_process(self, name: str) -> Process:
         process = self.process(name)
         if process is None:
             raise ClusterError(f"{name} is not running; start it with `raftfs dev start {name} {dir_option(self.dir)}`")
@@ -374,12 +374,12 @@ class LocalCluster:
 
     def rss_bytes(self, name: str) -> int:
         """Return the resident memory of a server in bytes. Raises ClusterError if it is not running."""
-        return self._running(name).rss_bytes()
+        return self._require_process(name).rss_bytes()
 
     def log_tail(self, name: str, lines: int = _LOG_TAIL_LINES) -> str:
         """Return the last lines of a server's log (its standard output and error); empty if there is none yet."""
         try:
-            text = self._layout.log(name).read_text(encoding="utf-8", errors="replace")
+            text = self._layout.log_file(name).read_text(encoding="utf-8", errors="replace")
         except FileNotFoundError:
             return ""
         return "\n".join(text.splitlines()[-lines:])
@@ -388,7 +388,7 @@ class LocalCluster:
         """Return the name of the leader; wait for one if necessary. Raises ClusterError if there is none after
         ``timeout_s``."""
         deadline = time.monotonic() + timeout_s
-        while (leader := self._ask_nodes()[0]) is None:
+        while (leader := self._query_roles()[0]) is None:
             if time.monotonic() > deadline:
                 raise ClusterError(f"no leader after {timeout_s:g} s; see `raftfs dev logs {dir_option(self.dir)}`")
             time.sleep(_POLL_S)
@@ -399,13 +399,13 @@ class LocalCluster:
 
         ``pid`` is None for a server that is not running, and ``role`` is None for a node that does not respond.
         """
-        leader, roles = self._ask_nodes()
+        leader, roles = self._query_roles()
         nodes = [
             {
                 "id": node,
                 "pid": self.pid(node),
                 "url": self._layout.node_url(node),
-                "peer": self._layout.peer(node),
+                "peer": self._layout.peer_address(node),
                 "data_dir": str(self._layout.data_dir(node)),
                 "role": "leader" if node == leader else roles.get(node),
             }
@@ -416,28 +416,28 @@ class LocalCluster:
         s3 = {"url": self.url_of(S3), "pid": self.pid(S3)} if self._layout.s3 else None
         return {"frontend": frontend, "s3": s3, "nodes": nodes, "dir": str(self.dir), "ca": ca, "token": token}
 
-    def _ask_nodes(self) -> tuple[str | None, dict[str, str | None]]:
+    def _query_roles(self) -> tuple[str | None, dict[str, str | None]]:
         """Return the running node that leads in the highest term, and the role of each node that responds."""
         running = [node for node in self.nodes if (process := self.process(node)) and not process.stopped]
         with ThreadPoolExecutor(max_workers=max(1, len(running))) as pool:
-            answers = dict(zip(running, pool.map(self._ask_node, running), strict=True))
+            statuses = dict(zip(running, pool.map(self._query_status, running), strict=True))
         leader, newest = None, -1
         roles: dict[str, str | None] = {}
-        for node, answer in answers.items():
-            if answer is None:
+        for node, status in statuses.items():
+            if status is None:
                 continue
-            own = [member["role"] for member in answer["members"] if member["id"] == node]
+            own = [member["role"] for member in status["members"] if member["id"] == node]
             roles[node] = own[0] if own and own[0] != "leader" else "follower"
-            if own == ["leader"] and answer["term"] > newest:
-                leader, newest = node, answer["term"]
+            if own == ["leader"] and status["term"] > newest:
+                leader, newest = node, status["term"]
         return leader, roles
 
-    def _ask_node(self, node: str) -> dict[str, Any] | None:
-        status, body = _get(self._layout.node_url(node) + "/v1/cluster", self.ca, self.token)
+    def _query_status(self, node: str) -> dict[str, Any] | None:
+        status, body = _http_get(self._layout.node_url(node) + "/v1/cluster", self.ca, self.token)
         if status != 200:
             return None
-        answer: dict[str, Any] = json.loads(body)
-        return answer
+        view: dict[str, Any] = json.loads(body)
+        return view
 
     def wait_ready(self, *names: str, timeout_s: float = READY_S_MAX) -> None:
         """Wait until the named servers report on /readyz that they are ready.
@@ -453,30 +453,30 @@ class LocalCluster:
                 raise ClusterError(
                     f"{name} exited during startup; last lines of {self.log_path(name)}:\n{self.log_tail(name)}"
                 )
-            status, body = _get(self.url_of(name) + "/readyz?verbose", self.ca)
+            status, body = _http_get(self.url_of(name) + "/readyz?verbose", self.ca)
             if status == 200:
                 waiting.pop(0)
                 continue
             if time.monotonic() > deadline:
-                said = body.strip() or "it does not respond"
+                reason = body.strip() or "it does not respond"
                 raise ClusterError(
-                    f"{name} is not ready after {timeout_s:g} s: {said}\nlast lines of "
+                    f"{name} is not ready after {timeout_s:g} s: {reason}\nlast lines of "
                     f"{self.log_path(name)}:\n{self.log_tail(name)}"
                 )
             time.sleep(_POLL_S)
 
 
-def _get(url: str, ca: Path | None, token: Path | None = None) -> tuple[int, str]:
+def _http_get(url: str, ca: Path | None, token: Path | None = None) -> tuple[int, str]:
     """Return the status and body of a GET request, or (0, "") if there is no response."""
     handlers: list[urllib.request.BaseHandler] = [urllib.request.ProxyHandler({})]
     if ca is not None:
         handlers.append(urllib.request.HTTPSHandler(context=client_context(ca)))
     request = urllib.request.Request(url)
     if token is not None:
-        request.add_header("Authorization", f"Bearer {keep_token(token)}")
+        request.add_header("Authorization", f"Bearer {read_or_create_token(token)}")
     try:
-        with urllib.request.build_opener(*handlers).open(request, timeout=_ASK_S_MAX) as answer:
-            return answer.status, answer.read().decode("utf-8", "replace")
+        with urllib.request.build_opener(*handlers).open(request, timeout=_REQUEST_S_MAX) as response:
+            return response.status, response.read().decode("utf-8", "replace")
     except urllib.error.HTTPError as error:
         with error:
             return error.code, error.read().decode("utf-8", "replace")

@@ -25,16 +25,16 @@ import tomli_w
 
 from raftfs.client.procfs import command_of, directory_of, holder_of
 from raftfs.errors import ConfigError, NotFound
-from raftfs.net.tokens import digest_of, keep_token
+from raftfs.net.tokens import digest_of, read_or_create_token
 from raftfs.settings import FrontendSettings, NodeSettings
-from raftfs.testing.ports import BLOCK_PORTS, HOST, free_block
+from raftfs.testing.ports import HOST, PORTS_PER_BLOCK, free_block
 from raftfs.wording import plural
 
 NODES_MAX = 9
 FRONTEND = "frontend"
 S3 = "s3"
-_PEER_OFFSET = 10
-_COMMAND_LETTERS_MAX = 80
+_PEER_PORT_OFFSET = 10
+_COMMAND_CHARS_MAX = 80
 _RESERVE_BYTES = 16 * 1024 * 1024  # per node; small, because the nodes share a disk with everything else
 
 
@@ -44,7 +44,7 @@ class NoCluster(NotFound):
 
 
 @dataclass(frozen=True)
-class Layout:
+class ClusterLayout:
     """The settings of a local cluster, and the locations of its files and ports.
 
     ``options`` are NodeConfig settings for all nodes. ``tls`` enables TLS on all ports, with the cluster's own CA.
@@ -63,31 +63,31 @@ class Layout:
     def __post_init__(self) -> None:
         if not 1 <= self.nodes <= NODES_MAX:
             raise ConfigError(f"a local cluster has 1 to {NODES_MAX} nodes, not {self.nodes}")
-        if not 0 < self.port < 65_536 - BLOCK_PORTS:
+        if not 0 < self.port < 65_536 - PORTS_PER_BLOCK:
             raise ConfigError(
-                f"port {self.port} is out of range: the cluster needs {BLOCK_PORTS} consecutive ports below 65536"
+                f"port {self.port} is out of range: the cluster needs {PORTS_PER_BLOCK} consecutive ports below 65536"
             )
 
     @property
-    def ids(self) -> list[str]:
+    def node_ids(self) -> list[str]:
         return [f"n{number}" for number in range(1, self.nodes + 1)]
 
     @property
     def servers(self) -> list[str]:
         """The names of all servers, in the order in which they are started."""
-        return [*self.ids, FRONTEND, *([S3] if self.s3 else [])]
+        return [*self.node_ids, FRONTEND, *([S3] if self.s3 else [])]
 
     @property
     def _scheme(self) -> str:
         return "https" if self.tls else "http"
 
     @property
-    def certificates(self) -> Path:
+    def tls_dir(self) -> Path:
         """The directory with the certificates, which are named ``ca``, ``n1``, ..., ``frontend``."""
         return self.dir / "tls"
 
     @property
-    def token(self) -> Path:
+    def token_file(self) -> Path:
         return self.dir / "token"
 
     @property
@@ -96,43 +96,43 @@ class Layout:
 
     @property
     def s3_address(self) -> str:
-        return f"{HOST}:{self.port + _PEER_OFFSET}"
+        return f"{HOST}:{self.port + _PEER_PORT_OFFSET}"
 
     @property
     def s3_url(self) -> str:
         return f"{self._scheme}://{self.s3_address}"
 
     @property
-    def s3_key(self) -> Path:
+    def s3_secret_file(self) -> Path:
         return self.dir / S3 / "key"
 
     def node_url(self, node: str) -> str:
-        return f"{self._scheme}://{HOST}:{self.port + self._number(node)}"
+        return f"{self._scheme}://{HOST}:{self.port + self._node_number(node)}"
 
-    def peer(self, node: str) -> str:
-        return f"{HOST}:{self.port + _PEER_OFFSET + self._number(node)}"
+    def peer_address(self, node: str) -> str:
+        return f"{HOST}:{self.port + _PEER_PORT_OFFSET + self._node_number(node)}"
 
-    def home(self, name: str) -> Path:
+    def server_dir(self, name: str) -> Path:
         """Return the directory of a server. Raise ConfigError for an unknown name."""
         if name not in self.servers:
-            self._number(name)
+            self._node_number(name)
         return self.dir / name
 
     def data_dir(self, node: str) -> Path:
-        return self.home(node) / "data"
+        return self.server_dir(node) / "data"
 
-    def config(self, name: str) -> Path:
-        return self.home(name) / "raftfs.toml"
+    def config_file(self, name: str) -> Path:
+        return self.server_dir(name) / "raftfs.toml"
 
-    def log(self, name: str) -> Path:
-        return self.home(name) / "log"
+    def log_file(self, name: str) -> Path:
+        return self.server_dir(name) / "log"
 
     def pid_file(self, name: str) -> Path:
-        return self.home(name) / "pid"
+        return self.server_dir(name) / "pid"
 
-    def _number(self, node: str) -> int:
+    def _node_number(self, node: str) -> int:
         try:
-            return self.ids.index(node) + 1
+            return self.node_ids.index(node) + 1
         except ValueError:
             known = ", ".join(self.servers)
             raise ConfigError(f"there is no {node!r} in this cluster; it has {known}") from None
@@ -141,9 +141,9 @@ class Layout:
         numbers = range(1, self.nodes + 1)
         return [
             self.port,
-            self.port + _PEER_OFFSET,
+            self.port + _PEER_PORT_OFFSET,
             *(self.port + n for n in numbers),
-            *(self.port + _PEER_OFFSET + n for n in numbers),
+            *(self.port + _PEER_PORT_OFFSET + n for n in numbers),
         ]
 
     def write(self) -> None:
@@ -151,94 +151,94 @@ class Layout:
         self.dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if self.tls:
             self._write_certificates()
-        members = [{"id": node, "peer": self.peer(node), "url": self.node_url(node)} for node in self.ids]
-        for node in self.ids:
+        members = [{"id": node, "peer": self.peer_address(node), "url": self.node_url(node)} for node in self.node_ids]
+        for node in self.node_ids:
             values: dict[str, Any] = {"id": node, "cluster_id": self.cluster_id, "data_dir": str(self.data_dir(node))}
             values |= {"reserve_bytes": _RESERVE_BYTES, **self.options}
-            self._write_config(node, {**values, **self._node_tls(node), **self._auth(), "members": members})
-            NodeSettings.load(self.config(node))
+            self._write_config(node, {**values, **self._node_tls(node), **self._auth_config(), "members": members})
+            NodeSettings.load(self.config_file(node))
         if self.s3:
-            self.home(S3).mkdir(mode=0o700, exist_ok=True)
+            self.server_dir(S3).mkdir(mode=0o700, exist_ok=True)
         common = {key: value for key, value in self.options.items() if key in FrontendSettings.__struct_fields__}
         nodes = [member["url"] for member in members]
         values = {**common, "listen": f"{HOST}:{self.port}", "nodes": nodes, **self._frontend_tls()}
         self._write_config(FRONTEND, values)
-        FrontendSettings.load(self.config(FRONTEND))
+        FrontendSettings.load(self.config_file(FRONTEND))
         values = asdict(self) | {"version": 1}
         del values["dir"]  # the directory may be moved
-        _manifest(self.dir).write_text(json.dumps(values, indent=2) + "\n", encoding="utf-8")
+        _manifest_path(self.dir).write_text(json.dumps(values, indent=2) + "\n", encoding="utf-8")
 
     def _write_certificates(self) -> None:
         from raftfs.net import certificates  # slow to import, and only needed with TLS
 
-        folder = self.certificates
-        if not (folder / "ca.crt").exists():
-            certificates.make_ca(folder, subject=f"raftfs {self.cluster_id}")
+        tls_dir = self.tls_dir
+        if not (tls_dir / "ca.crt").exists():
+            certificates.make_ca(tls_dir, subject=f"raftfs {self.cluster_id}")
         for name in self.servers:
-            if not (folder / f"{name}.crt").exists():
-                certificates.issue(folder, name, hosts=[HOST, "localhost"])
+            if not (tls_dir / f"{name}.crt").exists():
+                certificates.issue(tls_dir, name, hosts=[HOST, "localhost"])
 
-    def _files(self, name: str) -> dict[str, str]:
-        folder = self.certificates
-        return {"cert": str(folder / f"{name}.crt"), "key": str(folder / f"{name}.key")}
+    def _cert_files(self, name: str) -> dict[str, str]:
+        tls_dir = self.tls_dir
+        return {"cert": str(tls_dir / f"{name}.crt"), "key": str(tls_dir / f"{name}.key")}
 
     def s3_arguments(self) -> list[str]:
         """Return the ``raftfs`` arguments that run the S3 gateway."""
         found = ["s3", "run", "--listen", self.s3_address, "--endpoint", self.url]
         if self.tls:
-            own = self._files(S3)
-            found += ["--tls-cert", own["cert"], "--tls-key", own["key"], "--ca", str(self.certificates / "ca.crt")]
-        return [*found, "--token", f"@{self.token}"] if self.auth else found
+            own = self._cert_files(S3)
+            found += ["--tls-cert", own["cert"], "--tls-key", own["key"], "--ca", str(self.tls_dir / "ca.crt")]
+        return [*found, "--token", f"@{self.token_file}"] if self.auth else found
 
     def _node_tls(self, node: str) -> dict[str, Any]:
         if not self.tls:
             return {}
-        files = {**self._files(node), "ca": str(self.certificates / "ca.crt")}
+        files = {**self._cert_files(node), "ca": str(self.tls_dir / "ca.crt")}
         return {"peer_tls": files, "client_tls": files}
 
     def _frontend_tls(self) -> dict[str, Any]:
         if not self.tls:
             return {}
-        own, ca = self._files(FRONTEND), {"ca": str(self.certificates / "ca.crt")}
+        own, ca = self._cert_files(FRONTEND), {"ca": str(self.tls_dir / "ca.crt")}
         return {"tls": own | (ca if self.auth else {}), "nodes_tls": own | ca}
 
-    def _auth(self) -> dict[str, Any]:
+    def _auth_config(self) -> dict[str, Any]:
         if not self.auth:
             return {}
-        digest = digest_of(keep_token(self.token))
+        digest = digest_of(read_or_create_token(self.token_file))
         if digest is None:
             raise ConfigError(
-                f"{self.token} no longer contains a token: delete the file, and a new token will be created"
+                f"{self.token_file} no longer contains a token: delete the file, and a new token will be created"
             )
         return {"auth": {"root_tokens": [digest.hex()], "frontends": [FRONTEND]}}
 
     def _write_config(self, name: str, values: dict[str, Any]) -> None:
-        self.home(name).mkdir(mode=0o700, exist_ok=True)
-        new = self.home(name) / "raftfs.toml.new"
+        self.server_dir(name).mkdir(mode=0o700, exist_ok=True)
+        new = self.server_dir(name) / "raftfs.toml.new"
         new.write_text(tomli_w.dumps(values), encoding="utf-8")
-        new.replace(self.config(name))  # atomically, because a starting server may be reading it
+        new.replace(self.config_file(name))  # atomically, because a starting server may be reading it
 
     @staticmethod
-    def holding(port: int) -> str:
+    def describe_port_owner(port: int) -> str:
         """Return a message for users that names the program using a port and says how to stop it."""
         pid = holder_of(port)
         if pid is None:
             return "another program: stop that program"
         home = directory_of(pid)  # each server runs in its own directory
-        if home is not None and Layout.exists(home.parent):
+        if home is not None and ClusterLayout.exists(home.parent):
             return f"the cluster in {home.parent}: stop it with `raftfs dev down {dir_option(home.parent)}`"
-        return f"`{textwrap.shorten(command_of(pid), _COMMAND_LETTERS_MAX)}`: stop it with `kill {pid}`"
+        return f"`{textwrap.shorten(command_of(pid), _COMMAND_CHARS_MAX)}`: stop it with `kill {pid}`"
 
     @staticmethod
     def exists(directory: Path) -> bool:
         """Return True if there is a cluster in this directory, running or not."""
-        return _manifest(directory).exists()
+        return _manifest_path(directory).exists()
 
     @classmethod
-    def plan(
+    def load_or_create(
         cls, directory: Path, nodes: int | None, port: int | None, options: dict[str, Any], tls: bool | None = None,
         auth: bool | None = None, s3: bool | None = None,
-    ) -> Layout:  # fmt: skip
+    ) -> ClusterLayout:  # fmt: skip
         """Return the directory's layout with the given arguments applied, or a new layout if it has no cluster yet.
 
         None keeps the stored value; a new cluster defaults to 3 nodes and free ports. Raise ConfigError for changes
@@ -271,9 +271,9 @@ class Layout:
         return replace(old, port=port or old.port, options=old.options | options, auth=auth, s3=s3)
 
     @classmethod
-    def load(cls, directory: Path) -> Layout:
+    def load(cls, directory: Path) -> ClusterLayout:
         """Read the layout of a directory. Raise NoCluster if there is none, and ConfigError if it is corrupt."""
-        path = _manifest(directory)
+        path = _manifest_path(directory)
         try:
             values = json.loads(path.read_text(encoding="utf-8"))
             if values.pop("version") != 1:
@@ -296,12 +296,12 @@ def dir_option(directory: Path) -> str:
     return f"--dir {shlex.quote(str(directory))}"
 
 
-def _manifest(directory: Path) -> Path:
+def _manifest_path(directory: Path) -> Path:
     return directory / "cluster.json"
 
 
 @contextmanager
-def exclusive(directory: Path) -> Iterator[None]:
+def lock_cluster(directory: Path) -> Iterator[None]:
     """Hold a blocking file lock, so that only one process at a time starts and stops a cluster's servers."""
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     with (directory / "lock").open("w") as file:

@@ -17,10 +17,10 @@ from collections import deque
 from raftfs.errors import ConfigError
 
 HOST = "127.0.0.1"
-BLOCK_PORTS = 20
-_RANGE_PORTS = 20 * BLOCK_PORTS
+PORTS_PER_BLOCK = 20
+_PORTS_PER_RANGE = 20 * PORTS_PER_BLOCK
 # Below Linux's ephemeral port range, so that an outgoing connection cannot occupy one of these ports.
-_RANGES = range(10_000, 32_000, _RANGE_PORTS)
+_RANGE_STARTS = range(10_000, 32_000, _PORTS_PER_RANGE)
 
 _lock = threading.Lock()
 _blocks = deque[int]()
@@ -28,7 +28,7 @@ _blocks = deque[int]()
 os.register_at_fork(after_in_child=_blocks.clear)
 
 
-def is_free(port: int) -> bool:
+def is_port_free(port: int) -> bool:
     with socket.socket() as probe:
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
@@ -50,9 +50,9 @@ def free_block() -> int:
         while True:
             for _ in range(len(_blocks)):
                 _blocks.rotate(-1)
-                if all(is_free(_blocks[-1] + offset) for offset in range(BLOCK_PORTS)):
+                if all(is_port_free(_blocks[-1] + offset) for offset in range(PORTS_PER_BLOCK)):
                     return _blocks[-1]
-            _blocks.extendleft(_take_range())
+            _blocks.extendleft(_reserve_range())
 
 
 def free_ports(count: int) -> list[int]:
@@ -61,9 +61,9 @@ def free_ports(count: int) -> list[int]:
     return list(range(first, first + count))
 
 
-def _take_range() -> range:
+def _reserve_range() -> range:
     """Reserve a range of ports, and return the first port of each of its blocks."""
-    for first in random.sample(_RANGES, len(_RANGES)):
+    for first in random.sample(_RANGE_STARTS, len(_RANGE_STARTS)):
         with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as holder:
             try:
                 holder.bind(f"\0raftfs-ports-{first}")
@@ -72,5 +72,7 @@ def _take_range() -> range:
                     continue
                 raise
             holder.detach()  # the kernel closes it when the process ends
-            return range(first, first + _RANGE_PORTS, BLOCK_PORTS)
-    raise ConfigError(f"found no {BLOCK_PORTS} consecutive free ports between {_RANGES.start} and {_RANGES.stop}")
+            return range(first, first + _PORTS_PER_RANGE, PORTS_PER_BLOCK)
+    raise ConfigError(
+        f"found no {PORTS_PER_BLOCK} consecutive free ports between {_RANGE_STARTS.start} and {_RANGE_STARTS.stop}"
+    )

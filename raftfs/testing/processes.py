@@ -21,13 +21,13 @@ import raftfs.errors
 from raftfs.client.environment import CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE, TOKEN_VARIABLE
 from raftfs.client.procfs import Stat, ask_ps
 from raftfs.disk.private_files import open_private
-from raftfs.net.tokens import anywhere
+from raftfs.net.tokens import absolute_token_reference
 
-_ROOT = Path(raftfs.errors.__file__).resolve().parents[1]
+_PACKAGE_PARENT = Path(raftfs.errors.__file__).resolve().parents[1]
 """The directory that contains the package ``raftfs``: site-packages, or the top of a source tree."""
 
 _POLL_S = 0.01
-_FILES = (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE)
+_PATH_VARIABLES = (CA_VARIABLE, CERT_VARIABLE, KEY_VARIABLE)
 
 
 def raftfs_command() -> list[str]:
@@ -38,14 +38,14 @@ def raftfs_command() -> list[str]:
 def raftfs_environment() -> dict[str, str]:
     """Return an environment in which a child finds the same ``raftfs``, TLS and token files from any directory."""
     environment = dict(os.environ)
-    for name in _FILES:
+    for name in _PATH_VARIABLES:
         if environment.get(name):
             environment[name] = os.path.abspath(environment[name])
     if TOKEN_VARIABLE in environment:
-        environment[TOKEN_VARIABLE] = anywhere(environment[TOKEN_VARIABLE])
-    if str(_ROOT) not in (sysconfig.get_path("purelib"), sysconfig.get_path("platlib")):
+        environment[TOKEN_VARIABLE] = absolute_token_reference(environment[TOKEN_VARIABLE])
+    if str(_PACKAGE_PARENT) not in (sysconfig.get_path("purelib"), sysconfig.get_path("platlib")):
         before = environment.get("PYTHONPATH")
-        environment["PYTHONPATH"] = f"{_ROOT}{os.pathsep}{before}" if before else str(_ROOT)
+        environment["PYTHONPATH"] = f"{_PACKAGE_PARENT}{os.pathsep}{before}" if before else str(_PACKAGE_PARENT)
     return environment
 
 
@@ -58,7 +58,7 @@ class Process:
     def find(cls, pid: int) -> Process | None:
         """Return the running process with this pid, or None if there is none or only a zombie."""
         stat = Stat.read(pid)
-        return None if stat is None or _has_ended(stat) else cls(pid, _start_of(stat))
+        return None if stat is None or _has_exited(stat) else cls(pid, _start_time(stat))
 
     @property
     def alive(self) -> bool:
@@ -68,7 +68,7 @@ class Process:
     def stopped(self) -> bool:
         """True if the process is suspended by SIGSTOP."""
         stat = Stat.read(self.pid)
-        return stat is not None and stat.state == "T" and _start_of(stat) == self.started
+        return stat is not None and stat.state == "T" and _start_time(stat) == self.started
 
     def send(self, number: int) -> bool:
         """Send a signal. Return False if the process has exited."""
@@ -84,7 +84,7 @@ class Process:
         treat the process as stopped, and wake it if its parent dies (see ``spawn``)."""
         self.send(signal.SIGSTOP)
         deadline = time.monotonic() + timeout_s
-        while any(thread.state not in "TXZ" for thread in Stat.of_threads(self.pid)) and self.alive:
+        while any(thread.state not in "TXZ" for thread in Stat.read_threads(self.pid)) and self.alive:
             if time.monotonic() > deadline:
                 return False
             time.sleep(_POLL_S)
@@ -128,12 +128,12 @@ class Process:
             return None
 
 
-def _has_ended(stat: Stat) -> bool:
+def _has_exited(stat: Stat) -> bool:
     # The main thread becomes a zombie first. The process holds its ports and locks until the other threads exit.
     return stat.state in "ZX" and stat.threads <= 1
 
 
-def _start_of(stat: Stat) -> str:
+def _start_time(stat: Stat) -> str:
     """Return the boot id and the clock ticks since boot; on macOS, the seconds since the epoch."""
     if sys.platform == "darwin":
         return str(stat.started)
@@ -141,7 +141,7 @@ def _start_of(stat: Stat) -> str:
     return f"{boot}:{stat.started}"
 
 
-class Leash:
+class ParentExitPipe:
     """A pipe through which child processes detect that their parent has exited, for any reason.
 
     The pipe is the children's standard input (``--exit-with-stdin``), and only this process holds the write end.
@@ -149,10 +149,10 @@ class Leash:
     """
 
     def __init__(self) -> None:
-        self.child_end, self._our_end = os.pipe()
+        self.child_end, self._parent_end = os.pipe()
 
     def close(self) -> None:
-        for end in (self.child_end, self._our_end):
+        for end in (self.child_end, self._parent_end):
             with contextlib.suppress(OSError):
                 os.close(end)
 
@@ -161,7 +161,7 @@ def spawn(
     arguments: Sequence[str],
     *,
     log: Path,
-    leash: Leash | None,
+    exit_pipe: ParentExitPipe | None,
     program: Sequence[str] | None = None,
 ) -> Process:
     """Start ``raftfs ARGUMENTS``, and append its output to ``log``. ``program`` replaces the ``raftfs`` command; it
@@ -171,22 +171,22 @@ def spawn(
     process group in this session, so Ctrl-C does not reach it and this process can stop it cleanly. If this process
     dies, even a suspended child wakes: the kernel sends SIGHUP and SIGCONT to a stopped, orphaned process group.
     """
-    command = [*(program or raftfs_command()), *arguments, *(["--exit-with-stdin"] if leash else [])]
+    command = [*(program or raftfs_command()), *arguments, *(["--exit-with-stdin"] if exit_pipe else [])]
     with open_private(log, "ab") as output:
         child = subprocess.Popen(
             command,
-            stdin=leash.child_end if leash else subprocess.DEVNULL,
+            stdin=exit_pipe.child_end if exit_pipe else subprocess.DEVNULL,
             stdout=output,
             stderr=output,
             env=raftfs_environment(),
             cwd=log.parent,
-            start_new_session=leash is None,
-            process_group=None if leash is None else 0,
+            start_new_session=exit_pipe is None,
+            process_group=None if exit_pipe is None else 0,
         )
     stat = Stat.read(child.pid)
     # From here on the process is tracked by pid and start time, so suppress the warning about an abandoned Popen.
     child.returncode = 0
-    return Process(child.pid, _start_of(stat) if stat else "ended at once")
+    return Process(child.pid, _start_time(stat) if stat else "ended at once")
 
 
 def stop_all(processes: Sequence[Process], timeout_s: float) -> None:

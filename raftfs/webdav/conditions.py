@@ -11,12 +11,12 @@ from typing import Final, NamedTuple
 from raftfs.limits import IF_CONDITIONS_MAX
 from raftfs.models import Entry
 from raftfs.webdav.errors import DavError
-from raftfs.webdav.locks import Locks
+from raftfs.webdav.locks import ActiveLocks
 
-_WORD: Final = re.compile(
+_IF_HEADER_TOKEN: Final = re.compile(
     r"\s*(?:(?P<no>not)(?=[\s<\[])|<(?P<uri>[^<>]*)>|\[(?P<etag>[^\[\]]*)\]|(?P<open>\()|(?P<close>\)))\s*", re.I
 )
-_OF_ETAG: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
+_VERSION_HEADERS: Final = ("If-Match", "If-None-Match", "If-Unmodified-Since")
 
 
 def etag(entry: Entry) -> str:
@@ -24,14 +24,14 @@ def etag(entry: Entry) -> str:
     return f'"r{entry.contents_revision}"'
 
 
-def matches(text: str, entry: Entry | None) -> bool:
+def matches_etag(text: str, entry: Entry | None) -> bool:
     """Return True if the entry exists, and ``text`` is ``*`` or an ETag list that includes the entry's ETag."""
     if entry is None:
         return False
     return text.strip() == "*" or etag(entry) in (each.strip().removeprefix("W/") for each in text.split(","))
 
 
-def date_of(text: str | None) -> datetime | None:
+def parse_http_date(text: str | None) -> datetime | None:
     try:
         found = parsedate_to_datetime(text or "")
     except (ValueError, TypeError, IndexError, OverflowError):
@@ -39,32 +39,32 @@ def date_of(text: str | None) -> datetime | None:
     return found if found.tzinfo is not None else found.replace(tzinfo=UTC)
 
 
-def modified(entry: Entry) -> datetime:
+def last_modified(entry: Entry) -> datetime:
     """Return the modification time, truncated to whole seconds like an HTTP date."""
     return datetime.fromtimestamp(entry.modified_ms // 1000, UTC)
 
 
-def check(headers: Mapping[str, str], entry: Entry | None, *, reading: bool = False) -> None:
+def check_preconditions(headers: Mapping[str, str], entry: Entry | None, *, reading: bool = False) -> None:
     """Raise DavError if an HTTP precondition fails. With ``reading``, If-None-Match is left to ``is_not_modified``."""
-    wanted, unwanted = headers.get("If-Match"), headers.get("If-None-Match")
-    if wanted is not None and not matches(wanted, entry):
+    if_match, if_none_match = headers.get("If-Match"), headers.get("If-None-Match")
+    if if_match is not None and not matches_etag(if_match, entry):
         raise DavError(412, "the If-Match precondition failed")
-    date = None if wanted is not None else date_of(headers.get("If-Unmodified-Since"))
-    if date is not None and (entry is None or modified(entry) > date):
+    date = None if if_match is not None else parse_http_date(headers.get("If-Unmodified-Since"))
+    if date is not None and (entry is None or last_modified(entry) > date):
         raise DavError(412, "the If-Unmodified-Since precondition failed")
-    if not reading and unwanted is not None and matches(unwanted, entry):
+    if not reading and if_none_match is not None and matches_etag(if_none_match, entry):
         raise DavError(412, "the If-None-Match precondition failed")
 
 
-def is_known(headers: Mapping[str, str], entry: Entry) -> bool:
+def is_not_modified(headers: Mapping[str, str], entry: Entry) -> bool:
     """Return True if the client already has this version of the file, so that the response is 304."""
-    if (unwanted := headers.get("If-None-Match")) is not None:
-        return matches(unwanted, entry)
-    date = date_of(headers.get("If-Modified-Since"))
-    return date is not None and entry.modified_ms != 0 and modified(entry) <= date
+    if (if_none_match := headers.get("If-None-Match")) is not None:
+        return matches_etag(if_none_match, entry)
+    date = parse_http_date(headers.get("If-Modified-Since"))
+    return date is not None and entry.modified_ms != 0 and last_modified(entry) <= date
 
 
-class Condition(NamedTuple):
+class IfCondition(NamedTuple):
     """One condition of an ``If`` header: a lock ``token`` or ``etag`` that must match, or not if ``negated``."""
 
     negated: bool
@@ -77,13 +77,13 @@ class IfHeader:
     is satisfied if all conditions of any one list are. The constructor raises DavError for a malformed header."""
 
     def __init__(self, text: str) -> None:
-        self.lists: list[tuple[str | None, list[Condition]]] = []
-        current: list[Condition] | None = None
+        self.lists: list[tuple[str | None, list[IfCondition]]] = []
+        current: list[IfCondition] | None = None
         position, count, url, negated = 0, 0, None, False
         while position < len(text):
-            word = _WORD.match(text, position)
+            word = _IF_HEADER_TOKEN.match(text, position)
             if word is None or (current is None and (word["no"] or word["etag"] is not None or word["close"])):
-                raise _malformed()
+                raise _malformed_error()
             position = word.end()
             if current is None:
                 if word["open"]:
@@ -94,37 +94,39 @@ class IfHeader:
                 negated = True
             elif word["close"]:
                 if negated or not current:
-                    raise _malformed()
+                    raise _malformed_error()
                 self.lists.append((url, current))
                 current = None
             elif word["open"]:
-                raise _malformed()
+                raise _malformed_error()
             else:
-                current.append(Condition(negated, word["uri"], word["etag"]))
+                current.append(IfCondition(negated, word["uri"], word["etag"]))
                 negated, count = False, count + 1
                 if count > IF_CONDITIONS_MAX:
                     raise DavError(413, f"the If header has too many conditions; the limit is {IF_CONDITIONS_MAX}")
         if current is not None:
-            raise _malformed()
+            raise _malformed_error()
 
     @property
-    def tokens(self) -> frozenset[str]:
+    def lock_tokens(self) -> frozenset[str]:
         """All lock tokens in the header, even negated ones. A client submits a token to show that it knows the lock."""
         return frozenset(one.token for _, conditions in self.lists for one in conditions if one.token is not None)
 
     @property
-    def is_about_etags(self) -> bool:
+    def has_etag_condition(self) -> bool:
         return any(one.etag is not None for _, conditions in self.lists for one in conditions)
 
-    async def holds(self, locks: Locks, look: Callable[[str | None], Awaitable[tuple[str, Entry | None]]]) -> bool:
+    async def is_satisfied(
+        self, locks: ActiveLocks, resolve: Callable[[str | None], Awaitable[tuple[str, Entry | None]]]
+    ) -> bool:
         """Evaluate the header. ``resolve`` maps a URL to its store path and the entry at that path."""
         for url, conditions in self.lists:
-            path, entry = await look(url)
+            path, entry = await resolve(url)
             for one in conditions:
                 if one.token is not None:
-                    true = locks.named(one.token, path) is not None
+                    true = locks.find_by_token(one.token, path) is not None
                 else:
-                    true = matches(one.etag or "", entry)
+                    true = matches_etag(one.etag or "", entry)
                 if true == one.negated:
                     break
             else:
@@ -132,10 +134,10 @@ class IfHeader:
         return not self.lists
 
 
-def wants_version(headers: Mapping[str, str]) -> bool:
+def has_version_condition(headers: Mapping[str, str]) -> bool:
     """Return True if the headers restrict a write to the file version that the client has seen."""
-    return any(name in headers for name in _OF_ETAG)
+    return any(name in headers for name in _VERSION_HEADERS)
 
 
-def _malformed() -> DavError:
+def _malformed_error() -> DavError:
     return DavError(400, "the If header is malformed")

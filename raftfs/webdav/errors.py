@@ -8,7 +8,7 @@ from typing import Final
 from raftfs import errors
 from raftfs.errors import RaftfsError
 
-_OTHERWISE: Final[tuple[tuple[type[RaftfsError], int, str], ...]] = (
+_STATUS_OVERRIDES: Final[tuple[tuple[type[RaftfsError], int, str], ...]] = (
     (errors.QuotaExceeded, 507, "quota-not-exceeded"),
     (errors.StorageFull, 507, "sufficient-disk-space"),
     (errors.IsADirectory, 405, ""),
@@ -26,8 +26,8 @@ class DavError(Exception):
         self.status, self.detail, self.condition, self.hrefs = status, detail, condition, hrefs
 
 
-def from_store(error: RaftfsError) -> DavError:
-    for kind, status, condition in _OTHERWISE:
+def from_store_error(error: RaftfsError) -> DavError:
+    for kind, status, condition in _STATUS_OVERRIDES:
         if isinstance(error, kind):
             return DavError(status, error.detail, condition)
     found = DavError(error.status, error.detail)

@@ -14,93 +14,95 @@ from email.utils import formatdate
 from typing import Final, NamedTuple
 from xml.etree.ElementTree import Element
 
-from raftfs.client.http.encoding import quoted
+from raftfs.client.http.encoding import quote_path
 from raftfs.limits import PROPERTIES_MAX
 from raftfs.models import Entry
 from raftfs.webdav import xml
 from raftfs.webdav.conditions import etag
 from raftfs.webdav.errors import DavError
-from raftfs.webdav.locks import Lock, Locks
-from raftfs.webdav.space import Room
+from raftfs.webdav.locks import ActiveLocks, DavLock
+from raftfs.webdav.space import SpaceUsage
 from raftfs.webdav.xml import DAV, dav, escape
 
-TYPE_DEFAULT: Final = "application/octet-stream"
-_LETTERS: Final = (
+DEFAULT_CONTENT_TYPE: Final = "application/octet-stream"
+_XML_NAME_START_CHARS: Final = (
     "A-Z_a-z\xc0-\xd6\xd8-\xf6\xf8-\u02ff\u0370-\u037d\u037f-\u1fff\u200c\u200d\u2070-\u218f\u2c00-\u2fef\u3001-\ud7ff"
     "\uf900-\ufdcf\ufdf0-\ufffd\U00010000-\U000effff"
 )
-_ADDED: Final = re.compile(rf"\{{[^{{}}]*\}}[{_LETTERS}][{_LETTERS}0-9.\xb7\u0300-\u036f\u203f\u2040-]*")
+_DEAD_PROPERTY_NAME: Final = re.compile(
+    rf"\{{[^{{}}]*\}}[{_XML_NAME_START_CHARS}][{_XML_NAME_START_CHARS}0-9.\xb7\u0300-\u036f\u203f\u2040-]*"
+)
 
 
-class Subject(NamedTuple):
+class Resource(NamedTuple):
     """A file or directory whose properties are requested. ``space`` is None for files, and if no property needs it."""
 
     entry: Entry
-    locks: Locks
-    room: Room | None = None
+    locks: ActiveLocks
+    space: SpaceUsage | None = None
 
 
-def _of_file(show: Callable[[Entry], str]) -> Callable[[Subject], str | None]:
+def _file_property(show: Callable[[Entry], str]) -> Callable[[Resource], str | None]:
     return lambda subject: show(subject.entry) if subject.entry.type == "file" else None
 
 
-def _of_room(show: Callable[[Room], int | None]) -> Callable[[Subject], str | None]:
-    def text(subject: Subject) -> str | None:
-        found = None if subject.room is None else show(subject.room)
+def _quota_property(show: Callable[[SpaceUsage], int | None]) -> Callable[[Resource], str | None]:
+    def text(resource: Resource) -> str | None:
+        found = None if resource.space is None else show(resource.space)
         return None if found is None else str(found)
 
     return text
 
 
-def _created(subject: Subject) -> str | None:
-    created_ms = subject.entry.created_ms  # 0 for the root directory, which has no times
+def _creation_date(resource: Resource) -> str | None:
+    created_ms = resource.entry.created_ms  # 0 for the root directory, which has no times
     return datetime.fromtimestamp(created_ms // 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ") if created_ms else None
 
 
-def _modified(subject: Subject) -> str | None:
-    modified_ms = subject.entry.modified_ms
+def _last_modified_date(resource: Resource) -> str | None:
+    modified_ms = resource.entry.modified_ms
     return formatdate(modified_ms // 1000, usegmt=True) if modified_ms else None
 
 
-_SCOPES: Final = "".join(
+_SUPPORTED_LOCKS: Final = "".join(
     dav("lockentry", dav("lockscope", dav(scope)) + dav("locktype", dav("write"))) for scope in ("exclusive", "shared")
 )
-_KNOWN: Final[Mapping[str, Callable[[Subject], str | None]]] = {
-    DAV + "creationdate": _created,
-    DAV + "getcontentlength": _of_file(lambda entry: str(entry.size)),
-    DAV + "getcontenttype": _of_file(lambda entry: escape(entry.content_type or TYPE_DEFAULT)),
-    DAV + "getetag": _of_file(lambda entry: escape(etag(entry))),
-    DAV + "getlastmodified": _modified,
+_LIVE_PROPERTIES: Final[Mapping[str, Callable[[Resource], str | None]]] = {
+    DAV + "creationdate": _creation_date,
+    DAV + "getcontentlength": _file_property(lambda entry: str(entry.size)),
+    DAV + "getcontenttype": _file_property(lambda entry: escape(entry.content_type or DEFAULT_CONTENT_TYPE)),
+    DAV + "getetag": _file_property(lambda entry: escape(etag(entry))),
+    DAV + "getlastmodified": _last_modified_date,
     DAV + "resourcetype": lambda subject: dav("collection") if subject.entry.type == "directory" else "",
-    DAV + "supportedlock": lambda _: _SCOPES,
-    DAV + "lockdiscovery": lambda subject: "".join(map(active, subject.locks.covering(subject.entry.path))),
-    DAV + "quota-available-bytes": _of_room(lambda room: room.free),
-    DAV + "quota-used-bytes": _of_room(lambda room: room.used),
+    DAV + "supportedlock": lambda _: _SUPPORTED_LOCKS,
+    DAV + "lockdiscovery": lambda subject: "".join(map(activelock_xml, subject.locks.covering(subject.entry.path))),
+    DAV + "quota-available-bytes": _quota_property(lambda room: room.free),
+    DAV + "quota-used-bytes": _quota_property(lambda room: room.used),
 }
 """Name → a function that returns the property's value as XML, or None if the entry does not have the property."""
 
-QUOTAS: Final = frozenset({DAV + "quota-available-bytes", DAV + "quota-used-bytes"})
+QUOTA_PROPERTIES: Final = frozenset({DAV + "quota-available-bytes", DAV + "quota-used-bytes"})
 """These are returned only if a request names them (RFC 4331)."""
-_USUAL: Final = [name for name in _KNOWN if name not in QUOTAS]
+_ALLPROP_NAMES: Final = [name for name in _LIVE_PROPERTIES if name not in QUOTA_PROPERTIES]
 
 
-def active(lock: Lock) -> str:
-    lasts_s = max(0, round(lock.expires_ms / 1000 - datetime.now(UTC).timestamp()))
+def activelock_xml(lock: DavLock) -> str:
+    ttl_s = max(0, round(lock.expires_ms / 1000 - datetime.now(UTC).timestamp()))
     return dav("activelock", "".join((
         dav("locktype", dav("write")), dav("lockscope", dav("exclusive" if lock.exclusive else "shared")),
-        dav("depth", "infinity" if lock.deep else "0"), dav("owner", xml.safe(lock.owner)),
-        dav("timeout", f"Second-{lasts_s}"), dav("locktoken", dav("href", lock.token)),
-        dav("lockroot", dav("href", quoted(lock.root))),
+        dav("depth", "infinity" if lock.deep else "0"), dav("owner", xml.sanitize(lock.owner)),
+        dav("timeout", f"Second-{ttl_s}"), dav("locktoken", dav("href", lock.token)),
+        dav("lockroot", dav("href", quote_path(lock.root))),
     )))  # fmt: skip
 
 
-class Wanted:
+class PropfindQuery:
     """The parsed body of a PROPFIND. ``names`` lists the requested properties; None means all, plus ``included``. The
     constructor raises DavError."""
 
     def __init__(self, document: Element | None) -> None:
         self.names: list[str] | None = None
-        self.values, self.more = True, list[str]()
+        self.needs_values, self.included = True, list[str]()
         if document is None:
             return
         if document.tag != DAV + "propfind":
@@ -110,91 +112,91 @@ class Wanted:
         if len(chosen) != 1:
             raise DavError(400, "a propfind element must contain one of prop, allprop and propname")
         if DAV + "prop" in kinds:
-            self.names = [named(each) for each in kinds[DAV + "prop"]]
-        self.values = DAV + "propname" not in kinds
+            self.names = [property_name(each) for each in kinds[DAV + "prop"]]
+        self.needs_values = DAV + "propname" not in kinds
         if DAV + "allprop" in kinds and (more := kinds.get(DAV + "include")) is not None:
-            self.more = [named(each) for each in more]
-        _check_number(len(self.names or self.more))
+            self.included = [property_name(each) for each in more]
+        _check_property_count(len(self.names or self.included))
 
     @property
-    def locks(self) -> bool:
-        return self.values and (self.names is None or DAV + "lockdiscovery" in self.names)
+    def needs_locks(self) -> bool:
+        return self.needs_values and (self.names is None or DAV + "lockdiscovery" in self.names)
 
     @property
-    def room(self) -> bool:
-        return not QUOTAS.isdisjoint(self.names or self.more)
+    def needs_space(self) -> bool:
+        return not QUOTA_PROPERTIES.isdisjoint(self.names or self.included)
 
-    def answer(self, subject: Subject) -> str:
+    def render_response(self, resource: Resource) -> str:
         """Return the ``response`` element for one file or directory."""
         found, missing = list[str](), list[str]()
         names = self.names
         if names is None:
-            present = [name for name in _USUAL if _KNOWN[name](subject) is not None]
-            names = list(dict.fromkeys([*present, *added(subject.entry), *self.more]))
+            present = [name for name in _ALLPROP_NAMES if _LIVE_PROPERTIES[name](resource) is not None]
+            names = list(dict.fromkeys([*present, *dead_property_names(resource.entry), *self.included]))
         for name in names:
-            shown = _show_property(subject, name)
+            shown = _render_property(resource, name)
             if shown is None:
                 missing.append(xml.element(name))
             else:
-                found.append(shown if self.values else xml.element(name))
-        return response(subject.entry, {200: found, 404: missing})
+                found.append(shown if self.needs_values else xml.element(name))
+        return response_xml(resource.entry, {200: found, 404: missing})
 
 
-def response(entry: Entry, results: Mapping[int, Sequence[str]]) -> str:
+def response_xml(entry: Entry, results: Mapping[int, Sequence[str]]) -> str:
     """Return the ``response`` element for an entry. ``results`` maps each status to its properties, as XML."""
     shown = {status: found for status, found in results.items() if found} or {200: ()}
     stats = "".join(
-        dav("propstat", dav("prop", "".join(found)) + dav("status", f"HTTP/1.1 {status} {_REASONS[status]}"))
+        dav("propstat", dav("prop", "".join(found)) + dav("status", f"HTTP/1.1 {status} {_REASON_PHRASES[status]}"))
         for status, found in shown.items()
     )
     return dav("response", dav("href", href(entry)) + stats)
 
 
-_REASONS: Final = {
+_REASON_PHRASES: Final = {
     200: "OK", 403: "Forbidden", 404: "Not Found", 424: "Failed Dependency", 507: "Insufficient Storage",
 }  # fmt: skip
 
 
 def href(entry: Entry) -> str:
     """Return the URL path of an entry, with a trailing slash for a directory."""
-    path = quoted(entry.path)
+    path = quote_path(entry.path)
     return path if entry.type == "file" or path == "/" else path + "/"
 
 
-def named(found: Element) -> str:
+def property_name(found: Element) -> str:
     """Return an element's name as ``{namespace}local``."""
     return found.tag if found.tag.startswith("{") else "{}" + found.tag
 
 
-def added(entry: Entry) -> Iterator[str]:
-    return filter(can_change, entry.metadata)
+def dead_property_names(entry: Entry) -> Iterator[str]:
+    return filter(is_dead_property_name, entry.metadata)
 
 
-def _show_property(subject: Subject, name: str) -> str | None:
+def _render_property(resource: Resource, name: str) -> str | None:
     """Return a property as an XML element, or None if the entry does not have it."""
-    if name in _KNOWN:
-        value = _KNOWN[name](subject)
+    if name in _LIVE_PROPERTIES:
+        value = _LIVE_PROPERTIES[name](resource)
         return None if value is None else xml.element(name, value)
-    kept = subject.entry.metadata.get(name)
-    if kept is None or not can_change(name):
+    stored = resource.entry.metadata.get(name)
+    if stored is None or not is_dead_property_name(name):
         return None
-    if kept.startswith("<"):
+    if stored.startswith("<"):
         try:
-            if named(found := xml.parse(kept)) == name:
-                return xml.copied(found)
+            if property_name(found := xml.parse(stored)) == name:
+                return xml.serialize(found)
         except DavError:
             pass  # other protocols can store any text there
-    return xml.element(name, escape(kept))
+    return xml.element(name, escape(stored))
 
 
-class Change(NamedTuple):
+class PropertyUpdate(NamedTuple):
     """A PROPPATCH instruction that sets a property, or removes it if ``value`` is None."""
 
     name: str
     value: str | None
 
 
-def changes(document: Element | None) -> list[Change]:
+def parse_proppatch(document: Element | None) -> list[PropertyUpdate]:
     """Return the updates in document order. Raises DavError."""
     if document is None or document.tag != DAV + "propertyupdate":
         raise DavError(400, "the request body must be a propertyupdate element")
@@ -205,25 +207,29 @@ def changes(document: Element | None) -> list[Change]:
         for group in step:
             for each in group if group.tag == DAV + "prop" else ():
                 language = next((lang for one in (each, group, step, document) if (lang := one.get(xml.LANG))), None)
-                found.append(Change(named(each), _stored_text(each, language) if step.tag == DAV + "set" else None))
-    _check_number(len(found))
+                found.append(
+                    PropertyUpdate(
+                        property_name(each), _encode_for_storage(each, language) if step.tag == DAV + "set" else None
+                    )
+                )
+    _check_property_count(len(found))
     return found
 
 
-def _check_number(count: int) -> None:
+def _check_property_count(count: int) -> None:
     if count > PROPERTIES_MAX:
         raise DavError(413, f"the request names {count} properties; the limit is {PROPERTIES_MAX}")
 
 
-def _stored_text(asked: Element, language: str | None) -> str:
-    text = asked.text or ""
-    if not len(asked) and language is None and not text.startswith("<"):
+def _encode_for_storage(element: Element, language: str | None) -> str:
+    text = element.text or ""
+    if not len(element) and language is None and not text.startswith("<"):
         return text
     if language is not None:
-        asked.set(xml.LANG, language)
-    return xml.copied(asked)
+        element.set(xml.LANG, language)
+    return xml.serialize(element)
 
 
-def can_change(name: str) -> bool:
+def is_dead_property_name(name: str) -> bool:
     """Return True if clients can set a property with this name."""
-    return name not in _KNOWN and _ADDED.fullmatch(name) is not None
+    return name not in _LIVE_PROPERTIES and _DEAD_PROPERTY_NAME.fullmatch(name) is not None

@@ -14,12 +14,12 @@ from raftfs.errors import IsADirectory, NotADirectory, NotFound
 from raftfs.http import Response
 from raftfs.models import Entry
 from raftfs.webdav import conditions, view, xml
-from raftfs.webdav.call import Call
+from raftfs.webdav.call import DavRequest
 from raftfs.webdav.conditions import etag
 from raftfs.webdav.errors import DavError
-from raftfs.webdav.locks import Locks
-from raftfs.webdav.properties import TYPE_DEFAULT, Subject, Wanted, href
-from raftfs.webdav.yielding import in_turns
+from raftfs.webdav.locks import ActiveLocks
+from raftfs.webdav.properties import DEFAULT_CONTENT_TYPE, PropfindQuery, Resource, href
+from raftfs.webdav.yielding import iterate_cooperatively
 
 METHODS: Final = (
     "OPTIONS", "GET", "HEAD", "PROPFIND", "PROPPATCH", "PUT", "MKCOL", "DELETE", "COPY", "MOVE", "LOCK", "UNLOCK",
@@ -27,70 +27,70 @@ METHODS: Final = (
 XML_TYPE: Final = "application/xml; charset=utf-8"
 _HTML_TYPE: Final = "text/html; charset=utf-8"
 _RANGE: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
-_AT_ONCE_CHARACTERS_MAX: Final = 1024 * 1024
-_SAFE: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
+_BUFFERED_CHARACTERS_MAX: Final = 1024 * 1024
+_SECURITY_HEADERS: Final = {"X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox"}
 """These stop browsers from running scripts in stored files with the permissions of the user who opens them."""
 
 
-async def options(call: Call) -> Response:
+async def options(call: DavRequest) -> Response:
     """Return the supported methods. Checks the token, because Explorer prompts for a password only on OPTIONS."""
     await call.store.whoami()
     headers = {"DAV": "1, 2, 3", "MS-Author-Via": "DAV", "Allow": ", ".join(METHODS), "Accept-Ranges": "bytes"}
     return Response(headers=headers)
 
 
-async def get(call: Call) -> Response:
+async def get(call: DavRequest) -> Response:
     """Return a file or a byte range of it, or an HTML listing for a directory."""
     if call.path == paths.ROOT:
-        return await _show_directory(call)
+        return await _directory_listing(call)
     part = await _requested_range(call)
     try:
-        entry, download = await call.store.open_version(call.path, part=part)
+        entry, download = await call.store.open_version(call.path, byte_range=part)
     except IsADirectory:
-        return await _show_directory(call)
+        return await _directory_listing(call)
     except (NotFound, NotADirectory):
         raise DavError(404, f"{call.path} does not exist") from None
     try:
-        await call.check(entry)
-        headers = _describe(entry)
-        if conditions.is_known(call.headers, entry):
+        await call.check_preconditions(entry)
+        headers = _entry_headers(entry)
+        if conditions.is_not_modified(call.headers, entry):
             await download.aclose()
-            return _not_modified(headers)
+            return _not_modified_response(headers)
     except BaseException:
         await download.aclose()
         raise
     headers["Content-Length"] = str(download.stop - download.start)
-    body = download.body(takes_sockets=call.takes_sockets)
+    body = download.as_response_body(takes_sockets=call.takes_sockets)
     if part is None or not entry.size:
         return Response(body, headers=headers)
     headers["Content-Range"] = f"bytes {download.start}-{download.stop - 1}/{entry.size}"
     return Response(body, status=206, headers=headers)
 
 
-async def head(call: Call) -> Response:
+async def head(call: DavRequest) -> Response:
     entry = await call.require_entry()
-    await call.check(entry)
-    headers = _describe(entry)
-    if conditions.is_known(call.headers, entry):
-        return _not_modified(headers)
+    await call.check_preconditions(entry)
+    headers = _entry_headers(entry)
+    if conditions.is_not_modified(call.headers, entry):
+        return _not_modified_response(headers)
     return Response(headers=headers | ({"Content-Length": str(entry.size)} if entry.type == "file" else {}))
 
 
-def _describe(entry: Entry) -> dict[str, str]:
-    headers = dict(_SAFE)
+def _entry_headers(entry: Entry) -> dict[str, str]:
+    headers = dict(_SECURITY_HEADERS)
     if entry.modified_ms:  # the root directory has no times
         headers["Last-Modified"] = formatdate(entry.modified_ms // 1000, usegmt=True)
     if entry.type == "directory":
         return headers | {"Content-Type": _HTML_TYPE}
-    content_type = entry.content_type or TYPE_DEFAULT
+    content_type = entry.content_type or DEFAULT_CONTENT_TYPE
     return headers | {"Content-Type": content_type, "ETag": etag(entry), "Accept-Ranges": "bytes"}
 
 
-def _not_modified(headers: dict[str, str]) -> Response:
+def _not_modified_response(headers: dict[str, str]) -> Response:
     return Response(status=304, headers={name: value for name, value in headers.items() if name != "Content-Type"})
 
 
-async def _requested_range(call: Call) -> str | None:
+async def _requested_range(call: DavRequest) -> str | None:
     """Return the Range header if it applies and has a single range. Otherwise HTTP allows sending the whole file."""
     match = _RANGE.fullmatch(call.header("Range").strip())
     if match is None or (match[1] is None and match[2] is None):
@@ -103,52 +103,54 @@ async def _requested_range(call: Call) -> str | None:
     return match[0]
 
 
-async def propfind(call: Call) -> Response:
+async def propfind(call: DavRequest) -> Response:
     """Return the properties of an entry and, depending on the Depth header, of its children or all descendants."""
-    depth, wanted = call.depth("infinity", "0", "1"), Wanted(await call.document())
+    depth, query = call.depth("infinity", "0", "1"), PropfindQuery(await call.read_xml())
     entry = await call.require_entry()
-    await call.check(entry)
-    locks = await call.find_locks() if wanted.locks else Locks((), "", ())
-    is_folder = entry.type == "directory"
-    room = await call.space.measure(call.store, call.path) if wanted.room and is_folder else None
+    await call.check_preconditions(entry)
+    locks = await call.find_locks() if query.needs_locks else ActiveLocks((), "", ())
+    is_directory = entry.type == "directory"
+    space = await call.space.measure(call.store, call.path) if query.needs_space and is_directory else None
 
     async def pieces() -> AsyncGenerator[str, None]:
-        yield xml.begin("multistatus") + wanted.answer(Subject(entry, locks, room))
-        if depth != "0" and is_folder:
-            async with aclosing(view.pages(call.store, call.path, recursive=depth == "infinity")) as pages:
+        yield xml.document_start("multistatus") + query.render_response(Resource(entry, locks, space))
+        if depth != "0" and is_directory:
+            async with aclosing(view.list_pages(call.store, call.path, recursive=depth == "infinity")) as pages:
                 async for page in pages:
-                    yield "".join([wanted.answer(Subject(each, locks)) async for each in in_turns(page)])
-        yield xml.end("multistatus")
+                    yield "".join(
+                        [query.render_response(Resource(each, locks)) async for each in iterate_cooperatively(page)]
+                    )
+        yield xml.document_end("multistatus")
 
-    return await _stream(pieces(), 207, {"Content-Type": XML_TYPE})
+    return await _buffer_or_stream(pieces(), 207, {"Content-Type": XML_TYPE})
 
 
-async def _show_directory(call: Call) -> Response:
+async def _directory_listing(call: DavRequest) -> Response:
     """Return an HTML page that lists a directory, for users who open it in a browser."""
     entry = await call.require_entry()
-    await call.check(entry)
+    await call.check_preconditions(entry)
     title = html.escape(call.path)
 
     async def pieces() -> AsyncGenerator[str, None]:
         yield f'<!doctype html><meta charset="utf-8"><title>{title}</title><h1>{title}</h1><ul>\n'
-        async with aclosing(view.pages(call.store, call.path)) as pages:
+        async with aclosing(view.list_pages(call.store, call.path)) as pages:
             async for page in pages:
                 for each in page:
                     slash = "/" if each.type == "directory" else ""
                     yield f'<li><a href="{href(each)}">{html.escape(each.name)}{slash}</a>\n'
         yield "</ul>\n"
 
-    return await _stream(pieces(), 200, _describe(entry))
+    return await _buffer_or_stream(pieces(), 200, _entry_headers(entry))
 
 
-async def _stream(pieces: AsyncGenerator[str, None], status: int, headers: dict[str, str]) -> Response:
+async def _buffer_or_stream(pieces: AsyncGenerator[str, None], status: int, headers: dict[str, str]) -> Response:
     """Return a short response in one piece, with its length. Stream a long one to limit memory use."""
     held, size = list[str](), 0
-    while size <= _AT_ONCE_CHARACTERS_MAX and (piece := await anext(pieces, None)) is not None:
+    while size <= _BUFFERED_CHARACTERS_MAX and (piece := await anext(pieces, None)) is not None:
         held.append(piece)
         size += len(piece)
     first = "".join(held).encode()
-    if size <= _AT_ONCE_CHARACTERS_MAX:
+    if size <= _BUFFERED_CHARACTERS_MAX:
         return Response(first, status=status, headers=headers)
 
     async def body() -> AsyncGenerator[bytes, None]:

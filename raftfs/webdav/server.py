@@ -6,11 +6,11 @@ from contextlib import AsyncExitStack
 from typing import NamedTuple
 
 from raftfs.http.gateway_server import GatewayServer
-from raftfs.http.host_names import HostNames
+from raftfs.http.host_names import AllowedHosts
 from raftfs.limits import REQUEST_DEADLINE_S_DEFAULT
 from raftfs.net.tls import Credentials
-from raftfs.webdav.callers import Callers
-from raftfs.webdav.gateway import Gateway
+from raftfs.webdav.callers import CallerAuth
+from raftfs.webdav.gateway import WebdavGateway
 
 
 class WebdavConfig(NamedTuple):
@@ -28,13 +28,13 @@ class WebdavServer(GatewayServer):
     name = "WebDAV server"
     route = "webdav"
 
-    def __init__(self, config: WebdavConfig, callers: Callers) -> None:
+    def __init__(self, config: WebdavConfig, auth: CallerAuth) -> None:
         super().__init__(config.listen, config.tls)
-        self._config, self._callers = config, callers
+        self._config, self._auth = config, auth
 
-    def open(self, stack: AsyncExitStack) -> Gateway:
-        stack.push_async_callback(self._callers.close)
+    def create_app(self, stack: AsyncExitStack) -> WebdavGateway:
+        stack.push_async_callback(self._auth.close)
         config = self._config
-        given = [config.listen, *config.host_names, *self._callers.endpoints]
-        hosts = None if config.tls is not None else HostNames(given, "the --host-name option of `raftfs webdav run`")
-        return Gateway(self._callers, config.deadline_s, hosts)
+        given = [config.listen, *config.host_names, *self._auth.endpoints]
+        hosts = None if config.tls is not None else AllowedHosts(given, "the --host-name option of `raftfs webdav run`")
+        return WebdavGateway(self._auth, config.deadline_s, hosts)

@@ -9,14 +9,14 @@ from raftfs.errors import NotADirectory, NotFound
 from raftfs.models import Entry
 
 
-async def find(store: AsyncClient, path: str) -> Entry | None:
+async def find_entry(store: AsyncClient, path: str) -> Entry | None:
     try:
         return await store.stat(path)
     except (NotFound, NotADirectory):
         return None
 
 
-async def pages(store: AsyncClient, path: str, *, recursive: bool = False) -> AsyncGenerator[list[Entry], None]:
+async def list_pages(store: AsyncClient, path: str, *, recursive: bool = False) -> AsyncGenerator[list[Entry], None]:
     """Yield a directory's entries, or with ``recursive`` all its descendants, page by page at one revision."""
     page = await store.list_page(path, recursive=recursive)
     while True:

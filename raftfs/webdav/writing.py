@@ -26,19 +26,21 @@ from raftfs.models import Entry
 from raftfs.models.transactions import TransactionRequest, WriteOperation
 from raftfs.net.tokens import make_upload_name
 from raftfs.webdav import properties, view, xml
-from raftfs.webdav.call import Call
-from raftfs.webdav.digests import Digests
+from raftfs.webdav.call import DavRequest
+from raftfs.webdav.digests import DigestVerifier
 from raftfs.webdav.errors import DavError
-from raftfs.webdav.locks import Claim
+from raftfs.webdav.locks import LockLease
 from raftfs.webdav.reading import XML_TYPE
 
 
-def _retry_when_changed(change: Callable[[Call], Awaitable[Response]]) -> Callable[[Call], Awaitable[Response]]:
+def _retry_on_conflict(
+    change: Callable[[DavRequest], Awaitable[Response]],
+) -> Callable[[DavRequest], Awaitable[Response]]:
     """Rerun a handler if the entry's revision changed between the handler's read and its conditional write. The
     request's preconditions may still be satisfied if the other client changed only the metadata."""
 
     @wraps(change)
-    async def changed(call: Call) -> Response:
+    async def retrying(call: DavRequest) -> Response:
         while True:
             try:
                 return await change(call)
@@ -47,174 +49,176 @@ def _retry_when_changed(change: Callable[[Call], Awaitable[Response]]) -> Callab
             except PreconditionFailed:
                 pass
 
-    return changed
+    return retrying
 
 
-async def put(call: Call) -> Response:
+async def put(call: DavRequest) -> Response:
     """Create or replace a file, preserving its properties. The file becomes visible once all its data has arrived."""
     for name in ("Content-Range", "Content-Encoding"):  # ignoring these headers would store the wrong contents
         if call.header(name).lower() not in ("", "identity"):
             raise DavError(400 if name == "Content-Range" else 415, f"PUT with {name} is not supported")
-    digests = Digests(call.headers)
-    seen, upload = await _find_old_file(call), ""
-    data = await call.body.buffer()
+    digests = DigestVerifier(call.headers)
+    seen, upload = await _prepare_put(call), ""
+    data = await call.body.try_buffer()
     try:
         if data is None:
             upload = make_upload_name()
             pieces = (digests.update(piece) async for piece in call.body)
-            await call.store.hold(upload, call.path, pieces, call.body.size)
-            seen = await _find_old_file(call)
+            await call.store.stage_upload(upload, call.path, pieces, call.body.size)
+            seen = await _prepare_put(call)
         else:
             digests.update(data)
         _check_size(call)
-        digests.check()
+        digests.verify()
         while True:
             entry, claim = seen
             try:
-                revision = await _write(call, data, upload, entry, claim)
+                revision = await _write_file(call, data, upload, entry, claim)
                 return Response(status=201 if entry is None else 204, headers={"ETag": f'"r{revision}"'})
             except LeaseLost:
                 raise
             except (PreconditionFailed, AlreadyExists):  # another client has changed the file or its properties
-                seen = await _find_old_file(call)
+                seen = await _prepare_put(call)
     except (DavError, RaftfsError):
         if upload:
-            await call.store.drop(upload)
+            await call.store.discard_upload(upload)
         raise
 
 
-async def _write(call: Call, data: bytes | None, upload: str, seen: Entry | None, claim: Claim | None) -> int:
+async def _write_file(
+    call: DavRequest, data: bytes | None, upload: str, seen: Entry | None, claim: LockLease | None
+) -> int:
     """Create the file, or replace ``seen``, with ``data`` or the contents of ``upload``. Return the new revision."""
-    content_type = call.header("Content-Type") or encoding.guess_type(call.path)
-    kept = {} if seen is None else {name: seen.metadata[name] for name in properties.added(seen)}
+    content_type = call.header("Content-Type") or encoding.guess_content_type(call.path)
+    retained = {} if seen is None else {name: seen.metadata[name] for name in properties.dead_property_names(seen)}
     if_match = None if seen is None else seen.revision
     try:
         if data is not None:
             written = await call.store.write(
-                call.path, data, content_type=content_type, metadata=kept, if_absent=seen is None, if_match=if_match,
+                call.path, data, content_type=content_type, metadata=retained, if_absent=seen is None, if_match=if_match,
                 lease=claim,
             )  # fmt: skip
             return written.revision
         whole = WriteOperation(
-            path=call.path, upload=upload, size=call.body.read_bytes, content_type=content_type, metadata=kept,
+            path=call.path, upload=upload, size=call.body.read_bytes, content_type=content_type, metadata=retained,
             if_absent=seen is None, if_match=if_match,
         )  # fmt: skip
         changes = Transaction(TransactionRequest(operations=[whole]))
         return (await call.store.commit(changes, lease=claim)).results[-1].revision
     except (NotFound, NotADirectory):
-        raise _no_directory(call.path) from None
+        raise _missing_parent_error(call.path) from None
 
 
-async def _find_old_file(call: Call) -> tuple[Entry | None, Claim | None]:
+async def _prepare_put(call: DavRequest) -> tuple[Entry | None, LockLease | None]:
     """Check a PUT's preconditions and locks, and return the file it replaces and the lease to use. Raises DavError."""
     entry, locks = await call.find_with_locks()
-    if call.is_folder or (entry is not None and entry.type == "directory"):
+    if call.has_trailing_slash or (entry is not None and entry.type == "directory"):
         raise DavError(405, f"{call.path} is a directory")
-    await call.check(entry, locks)
-    return entry, locks.require(call.path, name=entry is None)
+    await call.check_preconditions(entry, locks)
+    return entry, locks.check_writable(call.path, name=entry is None)
 
 
-def _check_size(call: Call) -> None:
+def _check_size(call: DavRequest) -> None:
     """Raise DavError if the body is shorter than X-Expected-Entity-Length, which Finder sends for Content-Length."""
-    text, came = call.header("X-Expected-Entity-Length"), call.body.read_bytes
-    if is_digits(text) and came < int(text):
-        raise DavError(400, f"received only {came} of the expected {text} bytes")
+    text, received = call.header("X-Expected-Entity-Length"), call.body.read_bytes
+    if is_digits(text) and received < int(text):
+        raise DavError(400, f"received only {received} of the expected {text} bytes")
 
 
-def _no_directory(path: str) -> DavError:
+def _missing_parent_error(path: str) -> DavError:
     return DavError(409, f"the directory {paths.split(path)[0]} does not exist")
 
 
-async def mkcol(call: Call) -> Response:
-    if await call.body.buffer() != b"":
+async def mkcol(call: DavRequest) -> Response:
+    if await call.body.try_buffer() != b"":
         raise DavError(415, "MKCOL with a request body is not supported")
     entry, locks = await call.find_with_locks()
     if entry is not None:
         raise DavError(405, f"{call.path} already exists")
-    await call.check(entry, locks)
+    await call.check_preconditions(entry, locks)
     try:
-        await call.store.mkdir(call.path, lease=locks.require(call.path, name=True))
+        await call.store.mkdir(call.path, lease=locks.check_writable(call.path, name=True))
     except (NotFound, NotADirectory):
-        raise _no_directory(call.path) from None
+        raise _missing_parent_error(call.path) from None
     except AlreadyExists as error:
         raise DavError(405, error.detail) from None
     return Response(status=201)
 
 
-@_retry_when_changed
-async def delete(call: Call) -> Response:
+@_retry_on_conflict
+async def delete(call: DavRequest) -> Response:
     if call.path == paths.ROOT:
         raise DavError(403, "the root directory cannot be deleted")
     found, locks = await call.find_with_locks()
-    entry = call.require(found)
+    entry = call.require_exists(found)
     if entry.type == "directory":
         call.depth("infinity")
-    await call.check(entry, locks)
-    claim = locks.require(call.path, name=True, below=True)
-    seen = entry.revision if call.wants_version else None
+    await call.check_preconditions(entry, locks)
+    claim = locks.check_writable(call.path, name=True, below=True)
+    seen = entry.revision if call.is_version_conditional else None
     await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
-    await call.keeper.release(locks.at_or_below(call.path))
+    await call.locker.release(locks.at_or_below(call.path))
     return Response(status=204)
 
 
-@_retry_when_changed
-async def transfer(call: Call) -> Response:
+@_retry_on_conflict
+async def copy_or_move(call: DavRequest) -> Response:
     """Copy or move a file or directory on the server side, without transferring its data."""
     moves = call.method == "MOVE"
     target, (found, locks) = call.destination, await call.find_with_locks()
-    source = call.require(found)
+    source = call.require_exists(found)
     is_shallow = source.type == "directory" and call.depth("infinity", *(() if moves else ("0",))) == "0"
-    there = await view.find(call.store, target)
-    await call.check(source, locks)
+    existing = await view.find_entry(call.store, target)
+    await call.check_preconditions(source, locks)
     if target == call.path or (moves and call.path == paths.ROOT):
         raise DavError(403, f"{call.path} cannot be copied or moved to that destination")
     overwrites = call.header("Overwrite").strip().upper() != "F"
-    if there is not None and not overwrites:
+    if existing is not None and not overwrites:
         raise DavError(412, f"{target} already exists")
-    claim = locks.require(target, name=there is None, below=True)
+    claim = locks.check_writable(target, name=existing is None, below=True)
     if moves:
-        claim = locks.require(call.path, name=True, below=True) or claim
+        claim = locks.check_writable(call.path, name=True, below=True) or claim
     changes = Transaction()
-    if there is not None and (is_shallow or there.type != source.type):
+    if existing is not None and (is_shallow or existing.type != source.type):
         changes.remove(target, recursive=True)
     if is_shallow:
         changes.mkdir(target)
         changes.set_metadata(target, source.metadata)
     else:
-        seen = source.revision if call.wants_version else None
+        seen = source.revision if call.is_version_conditional else None
         (changes.rename if moves else changes.copy)(call.path, target, replace=overwrites, if_match=seen)
     try:
         await call.store.commit(changes, lease=claim)
     except (NotFound, NotADirectory):
-        raise _no_directory(target) from None
+        raise _missing_parent_error(target) from None
     except AlreadyExists as error:
         raise DavError(412, error.detail) from None
     except (Conflict, InvalidRequest) as error:  # a copy into itself, or one with too many entries
         raise DavError(403, error.detail) from None
     if moves:
-        await call.keeper.release(locks.at_or_below(call.path))
-    return Response(status=201 if there is None else 204)
+        await call.locker.release(locks.at_or_below(call.path))
+    return Response(status=201 if existing is None else 204)
 
 
-@_retry_when_changed
-async def proppatch(call: Call) -> Response:
+@_retry_on_conflict
+async def proppatch(call: DavRequest) -> Response:
     """Update properties atomically: all that the request names, or none."""
-    asked = properties.changes(await call.document())
+    updates = properties.parse_proppatch(await call.read_xml())
     found, locks = await call.find_with_locks()
-    entry = call.require(found)
-    await call.check(entry, locks)
-    claim = locks.require(call.path)
-    wrong = {change.name: 403 for change in asked if not properties.can_change(change.name)}
-    if not wrong:
-        changed = {change.name: change.value for change in asked}
-        seen = entry.revision if call.wants_version else None
+    entry = call.require_exists(found)
+    await call.check_preconditions(entry, locks)
+    claim = locks.check_writable(call.path)
+    failed = {change.name: 403 for change in updates if not properties.is_dead_property_name(change.name)}
+    if not failed:
+        changed = {change.name: change.value for change in updates}
+        seen = entry.revision if call.is_version_conditional else None
         try:
             await call.store.set_metadata(call.path, changed, if_match=seen, lease=claim)
         except (InvalidRequest, TooLarge):  # too much metadata for one file
-            wrong = {change.name: 507 for change in asked if change.value is not None}
-    names = dict.fromkeys(change.name for change in asked)
+            failed = {change.name: 507 for change in updates if change.value is not None}
+    names = dict.fromkeys(change.name for change in updates)
     results = {status: list[str]() for status in (200, 403, 507, 424)}
     for name in names:
-        results[wrong.get(name, 424 if wrong else 200)].append(xml.element(name))
-    body = xml.document("multistatus", properties.response(entry, results))
+        results[failed.get(name, 424 if failed else 200)].append(xml.element(name))
+    body = xml.document("multistatus", properties.response_xml(entry, results))
     return Response(body, status=207, content_type=XML_TYPE)

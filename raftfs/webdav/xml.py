@@ -13,11 +13,11 @@ from raftfs.webdav.errors import DavError
 
 DAV: Final = "{DAV:}"
 LANG: Final = "{http://www.w3.org/XML/1998/namespace}lang"
-_SPECIAL: Final = re.compile('[&<>"\r]|[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]')
-_ESCAPED: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": "&#13;"}
+_NEEDS_ESCAPING: Final = re.compile('[&<>"\r]|[^\t\n\r\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]')
+_ESCAPES: Final = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;", "\r": "&#13;"}
 
 
-class _Builder(ElementTree.TreeBuilder):
+class _LimitedTreeBuilder(ElementTree.TreeBuilder):
     """Rejects document type declarations, and documents that are too deep or too large."""
 
     _depth = _count = 0
@@ -44,17 +44,17 @@ class _Builder(ElementTree.TreeBuilder):
 def parse(document: bytes | str) -> Element:
     """Parse a document and return its root element. Raises DavError."""
     try:
-        return ElementTree.fromstring(document, ElementTree.XMLParser(target=_Builder()))
+        return ElementTree.fromstring(document, ElementTree.XMLParser(target=_LimitedTreeBuilder()))
     except (ElementTree.ParseError, ValueError, LookupError) as error:
         raise DavError(400, f"the request body is not valid XML: {error}") from None
 
 
 def escape(text: str) -> str:
     """Escape text for use in elements and attributes. Characters that XML does not allow are replaced with U+FFFD."""
-    return _SPECIAL.sub(lambda found: _ESCAPED.get(found[0], "\ufffd"), text)
+    return _NEEDS_ESCAPING.sub(lambda found: _ESCAPES.get(found[0], "\ufffd"), text)
 
 
-def unbroken(content: str) -> str:
+def escape_line_breaks(content: str) -> str:
     """Replace line feeds and tabs with equivalent character references."""
     return content.replace("\n", "&#10;").replace("\t", "&#9;")
 
@@ -73,51 +73,51 @@ def dav(local: str, content: str = "") -> str:
 
 def document(root: str, content: str) -> bytes:
     """Return a complete document whose root element is in the DAV: namespace."""
-    return f"{begin(root)}{content}{end(root)}".encode()
+    return f"{document_start(root)}{content}{document_end(root)}".encode()
 
 
-def begin(root: str) -> str:
+def document_start(root: str) -> str:
     return f'<?xml version="1.0" encoding="utf-8"?>\n<D:{root} xmlns:D="DAV:">'
 
 
-def end(root: str) -> str:
+def document_end(root: str) -> str:
     return f"</D:{root}>\n"
 
 
-def copied(found: Element) -> str:
+def serialize(found: Element) -> str:
     """Return an element as XML that declares all its namespaces, so that it can be embedded in any document."""
-    return "".join(_copied(found))
+    return "".join(_element_pieces(found))
 
 
-def inside(found: Element) -> str:
-    return "".join(_inside(found))
+def serialize_content(found: Element) -> str:
+    return "".join(_content_pieces(found))
 
 
-def safe(content: str) -> str:
+def sanitize(content: str) -> str:
     """Validate stored XML content, which another client may have changed, and escape it if it is not well-formed."""
     try:
-        return inside(parse(f"<a>{content}</a>"))
+        return serialize_content(parse(f"<a>{content}</a>"))
     except DavError:
         return escape(content)
 
 
-def _inside(found: Element) -> Iterator[str]:
+def _content_pieces(found: Element) -> Iterator[str]:
     yield escape(found.text or "")
     for child in found:
-        yield from _copied(child)
+        yield from _element_pieces(child)
         yield escape(child.tail or "")
 
 
-def _copied(found: Element) -> Iterator[str]:
+def _element_pieces(found: Element) -> Iterator[str]:
     namespace, _, local = found.tag[1:].rpartition("}") if found.tag.startswith("{") else ("", "", found.tag)
-    yield f'<{local} xmlns="{escape(namespace)}"{"".join(_attributes(found.items()))}>'
-    yield from _inside(found)
+    yield f'<{local} xmlns="{escape(namespace)}"{"".join(_attribute_pieces(found.items()))}>'
+    yield from _content_pieces(found)
     yield f"</{local}>"
 
 
-def _attributes(found: Iterable[tuple[str, str]]) -> Iterator[str]:
+def _attribute_pieces(found: Iterable[tuple[str, str]]) -> Iterator[str]:
     for number, (name, text) in enumerate(found):
-        value = unbroken(escape(text))  # parsers turn line breaks in attributes into spaces
+        value = escape_line_breaks(escape(text))  # parsers turn line breaks in attributes into spaces
         if name == LANG:
             yield f' xml:lang="{value}"'
         elif name.startswith("{"):

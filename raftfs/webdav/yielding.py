@@ -12,11 +12,11 @@ from raftfs.limits import TURN_S_MAX
 T = TypeVar("T")
 
 
-async def in_turns(items: Iterable[T]) -> AsyncIterator[T]:
+async def iterate_cooperatively(items: Iterable[T]) -> AsyncIterator[T]:
     """Yield the items, letting other tasks run whenever the loop has used up its time slice."""
-    began_s = time.monotonic()
+    start_s = time.monotonic()
     for item in items:
         yield item
-        if time.monotonic() - began_s > TURN_S_MAX:
+        if time.monotonic() - start_s > TURN_S_MAX:
             await asyncio.sleep(0)
-            began_s = time.monotonic()
+            start_s = time.monotonic()

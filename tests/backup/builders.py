@@ -9,12 +9,12 @@ from typing import Any
 from raftfs.client import AsyncClient
 from raftfs.models import Entry
 
-CHUNK = 4 * 1024 * 1024
+CHUNK_BYTES = 4 * 1024 * 1024
 
 
-async def plant(client: AsyncClient, seed: int = 1) -> None:
+async def write_sample_tree(client: AsyncClient, seed: int = 1) -> None:
     """Write a tree with empty directories, metadata, unusual names, duplicates, and empty, small and large files."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     await client.mkdir("/empty/inner", parents=True)
     await client.set_metadata("/empty", {"owner": "Jürgen"})
     await client.set_metadata("/", {"root": "yes"})
@@ -22,15 +22,15 @@ async def plant(client: AsyncClient, seed: int = 1) -> None:
         ("/docs/a.txt", b"alpha"),
         ("/docs/same", b"alpha"),
         ("/docs/nothing", b""),
-        ("/docs-2/odd \n\u2028 ünicode'\"", dice.randbytes(20_000)),
-        ("/docs/edge", dice.randbytes(32 * 1024)),
-        ("/docs/over", dice.randbytes(32 * 1024 + 1)),
-        ("/large", dice.randbytes(CHUNK + 5)),
+        ("/docs-2/odd \n\u2028 ünicode'\"", rng.randbytes(20_000)),
+        ("/docs/edge", rng.randbytes(32 * 1024)),
+        ("/docs/over", rng.randbytes(32 * 1024 + 1)),
+        ("/large", rng.randbytes(CHUNK_BYTES + 5)),
     ):
         await client.write(name, data, parents=True, content_type="text/x-test", metadata={"name": str(len(data))})
 
 
-async def tree(client: AsyncClient, top: str = "/", revision: int | None = None) -> dict[str, Any]:
+async def read_tree(client: AsyncClient, top: str = "/", revision: int | None = None) -> dict[str, Any]:
     """Return everything that a restore must reproduce, read with ordinary client calls."""
     found: dict[str, Any] = {}
     root = await client.stat(top, revision=revision)
@@ -43,5 +43,5 @@ async def tree(client: AsyncClient, top: str = "/", revision: int | None = None)
     return found
 
 
-def files_of(folder: Path) -> dict[str, bytes]:
-    return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
+def read_local_files(directory: Path) -> dict[str, bytes]:
+    return {str(path.relative_to(directory)): path.read_bytes() for path in directory.rglob("*") if path.is_file()}

@@ -15,55 +15,55 @@ import pytest
 
 from raftfs import backup, errors
 from raftfs.backup.bundle_catalog import BundleCatalog, BundleIndex
-from raftfs.backup.manifest import Reader
-from raftfs.backup.store import BACKUPS, UNFINISHED, BackupDirectory, writing
+from raftfs.backup.manifest import ManifestReader
+from raftfs.backup.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, reporting_full_disk
 from raftfs.client import AsyncClient, Progress
 from raftfs.client.export_pages import TreePage
 from raftfs.server.chunks import hash_chunk
-from tests.backup.builders import CHUNK, files_of, plant, tree
+from tests.backup.builders import CHUNK_BYTES, read_local_files, read_tree, write_sample_tree
 
 
 class Interrupted(Exception):
     pass
 
 
-class Interfered(AsyncClient):
+class InterceptingClient(AsyncClient):
     """A client whose reads are counted, and can be altered or made to fail."""
 
-    meddle: Callable[[str, bytes], Awaitable[bytes]] | None = None
+    on_read: Callable[[str, bytes], Awaitable[bytes]] | None = None
     reads = 0
 
     async def read(self, path: str, **options: object) -> bytes:
         data = await super().read(path, **options)  # type: ignore[arg-type]
         self.reads += 1
-        return data if self.meddle is None else await self.meddle(path, data)
+        return data if self.on_read is None else await self.on_read(path, data)
 
 
-def names(folder: Path) -> list[str]:
-    return [info.name for info in backup.list_backups(folder)]
+def backup_names(directory: Path) -> list[str]:
+    return [info.name for info in backup.list_backups(directory)]
 
 
-def whole(path: Path) -> bool:
+def passes_verification(path: Path) -> bool:
     with closing(backup.open_source(path)) as source:
         findings = backup.verify(source).findings
     print(findings)
     return not findings
 
 
-async def test_a_backup_is_of_one_revision_and_says_so(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_backup_records_its_revision_cluster_and_totals(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
     revision = (await client.list_page("/")).revision
     done = await backup.create(client, tmp_path / "b")
     assert (done.backup.revision, done.backup.cluster_id) == (revision, "test")
     assert (done.backup.files, done.backup.directories) == (7, 5)
-    assert done.backup.size == sum(len(data) for _, data, _, _ in (await tree(client)).values() if data)
+    assert done.backup.size == sum(len(data) for _, data, _, _ in (await read_tree(client)).values() if data)
     assert backup.list_backups(tmp_path / "b") == [done.backup]
-    assert whole(tmp_path / "b")
+    assert passes_verification(tmp_path / "b")
 
 
-async def test_what_is_there_is_not_fetched_again(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
-    reader = Interfered(client.options.endpoints)
+async def test_data_in_earlier_backups_is_not_downloaded_again(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
+    reader = InterceptingClient(client.options.endpoints)
     async with reader:
         first = await backup.create(reader, tmp_path / "b")
         reader.reads = 0
@@ -72,112 +72,114 @@ async def test_what_is_there_is_not_fetched_again(tmp_path: Path, client: AsyncC
         second = await backup.create(reader, tmp_path / "b")
         assert (second.new_objects, second.new_bytes, reader.reads) == (0, 0, 0)
         await client.write("/new", b"n" * 100)
-        await client.write("/newer", random.Random(7).randbytes(CHUNK))
+        await client.write("/newer", random.Random(7).randbytes(CHUNK_BYTES))
         third = await backup.create(reader, tmp_path / "b")
-        assert (third.new_bytes, reader.reads) == (CHUNK + 100, 1)
-    assert first.new_bytes > CHUNK
-    assert whole(tmp_path / "b")
-    assert len(names(tmp_path / "b")) == 3
+        assert (third.new_bytes, reader.reads) == (CHUNK_BYTES + 100, 1)
+    assert first.new_bytes > CHUNK_BYTES
+    assert passes_verification(tmp_path / "b")
+    assert len(backup_names(tmp_path / "b")) == 3
 
 
-async def test_small_contents_are_known_by_their_bundles(tmp_path: Path, client: AsyncClient) -> None:
+async def test_bundle_index_checks_the_existence_of_each_bundle_only_once(tmp_path: Path, client: AsyncClient) -> None:
     """This holds regardless of how many files a bundle has and how the bundles are interleaved."""
     for part in range(2):
         async with client.transaction() as tx:
             for number in range(part, 40, 2):
                 tx.write(f"/{number:02}", b"%d" % number)
         done = await backup.create(client, tmp_path / "b")
-    target, index, asked = BackupDirectory(tmp_path / "b", exclusive=False), BundleIndex(), list[str]()
+    target, index, checked = BackupDirectory(tmp_path / "b", exclusive=False), BundleIndex(), list[str]()
 
-    def is_there(digest: str) -> bool:
-        asked.append(digest)
+    def exists(digest: str) -> bool:
+        checked.append(digest)
         return target.has_object(digest)
 
     with closing(target), closing(index), target.open_manifest(done.backup.name) as file:
-        index.add_existing(Reader(file, done.backup.name).bundled(), is_there)
-        assert sorted(asked) == sorted(target.objects())
-        assert len(asked) == 2
+        index.add_existing(ManifestReader(file, done.backup.name).bundled_chunks(), exists)
+        assert sorted(checked) == sorted(target.objects())
+        assert len(checked) == 2
         assert all(index.find(hash_chunk(b"%d" % number).hex(), 1) for number in range(40))
 
 
-async def test_small_contents_are_known_wherever_they_have_gone(tmp_path: Path, client: AsyncClient) -> None:
+async def test_bundle_catalog_finds_small_chunks_that_moved_to_other_paths(tmp_path: Path, client: AsyncClient) -> None:
     names = [f"{number:02}" for number in range(20)]
     async with client.transaction() as tx:
         for name in names:
             tx.write(f"/{name}", name.encode())
     done = await backup.create(client, tmp_path / "b")
     target = BackupDirectory(tmp_path / "b", exclusive=False)
-    with closing(target), target.open_manifest(done.backup.name) as file, closing(BundleCatalog(target)) as known:
-        places = {chunk.digest: chunk for chunk in Reader(file, done.backup.name).bundled()}
+    with closing(target), target.open_manifest(done.backup.name) as file, closing(BundleCatalog(target)) as catalog:
+        chunks = {chunk.digest: chunk for chunk in ManifestReader(file, done.backup.name).bundled_chunks()}
         digests = [hash_chunk(name.encode()).hex() for name in names]
-        known.read_up_to("/04", digests, more=False)
-        assert known.find(digests[3], 2) == places[digests[3]]
-        known.read_up_to("/09", digests, more=False)
+        catalog.advance_to("/04", digests, more=False)
+        assert catalog.find(digests[3], 2) == chunks[digests[3]]
+        catalog.advance_to("/09", digests, more=False)
         for digest in (digests[7], digests[0], digests[19]):  # from the current, an earlier and a later path
-            assert known.find(digest, 2) == places[digest]
-        assert known.find(hash_chunk(b"new").hex(), 3) is None
+            assert catalog.find(digest, 2) == chunks[digest]
+        assert catalog.find(hash_chunk(b"new").hex(), 3) is None
 
 
-async def test_a_tar_stream_unpacked_is_a_directory_of_backups(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_extracted_tar_stream_is_a_valid_backup_directory(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
     stream = io.BytesIO()
     done = await backup.create_tar(client, stream)
     (tmp_path / "unpacked").mkdir()
     unpack = ["tar", "-xC", str(tmp_path / "unpacked")]
     await asyncio.to_thread(subprocess.run, unpack, input=stream.getvalue(), check=True)
-    assert whole(tmp_path / "unpacked")
+    assert passes_verification(tmp_path / "unpacked")
     assert backup.list_backups(tmp_path / "unpacked") == [done.backup]
     await client.write("/another", b"one")
     assert (await backup.create(client, tmp_path / "unpacked")).new_bytes == 3
 
 
-async def test_bytes_that_do_not_fit_their_digest_are_refused(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_downloaded_data_with_a_wrong_digest_is_rejected(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
 
     async def flip(path: str, data: bytes) -> bytes:
         return bytes([data[0] ^ 1]) + data[1:]
 
-    async with Interfered(client.options.endpoints) as reader:
-        reader.meddle = flip
+    async with InterceptingClient(client.options.endpoints) as reader:
+        reader.on_read = flip
         with pytest.raises(errors.CorruptData, match="checksum mismatch"):
             await backup.create(reader, tmp_path / "b")
         with pytest.raises(errors.CorruptData, match="checksum mismatch"):
             await backup.create_tar_file(reader, tmp_path / "b.tar")
-    assert names(tmp_path / "b") == []
+    assert backup_names(tmp_path / "b") == []
     assert not list(tmp_path.glob("*.tar*"))
 
 
-async def test_an_interrupted_backup_is_none_and_the_next_one_goes_on(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_interrupted_backup_is_not_listed_and_the_next_one_resumes_it(
+    tmp_path: Path, client: AsyncClient
+) -> None:
+    await write_sample_tree(client)
     for number in range(4):
-        await client.write(f"/z{number}", random.Random(number).randbytes(CHUNK))
+        await client.write(f"/z{number}", random.Random(number).randbytes(CHUNK_BYTES))
 
     async def stop(path: str, data: bytes) -> bytes:
         if path == "/z2":
             raise Interrupted
         return data
 
-    async with Interfered(client.options.endpoints) as reader:
-        reader.meddle = stop
+    async with InterceptingClient(client.options.endpoints) as reader:
+        reader.on_read = stop
         with pytest.raises(Interrupted):
             await backup.create(reader, tmp_path / "b", concurrency=1)
-        assert names(tmp_path / "b") == []
-        before = files_of(tmp_path / "b")
-        reader.meddle, reader.reads = None, 0
+        assert backup_names(tmp_path / "b") == []
+        before = read_local_files(tmp_path / "b")
+        reader.on_read, reader.reads = None, 0
         done = await backup.create(reader, tmp_path / "b", concurrency=1)
         assert reader.reads <= 3, "what the first attempt brought is there"
-    after = files_of(tmp_path / "b")
+    after = read_local_files(tmp_path / "b")
     objects = {name: data for name, data in before.items() if name.startswith("objects/")}
     assert objects
     assert objects.items() <= after.items()
-    assert not list((tmp_path / "b" / UNFINISHED).iterdir())
-    assert whole(tmp_path / "b")
+    assert not list((tmp_path / "b" / UNFINISHED_DIR).iterdir())
+    assert passes_verification(tmp_path / "b")
     assert done.backup.files == 11
 
 
-async def test_writes_during_a_backup_do_not_get_into_it(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
-    before = await tree(client)
+async def test_backup_excludes_writes_made_while_it_runs(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
+    before = await read_tree(client)
 
     async def write(path: str, data: bytes) -> bytes:
         if await client.exists("/moved"):
@@ -188,20 +190,22 @@ async def test_writes_during_a_backup_do_not_get_into_it(tmp_path: Path, client:
         await client.write("/docs/new", b"later", parents=True)
         return data
 
-    async with Interfered(client.options.endpoints) as reader:
-        reader.meddle = write
+    async with InterceptingClient(client.options.endpoints) as reader:
+        reader.on_read = write
         done = await backup.create(reader, tmp_path / "b", concurrency=1)
-    assert await tree(client, revision=done.backup.revision) == before
-    assert whole(tmp_path / "b")
+    assert await read_tree(client, revision=done.backup.revision) == before
+    assert passes_verification(tmp_path / "b")
 
 
-async def test_where_a_backup_may_go(tmp_path: Path, client: AsyncClient) -> None:
+async def test_backup_rejects_a_target_with_unrelated_files_or_other_backups(
+    tmp_path: Path, client: AsyncClient
+) -> None:
     (tmp_path / "full").mkdir()
     (tmp_path / "full" / "mine").write_text("precious")
     with pytest.raises(errors.InvalidRequest, match="not empty"):
         await backup.create(client, tmp_path / "full")
-    assert files_of(tmp_path / "full") == {"mine": b"precious"}
-    BackupDirectory.prepare(tmp_path / "other", "another-cluster").close()
+    assert read_local_files(tmp_path / "full") == {"mine": b"precious"}
+    BackupDirectory.open_or_create(tmp_path / "other", "another-cluster").close()
     with pytest.raises(errors.Conflict, match="another-cluster"):
         await backup.create(client, tmp_path / "other")
     await backup.create_tar_file(client, tmp_path / "one.tar")
@@ -211,21 +215,21 @@ async def test_where_a_backup_may_go(tmp_path: Path, client: AsyncClient) -> Non
     (tmp_path / "begun").mkdir()
     (tmp_path / "begun" / "raftfs-backups.json.new").write_text("")
     await backup.create(client, tmp_path / "begun")
-    assert whole(tmp_path / "begun")
+    assert passes_verification(tmp_path / "begun")
 
 
-async def test_two_do_not_work_in_one_directory(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_running_backup_locks_its_directory_against_other_operations(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
     entered = asyncio.Event()
-    go_on = asyncio.Event()
+    resume = asyncio.Event()
 
     async def wait(path: str, data: bytes) -> bytes:
         entered.set()
-        await go_on.wait()
+        await resume.wait()
         return data
 
-    async with Interfered(client.options.endpoints) as reader:
-        reader.meddle = wait
+    async with InterceptingClient(client.options.endpoints) as reader:
+        reader.on_read = wait
         first = asyncio.create_task(backup.create(reader, tmp_path / "b"))
         await entered.wait()
         for attempt in (
@@ -235,33 +239,33 @@ async def test_two_do_not_work_in_one_directory(tmp_path: Path, client: AsyncCli
         ):
             with pytest.raises(errors.Conflict, match="in use"):
                 await attempt()
-        go_on.set()
+        resume.set()
         await first
-    assert whole(tmp_path / "b")
+    assert passes_verification(tmp_path / "b")
 
 
-async def test_pages_of_two_revisions_are_refused(tmp_path: Path, client: AsyncClient) -> None:
-    class Confused(AsyncClient):
+async def test_export_pages_with_different_revisions_are_rejected(tmp_path: Path, client: AsyncClient) -> None:
+    class MixedRevisionClient(AsyncClient):
         async def export_pages(self, *arguments: object, **options: object) -> AsyncGenerator[TreePage, None]:
             async with aclosing(super().export_pages(*arguments, **options)) as pages:  # type: ignore[arg-type]
                 async for page in pages:
                     yield page
                     yield msgspec.structs.replace(page, revision=page.revision + 1)
 
-    async with Confused(client.options.endpoints) as confused:
+    async with MixedRevisionClient(client.options.endpoints) as mixed:
         with pytest.raises((errors.BadAnswer, errors.InvalidRequest)):
-            await backup.create(confused, tmp_path / "b")
-    assert names(tmp_path / "b") == []
+            await backup.create(mixed, tmp_path / "b")
+    assert backup_names(tmp_path / "b") == []
 
 
-async def test_progress_counts_what_was_covered(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
-    told: list[Progress] = []
-    done = await backup.create(client, tmp_path / "b", report=told.append)
-    assert (told[-1].done_bytes, told[-1].done_files) == (done.backup.size, done.backup.files)
+async def test_final_progress_report_matches_the_backup_totals(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
+    reports: list[Progress] = []
+    done = await backup.create(client, tmp_path / "b", report=reports.append)
+    assert (reports[-1].done_bytes, reports[-1].done_files) == (done.backup.size, done.backup.files)
 
 
-def info(day: int, hour: int = 0) -> backup.Info:
+def backup_info(day: int, hour: int = 0) -> backup.Info:
     return backup.Info(f"{day:04d}-{hour:02d}", "c", day, (day * 24 + hour) * 3_600_000, 0, 1, 0)
 
 
@@ -273,51 +277,51 @@ def info(day: int, hour: int = 0) -> backup.Info:
         (backup.Policy(weekly=2), ["0024-12", "0030-12"]),  # day 0 was a Thursday, so day 24 a Sunday
         (backup.Policy(monthly=2), ["0030-12"]),
         (backup.Policy(last=1, daily=2), ["0029-12", "0030-12"]),
-        (backup.Policy(last=999), [info(day, hour).name for day in range(31) for hour in (0, 12)]),
+        (backup.Policy(last=999), [backup_info(day, hour).name for day in range(31) for hour in (0, 12)]),
     ],
 )
-def test_what_a_policy_keeps(policy: backup.Policy, kept: list[str]) -> None:
-    backups = [info(day, hour) for day in range(31) for hour in (0, 12)]
+def test_retention_policy_keeps_the_expected_backups(policy: backup.Policy, kept: list[str]) -> None:
+    backups = [backup_info(day, hour) for day in range(31) for hour in (0, 12)]
     assert policy.keep(backups) == set(kept)
 
 
-async def test_prune_removes_what_only_old_backups_need(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_prune_removes_objects_that_only_expired_backups_reference(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
     first = (await backup.create(client, tmp_path / "b")).backup
-    await client.write("/large", random.Random(3).randbytes(CHUNK))
+    await client.write("/large", random.Random(3).randbytes(CHUNK_BYTES))
     second = (await backup.create(client, tmp_path / "b")).backup
     policy = backup.Policy(last=1)
-    before = files_of(tmp_path / "b")
+    before = read_local_files(tmp_path / "b")
     planned = backup.prune(tmp_path / "b", policy, dry_run=True)
-    assert files_of(tmp_path / "b") == before
+    assert read_local_files(tmp_path / "b") == before
     done = backup.prune(tmp_path / "b", policy)
     assert done == planned
-    assert (done.removed, done.kept, done.objects, done.size) == ([first], [second], 1, CHUNK)
-    assert whole(tmp_path / "b")
+    assert (done.removed, done.kept, done.objects, done.size) == ([first], [second], 1, CHUNK_BYTES)
+    assert passes_verification(tmp_path / "b")
     assert backup.prune(tmp_path / "b", policy).objects == 0
     with pytest.raises(errors.InvalidRequest):
         backup.prune(tmp_path / "b", backup.Policy())
 
 
-async def test_prune_removes_nothing_if_it_cannot_know_what_is_needed(tmp_path: Path, client: AsyncClient) -> None:
-    await plant(client)
+async def test_prune_removes_nothing_if_a_retained_manifest_is_corrupt(tmp_path: Path, client: AsyncClient) -> None:
+    await write_sample_tree(client)
     await backup.create(client, tmp_path / "b")
     await client.write("/large", b"gone")
     newest = (await backup.create(client, tmp_path / "b")).backup
-    manifest = tmp_path / "b" / BACKUPS / f"{newest.name}.jsonl"
+    manifest = tmp_path / "b" / BACKUPS_DIR / f"{newest.name}.jsonl"
     manifest.write_bytes(manifest.read_bytes().replace(b"/docs/same", b"/docs/sane"))
-    before = files_of(tmp_path / "b")
+    before = read_local_files(tmp_path / "b")
     with pytest.raises(errors.CorruptData):
         backup.prune(tmp_path / "b", backup.Policy(last=1))
-    assert files_of(tmp_path / "b") == before
+    assert read_local_files(tmp_path / "b") == before
 
 
-async def test_a_damaged_manifest_misleads_no_later_backup(tmp_path: Path, client: AsyncClient) -> None:
+async def test_corrupt_manifest_does_not_corrupt_later_backups(tmp_path: Path, client: AsyncClient) -> None:
     """The corruption is one digit of a small file's offset in its bundle."""
     await client.write("/a", b"alpha")
     await client.write("/b", b"beta!")
     first = await backup.create(client, tmp_path / "b")
-    path = tmp_path / "b" / BACKUPS / f"{first.backup.name}.jsonl"
+    path = tmp_path / "b" / BACKUPS_DIR / f"{first.backup.name}.jsonl"
     good = path.read_bytes()
     bad = good.replace(b",5]", b",4]")
     assert bad != good
@@ -325,20 +329,20 @@ async def test_a_damaged_manifest_misleads_no_later_backup(tmp_path: Path, clien
     await client.mkdir("/c")  # gives the next backup a new revision, and thus a new name
     await backup.create(client, tmp_path / "b")
     path.unlink()
-    assert whole(tmp_path / "b")
+    assert passes_verification(tmp_path / "b")
     # Simulate a backup that was interrupted and whose manifest was then corrupted.
-    (tmp_path / "b" / UNFINISHED / "manifest.jsonl").write_bytes(bad)
-    (tmp_path / "b" / BACKUPS / f"{names(tmp_path / 'b')[0]}.jsonl").unlink()
+    (tmp_path / "b" / UNFINISHED_DIR / "manifest.jsonl").write_bytes(bad)
+    (tmp_path / "b" / BACKUPS_DIR / f"{backup_names(tmp_path / 'b')[0]}.jsonl").unlink()
     await backup.create(client, tmp_path / "b")
-    assert whole(tmp_path / "b")
+    assert passes_verification(tmp_path / "b")
 
 
-def test_a_full_disk_of_this_machine_is_not_one_of_the_store(tmp_path: Path) -> None:
+def test_full_local_disk_is_distinguished_from_a_full_store(tmp_path: Path) -> None:
     with (
         pytest.raises(errors.StorageFull, match="the local disk"),
-        writing(tmp_path),
+        reporting_full_disk(tmp_path),
         open("/dev/full", "wb", buffering=0) as file,
     ):
         file.write(b"x")
-    with pytest.raises(errors.StorageFull, match="n1 is full"), writing(tmp_path):
+    with pytest.raises(errors.StorageFull, match="n1 is full"), reporting_full_disk(tmp_path):
         raise errors.StorageFull("n1 is full")

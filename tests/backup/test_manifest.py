@@ -9,80 +9,91 @@ import pytest
 from blake3 import blake3
 
 from raftfs import limits
-from raftfs.backup.manifest import Chunk, Directory, File, Head, Item, Reader, Tail, Writer, encode_line, quick_info
+from raftfs.backup.manifest import (
+    BackupChunk,
+    DirectoryLine,
+    EntryLine,
+    FileLine,
+    HeaderLine,
+    ManifestReader,
+    ManifestWriter,
+    TrailerLine,
+    encode_line,
+    peek_info,
+)
 from raftfs.errors import CorruptData, DataTooNew
 
-HEAD = Head(1, "ours", 9, 1_700_000_000_000, "raftfs test")
+HEADER = HeaderLine(1, "ours", 9, 1_700_000_000_000, "raftfs test")
 
 
 def digest(number: int) -> str:
     return blake3(str(number).encode()).hexdigest()
 
 
-def file(path: str, chunks: list[Chunk]) -> File:
-    return File(path, 3, 1, 2, sum(chunk.length for chunk in chunks), "text/plain", {"k": "v"}, chunks)
+def file_line(path: str, chunks: list[BackupChunk]) -> FileLine:
+    return FileLine(path, 3, 1, 2, sum(chunk.length for chunk in chunks), "text/plain", {"k": "v"}, chunks)
 
 
-def directory(path: str) -> Directory:
-    return Directory(path, 1, 1, 1)
+def directory_line(path: str) -> DirectoryLine:
+    return DirectoryLine(path, 1, 1, 1)
 
 
-ITEMS: list[Item] = [
-    directory("/"),
-    directory("/a"),
-    file("/a/big", [Chunk(digest(n), 7) for n in range(2 * limits.MANIFEST_LINE_CHUNKS_MAX + 1)]),
-    directory("/a/sub"),
-    file("/a/sub/x", [Chunk(digest(0), 3, digest(1), 4)]),
-    file("/a-", []),
-    file("/b", [Chunk(digest(5), 1)]),
+ITEMS: list[EntryLine] = [
+    directory_line("/"),
+    directory_line("/a"),
+    file_line("/a/big", [BackupChunk(digest(n), 7) for n in range(2 * limits.MANIFEST_LINE_CHUNKS_MAX + 1)]),
+    directory_line("/a/sub"),
+    file_line("/a/sub/x", [BackupChunk(digest(0), 3, digest(1), 4)]),
+    file_line("/a-", []),
+    file_line("/b", [BackupChunk(digest(5), 1)]),
 ]
 
 
-def written(items: list[Item], head: Head = HEAD) -> bytes:
+def encode_manifest(items: list[EntryLine], head: HeaderLine = HEADER) -> bytes:
     out = io.BytesIO()
-    writer = Writer(out, head)
+    writer = ManifestWriter(out, head)
     for item in items:
-        if isinstance(item, Directory):
-            writer.directory(item)
+        if isinstance(item, DirectoryLine):
+            writer.add_directory(item)
         else:
-            writer.file(item)
-    writer.end()
+            writer.add_file(item)
+    writer.finish()
     return out.getvalue()
 
 
-def read(data: bytes) -> list[Item]:
-    return list(Reader(io.BytesIO(data), "b").items())
+def decode_manifest(data: bytes) -> list[EntryLine]:
+    return list(ManifestReader(io.BytesIO(data), "b").entries())
 
 
-def sealed(lines: list[bytes]) -> bytes:
+def with_valid_trailer(lines: list[bytes]) -> bytes:
     """Join the lines and append a trailer whose digest and counts match them."""
     body = b"".join(lines)
     files = sum(line.startswith(b'{"type":"file"') for line in lines)
     directories = sum(line.startswith(b'{"type":"directory"') for line in lines)
-    size = sum(item.size for item in ITEMS if isinstance(item, File))
-    return body + encode_line(Tail(files, directories, size, blake3(body).hexdigest()))
+    size = sum(item.size for item in ITEMS if isinstance(item, FileLine))
+    return body + encode_line(TrailerLine(files, directories, size, blake3(body).hexdigest()))
 
 
-def test_what_is_written_is_read_again() -> None:
-    data = written(ITEMS)
-    assert read(data) == ITEMS
-    reader = Reader(io.BytesIO(data), "b")
+def test_manifest_round_trips() -> None:
+    data = encode_manifest(ITEMS)
+    assert decode_manifest(data) == ITEMS
+    reader = ManifestReader(io.BytesIO(data), "b")
     assert len(list(reader.lines())) == len(ITEMS) + 2
     info = reader.info()
     assert (info.files, info.directories, info.size) == (4, 3, 7 * 2001 + 4)
-    assert quick_info(io.BytesIO(data), "b") == info
-    assert sealed(data.splitlines(keepends=True)[:-1]) == data
+    assert peek_info(io.BytesIO(data), "b") == info
+    assert with_valid_trailer(data.splitlines(keepends=True)[:-1]) == data
 
 
-def test_every_byte_counts() -> None:
-    data = written(ITEMS[:2] + ITEMS[3:])
-    assert read(data)
+def test_any_flipped_missing_or_extra_byte_is_detected() -> None:
+    data = encode_manifest(ITEMS[:2] + ITEMS[3:])
+    assert decode_manifest(data)
     for at in range(len(data)):
         for changed in (data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :], data[:at], data[:at] + data[at + 1 :]):
             with pytest.raises((CorruptData, DataTooNew)):
-                read(changed)
+                decode_manifest(changed)
     with pytest.raises(CorruptData):
-        read(data + b"\n")
+        decode_manifest(data + b"\n")
 
 
 def swap(lines: list[bytes], one: int, other: int) -> list[bytes]:
@@ -91,7 +102,7 @@ def swap(lines: list[bytes], one: int, other: int) -> list[bytes]:
     return changed
 
 
-WRONG: dict[str, Callable[[list[bytes]], list[bytes]]] = {
+INVALID_EDITS: dict[str, Callable[[list[bytes]], list[bytes]]] = {
     "no head": lambda lines: lines[1:],
     "two heads": lambda lines: [lines[0], *lines],
     "no root": lambda lines: [lines[0], *lines[2:]],
@@ -109,15 +120,15 @@ WRONG: dict[str, Callable[[list[bytes]], list[bytes]]] = {
 }
 
 
-@pytest.mark.parametrize("name", WRONG)
-def test_a_manifest_that_makes_no_sense_is_refused_though_its_digest_fits(name: str) -> None:
-    lines = written(ITEMS).splitlines(keepends=True)[:-1]
-    wrong = WRONG[name](lines)
+@pytest.mark.parametrize("name", INVALID_EDITS)
+def test_inconsistent_manifest_is_rejected_despite_a_valid_digest(name: str) -> None:
+    lines = encode_manifest(ITEMS).splitlines(keepends=True)[:-1]
+    wrong = INVALID_EDITS[name](lines)
     assert wrong != lines
     with pytest.raises(CorruptData, match="manifest of backup b: line"):
-        read(sealed(wrong))
+        decode_manifest(with_valid_trailer(wrong))
 
 
-def test_a_newer_format_is_named() -> None:
+def test_manifest_with_a_newer_format_raises_data_too_new() -> None:
     with pytest.raises(DataTooNew, match="format 2"):
-        read(written(ITEMS, Head(2, "ours", 9, 0, "raftfs 9")))
+        decode_manifest(encode_manifest(ITEMS, HeaderLine(2, "ours", 9, 0, "raftfs 9")))

@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from raftfs import backup
-from raftfs.backup.store import BACKUPS, MARKER, OBJECTS
+from raftfs.backup.store import BACKUPS_DIR, MARKER_FILE, OBJECTS_DIR
 from raftfs.client import AsyncClient
 from raftfs.errors import CorruptData, DataTooNew, InvalidRequest, NotFound
-from tests.backup.builders import plant
+from tests.backup.builders import write_sample_tree
 
 Check = Callable[[Path], backup.Report]
 
@@ -28,21 +28,23 @@ def verify(path: Path) -> backup.Report:
         return backup.Report([backup.Finding("damaged", str(path), str(error))])
 
 
-def blind(path: Path) -> backup.Report:
+def verify_ignoring_objects(path: Path) -> backup.Report:
     """A deliberately faulty check that ignores the content of objects."""
     report = verify(path)
-    return backup.Report([one for one in report.findings if not one.what.startswith(OBJECTS) or one.kind == "missing"])
+    return backup.Report(
+        [one for one in report.findings if not one.what.startswith(OBJECTS_DIR) or one.kind == "missing"]
+    )
 
 
-def deaf(path: Path) -> backup.Report:
+def verify_only_objects(path: Path) -> backup.Report:
     """A deliberately faulty check that ignores everything except objects."""
-    return backup.Report([one for one in verify(path).findings if one.what.startswith(OBJECTS)])
+    return backup.Report([one for one in verify(path).findings if one.what.startswith(OBJECTS_DIR)])
 
 
 @pytest.fixture
 async def whole(tmp_path: Path, client: AsyncClient) -> Path:
     """A directory that contains a backup directory with two backups, and a tar file with one."""
-    await plant(client)
+    await write_sample_tree(client)
     await backup.create(client, tmp_path / "made" / "dir")
     await client.write("/more", b"x" * 40_000)
     await backup.create(client, tmp_path / "made" / "dir")
@@ -50,7 +52,7 @@ async def whole(tmp_path: Path, client: AsyncClient) -> Path:
     return tmp_path / "made"
 
 
-def spots(file: Path) -> list[int]:
+def sample_offsets(file: Path) -> list[int]:
     """Return representative offsets: for a tar file, in each header, content and padding and in the end blocks; for
     other files, evenly spaced offsets that include both ends."""
     size = file.stat().st_size
@@ -67,7 +69,7 @@ def spots(file: Path) -> list[int]:
     return sorted(found)
 
 
-def damaged(path: Path, at: int) -> None:
+def flip_bit(path: Path, at: int) -> None:
     with path.open("r+b") as file:
         file.seek(at)
         byte = file.read(1)[0]
@@ -75,15 +77,15 @@ def damaged(path: Path, at: int) -> None:
         file.write(bytes([byte ^ (1 << at % 8)]))
 
 
-def unnoticed(check: Check, target: Path, file: Path) -> list[str]:
+def undetected_corruptions(check: Check, target: Path, file: Path) -> list[str]:
     """Corrupt ``file`` in many ways, and return those that ``check`` does not detect."""
     missed = []
     data = file.read_bytes()
-    for at in spots(file):
-        damaged(file, at)
+    for at in sample_offsets(file):
+        flip_bit(file, at)
         if not check(target).findings:
             missed.append(f"flip {file.name} at {at}")
-        damaged(file, at)
+        flip_bit(file, at)
     for at in {0, 1, len(data) // 2, len(data) - 1}:
         file.write_bytes(data[:at])
         if not check(target).findings:
@@ -92,56 +94,58 @@ def unnoticed(check: Check, target: Path, file: Path) -> list[str]:
     if not check(target).findings:
         missed.append(f"lengthen {file.name}")
     file.unlink()
-    others = list(target.glob(f"{BACKUPS}/*")) if target.is_dir() else []
-    if not check(target).findings and not (file.parent.name == BACKUPS and others):
+    others = list(target.glob(f"{BACKUPS_DIR}/*")) if target.is_dir() else []
+    if not check(target).findings and not (file.parent.name == BACKUPS_DIR and others):
         missed.append(f"delete {file.name}")  # deleting one of several backups entirely is not corruption
     file.write_bytes(data)
     return missed
 
 
-def in_directory(folder: Path) -> list[Path]:
+def representative_files(directory: Path) -> list[Path]:
     """Return one file of each kind from a backup directory. All files of a kind are read in the same way."""
-    objects = sorted((folder / OBJECTS).rglob("*"), key=lambda path: path.stat().st_size if path.is_file() else 0)
+    objects = sorted(
+        (directory / OBJECTS_DIR).rglob("*"), key=lambda path: path.stat().st_size if path.is_file() else 0
+    )
     objects = [path for path in objects if path.is_file()]
-    return [folder / MARKER, *sorted((folder / BACKUPS).iterdir()), objects[0], objects[-1]]
+    return [directory / MARKER_FILE, *sorted((directory / BACKUPS_DIR).iterdir()), objects[0], objects[-1]]
 
 
-async def test_whole_backups_are_whole(whole: Path) -> None:
+async def test_intact_backups_have_no_findings(whole: Path) -> None:
     for name, backups in (("dir", 2), ("one.tar", 1)):
         report = verify(whole / name)
         assert (report.findings, report.notes, len(report.backups)) == ([], [], backups)
         assert report.objects >= 4
 
 
-async def test_any_damage_of_a_directory_is_noticed(whole: Path) -> None:
+async def test_any_corruption_of_a_backup_directory_is_detected(whole: Path) -> None:
     target = whole / "dir"
-    missed = [one for file in in_directory(target) for one in unnoticed(verify, target, file)]
+    missed = [one for file in representative_files(target) for one in undetected_corruptions(verify, target, file)]
     assert not missed, missed
     assert not verify(target).findings, "the test put everything back"
 
 
-async def test_any_damage_of_a_tar_is_noticed(whole: Path) -> None:
+async def test_any_corruption_of_a_tar_file_is_detected(whole: Path) -> None:
     target = whole / "one.tar"
-    assert not unnoticed(verify, target, target)
+    assert not undetected_corruptions(verify, target, target)
     assert not verify(target).findings, "the test put everything back"
 
 
-async def test_checks_that_do_not_look_are_caught(whole: Path) -> None:
+async def test_corruption_harness_catches_deliberately_incomplete_checks(whole: Path) -> None:
     target = whole / "dir"
-    marker, manifest, *_, largest = in_directory(target)
-    assert unnoticed(blind, target, largest)
-    assert unnoticed(deaf, target, manifest)
-    assert unnoticed(deaf, target, marker)
+    marker, manifest, *_, largest = representative_files(target)
+    assert undetected_corruptions(verify_ignoring_objects, target, largest)
+    assert undetected_corruptions(verify_only_objects, target, manifest)
+    assert undetected_corruptions(verify_only_objects, target, marker)
 
 
-async def test_what_is_missing_damaged_or_extra_is_named(whole: Path) -> None:
+async def test_findings_name_each_missing_corrupt_and_extra_file(whole: Path) -> None:
     target = whole / "dir"
-    objects = in_directory(target)[-2:]
+    objects = representative_files(target)[-2:]
     objects[0].unlink()
-    damaged(objects[1], 5)
+    flip_bit(objects[1], 5)
     (target / "notes.txt").write_text("mine")
-    (target / OBJECTS / "zz").mkdir()
-    (target / BACKUPS / "half").write_text("")
+    (target / OBJECTS_DIR / "zz").mkdir()
+    (target / BACKUPS_DIR / "half").write_text("")
     found = {(one.kind, one.what) for one in verify(target).findings}
     assert found == {
         ("missing", str(objects[0].relative_to(target))),
@@ -154,18 +158,18 @@ async def test_what_is_missing_damaged_or_extra_is_named(whole: Path) -> None:
     assert needed.startswith("required by /")
 
 
-async def test_objects_of_no_backup_are_a_note(whole: Path) -> None:
+async def test_unreferenced_objects_produce_a_note_and_no_finding(whole: Path) -> None:
     target = whole / "dir"
-    sorted((target / BACKUPS).iterdir())[-1].unlink()
+    sorted((target / BACKUPS_DIR).iterdir())[-1].unlink()
     report = verify(target)
     assert not report.findings
     assert len(report.notes) == 1
     assert "unreferenced object" in report.notes[0]
 
 
-async def test_a_directory_without_a_finished_backup_is_none(tmp_path: Path, whole: Path) -> None:
+async def test_directory_without_a_completed_backup_fails_verification(tmp_path: Path, whole: Path) -> None:
     target = whole / "dir"
-    shutil.rmtree(target / BACKUPS)
+    shutil.rmtree(target / BACKUPS_DIR)
     assert [one.kind for one in verify(target).findings] == ["missing"]
     (tmp_path / "foreign").mkdir()
     assert verify(tmp_path / "foreign").findings

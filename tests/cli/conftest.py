@@ -13,11 +13,11 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.main import run
-from tests.support.clusters import CALM
+from tests.support.clusters import NO_ELECTIONS
 
 
 @dataclass(frozen=True)
-class Done:
+class CliResult:
     """The exit code, standard output and standard error of a command line."""
 
     code: int
@@ -25,7 +25,7 @@ class Done:
     err: str
 
 
-Raftfs = Callable[..., Done]
+Raftfs = Callable[..., CliResult]
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -38,7 +38,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
     """Scoped to the module, because the cluster's heartbeats would slow down later tests."""
-    with LocalCluster(nodes=3, **CALM) as cluster:
+    with LocalCluster(nodes=3, **NO_ELECTIONS) as cluster:
         yield cluster
 
 
@@ -54,20 +54,20 @@ def home(cluster: LocalCluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
 def raftfs(home: Path, capfd: pytest.CaptureFixture[str]) -> Raftfs:
     """Run a command line in this process, which is fast and gives the same exit code and output as a subprocess."""
 
-    def call(*words: str) -> Done:
+    def call(*words: str) -> CliResult:
         capfd.readouterr()
         code = run(list(words))
         out, err = capfd.readouterr()
-        return Done(code, out, err)
+        return CliResult(code, out, err)
 
     return call
 
 
 @pytest.fixture
-def process(home: Path) -> Callable[..., Done]:
+def process(home: Path) -> Callable[..., CliResult]:
     """Run a command line in a subprocess, with the given standard input."""
 
-    def call(*words: str, stdin: str = "") -> Done:
+    def call(*words: str, stdin: str = "") -> CliResult:
         done = subprocess.run(
             [*raftfs_command(), *words],
             input=stdin,
@@ -77,6 +77,6 @@ def process(home: Path) -> Callable[..., Done]:
             timeout=120,
             check=False,
         )
-        return Done(done.returncode, done.stdout, done.stderr)
+        return CliResult(done.returncode, done.stdout, done.stderr)
 
     return call

@@ -19,7 +19,7 @@ from raftfs_cli.terminal import exit_codes, help_text, suggestions
 from tests.cli.conftest import Raftfs
 
 
-def test_each_word_has_its_command() -> None:
+def test_commands_are_registered_under_their_names_in_help_order() -> None:
     commands = typer.main.get_group(app).commands
     assert list(commands)[:6] == ["ls", "put", "get", "cat", "cp", "mv"]
     assert [command.name for command in commands.values()] == list(commands)
@@ -39,19 +39,21 @@ def test_each_word_has_its_command() -> None:
         ("histroy", "did you mean `raftfs history`?"),
     ],
 )
-def test_a_word_from_elsewhere_gets_the_right_one(word: str, meant: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_command_suggests_the_raftfs_equivalent(
+    word: str, meant: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     assert run([word, "/a"]) == exit_codes.USAGE
     assert meant in capsys.readouterr().err
 
 
-def test_each_word_from_elsewhere_leads_to_a_command() -> None:
-    for words in suggestions.HERE.values():
+def test_every_suggested_command_exists() -> None:
+    for words in suggestions.EQUIVALENT_COMMANDS.values():
         for meant in words:
             command = meant.partition(" --")[0].split()
             assert meant.startswith("--") or run([*command, "--help"]) == exit_codes.OK, meant
 
 
-def test_who_types_nothing_is_shown_the_commands(capsys: pytest.CaptureFixture[str]) -> None:
+def test_no_arguments_lists_the_commands_without_the_options(capsys: pytest.CaptureFixture[str]) -> None:
     run([])
     shown = capsys.readouterr().out
     assert "start a local cluster with `raftfs dev up`" in " ".join(shown.split())
@@ -61,7 +63,7 @@ def test_who_types_nothing_is_shown_the_commands(capsys: pytest.CaptureFixture[s
     assert "--endpoint" in capsys.readouterr().out
 
 
-def test_without_a_cluster_it_says_how_to_start_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unreachable_default_endpoint_suggests_dev_up(monkeypatch: pytest.MonkeyPatch) -> None:
     # Use a separate network namespace, where nothing can be listening at the default address.
     words = ["unshare", "--user", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up; exec "$@"', "sh"]
     done = subprocess.run(
@@ -73,7 +75,7 @@ def test_without_a_cluster_it_says_how_to_start_one(monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("command", ["ls", "node"])
-def test_a_command_is_the_same_behind_an_option(command: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_help_is_the_same_after_a_global_option(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run([command, "--help"]) == exit_codes.OK
     alone = capsys.readouterr().out
     assert f"raftfs {command}" in alone
@@ -81,22 +83,22 @@ def test_a_command_is_the_same_behind_an_option(command: str, capsys: pytest.Cap
     assert capsys.readouterr().out == alone
 
 
-def _commands(group: Any, *above: str) -> Iterator[tuple[list[str], Any]]:
+def _walk_commands(group: Any, *above: str) -> Iterator[tuple[list[str], Any]]:
     for name, command in group.commands.items():
         yield [*above, name], command
-        yield from _commands(command, *above, name) if hasattr(command, "commands") else ()
+        yield from _walk_commands(command, *above, name) if hasattr(command, "commands") else ()
 
 
-def test_what_can_stand_before_a_command_can_stand_behind_it() -> None:
+def test_global_options_are_also_accepted_after_every_command() -> None:
     program = typer.main.get_group(app)
-    everywhere = {name for option in program.params for name in option.opts} - {
+    global_options = {name for option in program.params for name in option.opts} - {
         "--version", "-V", "--install-completion", "--show-completion",
     }  # fmt: skip
-    assert {"--json", "-e", "--token", "--ca", "--direct"} <= everywhere
-    for words, command in _commands(program):
+    assert {"--json", "-e", "--token", "--ca", "--direct"} <= global_options
+    for words, command in _walk_commands(program):
         names = [name for option in command.params for name in option.opts]
         assert len(names) == len({*names}), f"{words}: an option is there twice"
-        assert everywhere <= {*names}, words
+        assert global_options <= {*names}, words
 
 
 @pytest.mark.parametrize(
@@ -107,32 +109,32 @@ def test_what_can_stand_before_a_command_can_stand_behind_it() -> None:
         "--token a --no-direct dev --ca=c --token a status --direct --token b",
     ],
 )
-def test_the_last_of_several_options_counts(words: str, tmp_path: Path) -> None:
+def test_last_occurrence_of_an_option_wins(words: str, tmp_path: Path) -> None:
     assert run([*words.split(), "--dir", str(tmp_path)]) == exit_codes.NOT_FOUND
     assert connection.options() == {"endpoints": None, "token": "b", "direct": True, "ca": "c"}
 
 
-def test_an_option_that_can_stand_only_before_a_command_says_so(capsys: pytest.CaptureFixture[str]) -> None:
+def test_misplaced_version_option_is_explained(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["ls", "--version"]) == exit_codes.USAGE
     assert "must come before the command: `raftfs --version" in capsys.readouterr().err
 
 
-def test_help_is_whole_on_a_narrow_terminal(
+def test_help_fits_in_80_columns_without_losing_text(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("COLUMNS", "80")
     program = typer.main.get_group(app)
-    for words, command in [([], program), *_commands(program)]:
+    for words, command in [([], program), *_walk_commands(program)]:
         assert run([*words, "--help"]) == exit_codes.OK
         shown = capsys.readouterr().out
         assert max(map(len, shown.splitlines())) <= 80, words
         flowing = " ".join(shown.split())
-        rows = [f"{part.name} {part.meaning}" for part in help_text.parts(command) if part.meaning]
+        rows = [f"{part.name} {part.help}" for part in help_text.param_rows(command) if part.help]
         for text in [command.help, *rows]:
             assert " ".join(text.split()) in flowing, f"{words}: a line is torn"
 
 
-def test_help_is_a_word_too(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_command_is_equivalent_to_the_help_option(capsys: pytest.CaptureFixture[str]) -> None:
     shown = []
     for words in ("help dev up", "dev up --help"):
         assert run(words.split()) == exit_codes.OK
@@ -140,7 +142,7 @@ def test_help_is_a_word_too(capsys: pytest.CaptureFixture[str]) -> None:
     assert shown[0] == shown[1] != ""
 
 
-def test_help_shows_daily_commands_first(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_common_commands_first(capsys: pytest.CaptureFixture[str]) -> None:
     run(["--help"])
     tables = [block.splitlines() for block in capsys.readouterr().out.split("\n\n")]
     listed = [{line.split()[0] for line in rows} for heading, *rows in tables if heading.endswith(":")]
@@ -149,12 +151,12 @@ def test_help_shows_daily_commands_first(capsys: pytest.CaptureFixture[str]) -> 
     assert {"cluster", "doctor", "token"} < listed[3]
 
 
-def test_json_before_a_command_holds(capsys: pytest.CaptureFixture[str]) -> None:
+def test_json_option_before_a_command_applies_to_its_errors(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["--json", "ls", "-e", "ftp://127.0.0.1"]) == exit_codes.USAGE
     assert json.loads(capsys.readouterr().err)["code"] == "config_error"
 
 
-def test_cat_and_ls_are_the_same_with_and_without_the_whole_program(
+def test_cat_and_ls_behave_the_same_on_the_fast_and_slow_paths(
     raftfs: Raftfs, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     (home / "a").write_text("ä\n")
@@ -163,7 +165,7 @@ def test_cat_and_ls_are_the_same_with_and_without_the_whole_program(
     assert raftfs("put", "a", "b\nä\t", "large", "/main/").code == exit_codes.OK
     url = os.environ["RAFTFS_ENDPOINTS"]
     monkeypatch.setenv("RAFTFS_ENDPOINTS", "http://127.0.0.1:1")
-    whole = ["--timeout", "30"]
+    slow_path = ["--timeout", "30"]
     for words, code in (
         (["cat", "/main/a"], exit_codes.OK),
         (["cat", "/main/large"], exit_codes.OK),
@@ -174,18 +176,18 @@ def test_cat_and_ls_are_the_same_with_and_without_the_whole_program(
         (["ls", "/main/a"], exit_codes.OK),
         (["ls", "/gone"], exit_codes.NOT_FOUND),
     ):
-        expected = raftfs(*whole, "-e", url, *words)
+        expected = raftfs(*slow_path, "-e", url, *words)
         assert expected.code == code
         assert raftfs("-e", url, *words) == expected
         assert raftfs(*words, "--endpoint", url) == expected
         assert raftfs(words[0], "-e", url, *words[1:]) == expected
-    assert raftfs("cat", "/main/a") == raftfs(*whole, "cat", "/main/a")
-    assert raftfs("cat", "--help") == raftfs(*whole, "cat", "--help")
+    assert raftfs("cat", "/main/a") == raftfs(*slow_path, "cat", "/main/a")
+    assert raftfs("cat", "--help") == raftfs(*slow_path, "cat", "--help")
 
 
 @pytest.mark.parametrize("options", [[], ["--timeout", "30"]])
 @pytest.mark.parametrize("command", [["cat", "/main/b"], ["ls", "/main"]])
-def test_ends_when_standard_output_takes_nothing(
+def test_full_or_closed_stdout_gives_the_right_exit_code(
     raftfs: Raftfs, home: Path, options: list[str], command: list[str]
 ) -> None:
     (home / "a").write_text("a")

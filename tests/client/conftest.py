@@ -16,16 +16,16 @@ from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 from tests.support.scripted_server import ScriptedServer
 
-_numbers = itertools.count(1)
+_directory_numbers = itertools.count(1)
 
 
 @contextmanager
-def _node(folder: Path) -> Iterator[str]:
+def _run_single_node(directory: Path) -> Iterator[str]:
     """Run a single-node cluster on an event loop thread in this process, and yield its URL."""
     if (
         sys.platform != "linux"
     ):  # an emulated platform (tests/support/platform_emulation): the server needs its own, unemulated process
-        with LocalCluster(nodes=1, dir=folder) as cluster:
+        with LocalCluster(nodes=1, dir=directory) as cluster:
             yield cluster.node_urls["n1"]
         return
     from raftfs import Node, NodeConfig
@@ -34,8 +34,8 @@ def _node(folder: Path) -> Iterator[str]:
     http, peer = free_ports(2)
     config = NodeConfig(
         id="n1",
-        cluster_id=f"client-tests-{folder.name}",
-        data_dir=folder / "n1",
+        cluster_id=f"client-tests-{directory.name}",
+        data_dir=directory / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
         reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
@@ -55,14 +55,14 @@ def _node(folder: Path) -> Iterator[str]:
 
 @pytest.fixture(scope="session")
 def server_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with _node(tmp_path_factory.mktemp("node")) as url:
+    with _run_single_node(tmp_path_factory.mktemp("node")) as url:
         yield url
 
 
 @pytest.fixture(scope="session")
 def other_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The URL of a second, independent cluster."""
-    with _node(tmp_path_factory.mktemp("other")) as url:
+    with _run_single_node(tmp_path_factory.mktemp("other")) as url:
         yield url
 
 
@@ -81,7 +81,7 @@ def blocking(server_url: str) -> Iterator[Client]:
 @pytest.fixture
 def folder(server_url: str) -> str:
     """A unique directory path in the store, which does not exist yet."""
-    return f"/test-{next(_numbers)}"
+    return f"/test-{next(_directory_numbers)}"
 
 
 @pytest.fixture

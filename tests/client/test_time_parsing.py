@@ -49,7 +49,7 @@ def berlin(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
         (datetime(2026, 12, 1, 8, tzinfo=UTC), "2026-12-01 09:00:00"),
     ],
 )
-def test_times(text: str | datetime, found: str) -> None:
+def test_relative_and_absolute_times_are_parsed(text: str | datetime, found: str) -> None:
     now = datetime(2026, 12, 22, 14, 30, 15).astimezone()
     assert f"{to_datetime(text, now):%Y-%m-%d %H:%M:%S}" == found
 
@@ -74,6 +74,6 @@ def test_times(text: str | datetime, found: str) -> None:
         "1h yesterday",
     ],
 )
-def test_what_is_no_time_in_the_past(text: str) -> None:
+def test_invalid_and_future_times_are_rejected(text: str) -> None:
     with pytest.raises(InvalidRequest, match=r"is not a valid time|is in the future"):
         to_datetime(text, datetime(2026, 12, 22, 14, 30, 15).astimezone())

@@ -13,7 +13,7 @@ import pytest
 import raftfs
 from raftfs import AsyncClient, Client, errors
 
-TREE = [
+INVALID_CALLS = [
     (
         "write('AT/f', 'text')",
         "file contents must be bytes, not str; use write_text, or convert the text with text.encode()",
@@ -95,8 +95,8 @@ async def tree(fs: AsyncClient, folder: str) -> AsyncIterator[str]:
     assert await fs.read(f"{folder}/f") == b"data", "a call with a mistake has changed something"
 
 
-@pytest.mark.parametrize(("call", "says"), TREE, ids=[call for call, _ in TREE])
-async def test_an_error_names_the_way_out(fs: AsyncClient, tree: str, call: str, says: str) -> None:
+@pytest.mark.parametrize(("call", "says"), INVALID_CALLS, ids=[call for call, _ in INVALID_CALLS])
+async def test_usage_error_suggests_a_fix(fs: AsyncClient, tree: str, call: str, says: str) -> None:
     done = eval(f"fs.{call.replace('AT', tree)}", {"fs": fs, "io": io, "Path": Path})
     with pytest.raises(Exception) as caught:
         _ = await done if inspect.isawaitable(done) else [each async for each in done]
@@ -114,7 +114,7 @@ async def test_an_error_names_the_way_out(fs: AsyncClient, tree: str, call: str,
         ("set_metadata('AT/f', {'n': 5})", "metadata keys and values must be strings, not {'n': 5}; convert it to str"),
     ],
 )
-async def test_an_error_of_a_transaction_names_it_too(
+async def test_usage_error_in_a_transaction_suggests_a_fix(
     fs: AsyncClient, blocking: Client, tree: str, change: str, says: str
 ) -> None:
     def add(tx: raftfs.Transaction) -> None:
@@ -130,7 +130,7 @@ async def test_an_error_of_a_transaction_names_it_too(
 
 
 @pytest.mark.parametrize("call", ["write('/f', b'', overwrite=True)", "list('/', depth=1)", "read()"])
-def test_a_wrong_argument_brings_the_names_of_the_right_ones(blocking: Client, call: str) -> None:
+def test_wrong_argument_error_lists_the_valid_parameters(blocking: Client, call: str) -> None:
     name = call.partition("(")[0]
     with pytest.raises(TypeError) as caught:
         eval(f"fs.{call}", {"fs": blocking})
@@ -162,7 +162,7 @@ def test_a_wrong_argument_brings_the_names_of_the_right_ones(blocking: Client, c
         ),
     ],
 )
-def test_a_client_that_cannot_be_made_says_why(arguments: str, says: str) -> None:
+def test_connect_explains_invalid_arguments(arguments: str, says: str) -> None:
     with pytest.raises((errors.ConfigError, TypeError)) as caught:
         eval(f"raftfs.connect({arguments})", {"raftfs": raftfs})
     assert str(caught.value) == says

@@ -6,7 +6,7 @@ from importlib import import_module
 
 import pytest
 
-from raftfs.compatibility.import_aliases import ALIASES, current_name
+from raftfs.compatibility.import_aliases import ALIASES, resolve_alias
 
 
 def test_an_alias_and_its_target_are_the_same_module():
@@ -26,6 +26,6 @@ def test_a_program_runs_under_its_alias(program):
 
 
 def test_an_unknown_module_is_not_found():
-    assert current_name("raftfs.client") is None
+    assert resolve_alias("raftfs.client") is None
     with pytest.raises(ModuleNotFoundError):
         import_module("raftfs.state.nothing")

@@ -19,7 +19,7 @@ from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.remote.webelement import WebElement
 
 from tests.support.clusters import wait_until
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 
 _FLAGS = (
     "--headless=new", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
@@ -33,7 +33,7 @@ def chromium(folder: Path) -> Iterator[Browser]:
     skip the test, or fail it under RAFTFS_TEST_ALL=1."""
     program, driver = shutil.which("chromium"), shutil.which("chromedriver")
     if program is None or driver is None:
-        not_shown("the dashboard in a browser (Debian's packages chromium and chromium-driver are not here)")
+        skip_unsupported("the dashboard in a browser (Debian's packages chromium and chromium-driver are not here)")
     options = ChromeOptions()
     options.binary_location = program
     root = ("--no-sandbox",) if os.geteuid() == 0 else ()  # required to run as root
@@ -58,7 +58,7 @@ class Browser:
     def open(self, url: str) -> None:
         self.chrome.get(url)
 
-    def all(self, css: str) -> list[WebElement]:
+    def find_all(self, css: str) -> list[WebElement]:
         return self.chrome.find_elements(By.CSS_SELECTOR, css)
 
     def texts(self, css: str) -> list[str]:
@@ -69,27 +69,27 @@ class Browser:
     def wait(self, what: str, check: Callable[[], Any]) -> Any:
         """Return the first truthy result of ``check``. Retry if an element or file disappears while it runs."""
 
-        def steady() -> Any:
+        def attempt() -> Any:
             try:
                 return check()
             except (StaleElementReferenceException, FileNotFoundError):
                 return None
 
-        return wait_until(what, steady)
+        return wait_until(what, attempt)
 
-    def one(self, css: str, text: str = "") -> WebElement:
+    def find(self, css: str, text: str = "") -> WebElement:
         """Wait for the first visible element that contains ``text``, and return it."""
         found = self.wait(
-            f"{css} with {text!r}", lambda: [e for e in self.all(css) if e.is_displayed() and text in e.text]
+            f"{css} with {text!r}", lambda: [e for e in self.find_all(css) if e.is_displayed() and text in e.text]
         )
         element: WebElement = found[0]
         return element
 
-    def gone(self, css: str, text: str = "") -> None:
-        self.wait(f"no {css} with {text!r}", lambda: not [e for e in self.all(css) if text in e.text])
+    def wait_gone(self, css: str, text: str = "") -> None:
+        self.wait(f"no {css} with {text!r}", lambda: not [e for e in self.find_all(css) if text in e.text])
 
     def click(self, css: str, text: str = "") -> None:
-        self.wait(f"a click on {css} with {text!r}", lambda: self.one(css, text).click() or True)
+        self.wait(f"a click on {css} with {text!r}", lambda: self.find(css, text).click() or True)
 
     def press(self, *keys: str) -> None:
         """Send key presses to the focused element. Control, Shift and Alt stay down until the end."""
@@ -104,15 +104,15 @@ class Browser:
             actions.key_up(key)
         actions.perform()
 
-    def hold(self, key: str, code: int, repeats: int) -> None:
+    def hold_key(self, key: str, code: int, repeats: int) -> None:
         """Send the auto-repeat events of a key that is held down, then release the key."""
-        about = {"key": key, "code": key, "windowsVirtualKeyCode": code}
+        event = {"key": key, "code": key, "windowsVirtualKeyCode": code}
         text = {"text": "\r"} if key == "Enter" else {}
         for _ in range(repeats):
-            self.tell("Input.dispatchKeyEvent", type="keyDown", autoRepeat=True, **about, **text)
-        self.tell("Input.dispatchKeyEvent", type="keyUp", **about)
+            self.send_cdp("Input.dispatchKeyEvent", type="keyDown", autoRepeat=True, **event, **text)
+        self.send_cdp("Input.dispatchKeyEvent", type="keyUp", **event)
 
-    def focused(self) -> str:
+    def focused_label(self) -> str:
         """Return the label or the text of the focused element."""
         element = self.chrome.switch_to.active_element
         return element.get_attribute("aria-label") or element.text
@@ -120,47 +120,47 @@ class Browser:
     def run(self, script: str) -> Any:
         return self.chrome.execute_script(script)  # type: ignore[no-untyped-call]
 
-    def tell(self, command: str, **arguments: Any) -> Any:
+    def send_cdp(self, command: str, **arguments: Any) -> Any:
         """Send a command of the Chrome DevTools Protocol."""
         return self.chrome.execute_cdp_cmd(command, arguments)  # type: ignore[no-untyped-call]
 
     def drop(self, css: str, *paths: Path) -> None:
         """Drag files from outside the browser and drop them on an element, as the desktop would."""
-        place = self.one(css).rect
-        x, y = place["x"] + place["width"] / 2, place["y"] + min(place["height"], 200) / 2
+        rect = self.find(css).rect
+        x, y = rect["x"] + rect["width"] / 2, rect["y"] + min(rect["height"], 200) / 2
         data = {"items": [], "files": [str(path) for path in paths], "dragOperationsMask": 1}
         for kind in ("dragEnter", "dragOver", "drop"):
-            self.tell("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
+            self.send_cdp("Input.dispatchDragEvent", type=kind, x=x, y=y, data=data)
 
-    def downloaded(self) -> bytes:
+    def take_download(self) -> bytes:
         """Wait for the next complete download, remove the file and return its content. Chromium chooses the name
         itself, and reserves it with an empty file until the data has arrived."""
 
-        def whole() -> list[Path]:
+        def complete_files() -> list[Path]:
             found = [path for path in self._downloads.glob("[!.]*") if path.suffix not in (".crdownload", ".tmp")]
             return [path for path in found if path.stat().st_size]
 
-        path = self.wait("a download", whole)[0]
+        path = self.wait("a download", complete_files)[0]
         data: bytes = path.read_bytes()
         path.unlink()
         return data
 
-    def look(self, *, dark: bool = False, phone: bool = False) -> None:
+    def emulate(self, *, dark: bool = False, phone: bool = False) -> None:
         """Emulate a color scheme, and either a phone or a desktop screen."""
-        self.tell("Emulation.setScrollbarsHidden", hidden=True)
+        self.send_cdp("Emulation.setScrollbarsHidden", hidden=True)
         scheme = {"name": "prefers-color-scheme", "value": "dark" if dark else "light"}
-        self.tell("Emulation.setEmulatedMedia", features=[scheme])
+        self.send_cdp("Emulation.setEmulatedMedia", features=[scheme])
         if phone:
             size = {"width": 390, "height": 844, "deviceScaleFactor": 2, "mobile": True}
-            self.tell("Emulation.setDeviceMetricsOverride", **size)
+            self.send_cdp("Emulation.setDeviceMetricsOverride", **size)
         else:
-            self.tell("Emulation.clearDeviceMetricsOverride")
+            self.send_cdp("Emulation.clearDeviceMetricsOverride")
 
-    def picture(self, path: Path) -> None:
+    def save_screenshot(self, path: Path) -> None:
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.write_bytes(base64.b64decode(self.tell("Page.captureScreenshot", format="png")["data"]))
+        path.write_bytes(base64.b64decode(self.send_cdp("Page.captureScreenshot", format="png")["data"]))
 
-    def complaints(self) -> list[str]:
+    def console_errors(self) -> list[str]:
         """Return the console messages of scripts and the security policy, without HTTP errors: the page handles
         them."""
         log = self.chrome.get_log("browser")  # type: ignore[no-untyped-call]

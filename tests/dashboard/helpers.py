@@ -12,8 +12,8 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser, chromium
-from tests.support.clusters import running
-from tests.support.host_resources import not_shown
+from tests.support.clusters import run_cluster
+from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 AXE = ROOT / ".venv/node_modules/axe-core/axe.min.js"
@@ -28,7 +28,7 @@ def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def cluster(browser: Browser) -> Iterator[LocalCluster]:
-    with running(auth=True) as cluster:
+    with run_cluster(auth=True) as cluster:
         yield cluster
 
 
@@ -43,11 +43,11 @@ def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: s
     browser.open(f"{cluster.url}/#{address}")
     browser.run("location.reload()")
     assert cluster.token is not None
-    browser.wait("the page or the question who we are", lambda: browser.all("dialog[open], #members li"))
-    if browser.all("dialog[open]"):
-        browser.one("#token").send_keys(token or cluster.token.read_text().strip(), Keys.ENTER)
-    browser.one("#state", "Online")
-    browser.one("#views a[aria-current]")
+    browser.wait("the page or the question who we are", lambda: browser.find_all("dialog[open], #members li"))
+    if browser.find_all("dialog[open]"):
+        browser.find("#token").send_keys(token or cluster.token.read_text().strip(), Keys.ENTER)
+    browser.find("#state", "Online")
+    browser.find("#views a[aria-current]")
 
 
 def wait_for_events(browser: Browser) -> None:
@@ -59,7 +59,7 @@ def choose_folder(browser: Browser, path: Path) -> None:
     browser.chrome.find_element("id", "picked-folder").send_keys(str(path))
 
 
-def choose(browser: Browser, *paths: Path) -> None:
+def choose_files(browser: Browser, *paths: Path) -> None:
     """Choose files in the file picker of the upload button."""
     browser.chrome.find_element("id", "picked").send_keys("\n".join(map(str, paths)))
 
@@ -69,7 +69,7 @@ def row(name: str) -> str:
     return f'{ROW}:has([aria-label="Select {name}"])'
 
 
-def act(browser: Browser, name: str, action: str) -> None:
+def run_action(browser: Browser, name: str, action: str) -> None:
     """Select a file or directory, and click the button ``action``."""
     browser.click(f"{ROW} .name", name)
     browser.click("#selection button", action)
@@ -78,21 +78,21 @@ def act(browser: Browser, name: str, action: str) -> None:
 def show_details(browser: Browser, name: str) -> None:
     """Open the details panel for a file in the list."""
     browser.click(f"{row(name)} .size")
-    if not browser.all("#panel:not([hidden])"):
+    if not browser.find_all("#panel:not([hidden])"):
         browser.click("#about")
-    browser.one("#panel-title", name)
+    browser.find("#panel-title", name)
 
 
-def requests(browser: Browser, target: str) -> int:
+def count_requests(browser: Browser, target: str) -> int:
     """Return the number of requests whose URL contains ``target`` since the page was loaded."""
     found: list[str] = browser.run("return performance.getEntriesByType('resource').map(entry => entry.name)")
     return sum(target in name for name in found)
 
 
-def violations(browser: Browser) -> Any:
+def axe_violations(browser: Browser) -> Any:
     """Return the accessibility violations that axe-core finds on the page."""
     if not AXE.exists():
-        not_shown("that axe-core finds nothing on the dashboard (npm was not there when .venv was made)")
+        skip_unsupported("that axe-core finds nothing on the dashboard (npm was not there when .venv was made)")
     return browser.run(
         AXE.read_text(encoding="utf-8") + "; return axe.run().then(found => found.violations.map(each => "
         "[each.id, each.nodes.map(node => node.html).slice(0, 3)]))"

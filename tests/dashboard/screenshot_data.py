@@ -29,45 +29,45 @@ FILES = {
     "/team.txt": 5_400,
     "/team photo.jpg": 3_450_000,
 }
-WORK_S = 130
+WORKLOAD_S = 130
 
 
 @contextmanager
-def at_work(client: Client) -> Iterator[None]:
+def sample_workload(client: Client) -> Iterator[None]:
     """Replace all files with sample files, run simulated users for a while, and keep them running during the block."""
     for entry in list(client.list("/")):
         client.remove(entry.path, recursive=True)
     for path, size in FILES.items():
         client.write(path, random.randbytes(size), parents=True)
-    over = Event()
+    stop = Event()
     with ThreadPoolExecutor(3) as pool:
-        people = [pool.submit(_work, client, number, over) for number in range(3)]
+        users = [pool.submit(_simulate_user, client, number, stop) for number in range(3)]
         try:
-            time.sleep(WORK_S)
+            time.sleep(WORKLOAD_S)
             client.rename("/reports/2026/q3.csv", "/reports/2026/q3 final.csv")
             client.remove("/contract draft.docx")
             client.write("/meeting notes.md", b"What we decided\n" * 90)
             yield
         finally:
-            over.set()
-    for each in people:
+            stop.set()
+    for each in users:
         each.result()
 
 
-def _work(client: Client, number: int, over: Event) -> None:
+def _simulate_user(client: Client, number: int, stop: Event) -> None:
     """Read and write files at a varying rate."""
     choice = random.Random(number)
-    while not over.is_set():
-        busy = choice.uniform(0.005, 0.08)
+    while not stop.is_set():
+        pause_s = choice.uniform(0.005, 0.08)
         for _ in range(choice.randrange(20, 80)):
             if choice.random() < 0.25:
                 client.write(f"/datasets/day {number + 1}.csv", choice.randbytes(choice.randrange(500, 20_000)))
             else:
                 client.read(choice.choice(("/README.md", "/team.txt", "/backups/notes.txt")))
-            time.sleep(busy)
+            time.sleep(pause_s)
 
 
-def landscape(number: int, width: int = 960, height: int = 640) -> bytes:
+def landscape_jpeg(number: int, width: int = 960, height: int = 640) -> bytes:
     """Return a JPEG of hills under a sun. ``number`` seeds the shapes and colors."""
     choice = random.Random(number)
     hue = choice.random()

@@ -53,12 +53,12 @@ TIMES = [
 ]
 
 
-def call(browser: Browser, module: str, function: str, *arguments: object) -> object:
+def call_js(browser: Browser, module: str, function: str, *arguments: object) -> object:
     return browser.run(f"return import('./ui/{module}.js').then(found => found.{function}(...{json.dumps(arguments)}))")
 
 
 @contextmanager
-def failing(browser: Browser, pattern: str) -> Iterator[None]:
+def blocked_requests(browser: Browser, pattern: str) -> Iterator[None]:
     """Make the page's requests that match ``pattern`` fail, as if a proxy rejected them."""
     browser.run(
         "const real = window.realFetch = window.fetch;"
@@ -71,24 +71,26 @@ def failing(browser: Browser, pattern: str) -> Iterator[None]:
         browser.run("window.fetch = window.realFetch")
 
 
-def test_separators_are_recognized(browser: Browser, cluster: LocalCluster) -> None:
+def test_csv_separators_are_detected(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster)
-    assert {text: call(browser, "separated", "parseTable", text, "a.csv") for text in TABLES} == TABLES
+    assert {text: call_js(browser, "separated", "parseTable", text, "a.csv") for text in TABLES} == TABLES
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
-def test_a_table_from_excel(browser: Browser, cluster: LocalCluster, client: Client, encoding: str) -> None:
+def test_csv_from_excel_is_displayed_in_each_encoding(
+    browser: Browser, cluster: LocalCluster, client: Client, encoding: str
+) -> None:
     data = "sep=;\r\nGröße;€\r\n0,5;2,25\r\n".encode(encoding)
     client.write(f"/tables/{encoding}.csv", data, parents=True, content_type="text/csv; charset=undefined")
     log_in(browser, cluster, f"/tables/{encoding}.csv")
-    browser.one("#viewer .sheet td")
+    browser.find("#viewer .sheet td")
     assert browser.texts("#viewer .sheet :is(th, td)") == ["Größe", "€", "0,5", "2,25"]
 
 
-def test_times_are_read_as_the_command_reads_them(browser: Browser, cluster: LocalCluster) -> None:
+def test_preserved_times_are_parsed_as_by_the_command_line(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster)
     for metadata in TIMES:
-        found = call(browser, "attributes", "preservedTime", metadata)
+        found = call_js(browser, "attributes", "preservedTime", metadata)
         assert (42 if found is None else found) == modification_ms(metadata, 42), metadata
 
 
@@ -96,18 +98,18 @@ def test_the_list_shows_and_sorts_by_preserved_times(browser: Browser, cluster: 
     for name, text in (("nonsense", "999999999999"), ("2020", "1600000000"), ("2001", "1000000000")):
         client.write(f"/times/{name}", b"", metadata={"mtime": text}, parents=True)
     log_in(browser, cluster, "/times")
-    browser.one(f'{row("2001")} time[datetime^="2001-09-09"]')
+    browser.find(f'{row("2001")} time[datetime^="2001-09-09"]')
     wait_for_events(browser)
     browser.click("[data-column=changed] button")
 
-    def is_sorted(*names: str) -> None:
+    def wait_for_order(*names: str) -> None:
         browser.wait(f"the order {names}", lambda: browser.texts(f"{ROW} .name") == list(names))
 
-    is_sorted("nonsense", "2020", "2001")
+    wait_for_order("nonsense", "2020", "2001")
     client.write("/times/2011", b"", metadata={"mc-attrs": "mtime:1300000000#0"})
-    is_sorted("nonsense", "2020", "2011", "2001")
+    wait_for_order("nonsense", "2020", "2011", "2001")
     client.write("/times/2001", b"new")
-    is_sorted("2001", "nonsense", "2020", "2011")
+    wait_for_order("2001", "nonsense", "2020", "2011")
 
 
 def test_an_edit_keeps_the_owner_but_not_the_time(browser: Browser, cluster: LocalCluster, client: Client) -> None:
@@ -115,57 +117,59 @@ def test_an_edit_keeps_the_owner_but_not_the_time(browser: Browser, cluster: Loc
     client.write("/edited/a.txt", b"old", metadata=metadata, parents=True)
     log_in(browser, cluster, "/edited/a.txt")
     browser.click("#viewer button", "Edit")
-    browser.one("#viewer textarea").send_keys("new", Keys.CONTROL, "s")
+    browser.find("#viewer textarea").send_keys("new", Keys.CONTROL, "s")
     wait_until("the edit", lambda: b"new" in client.read("/edited/a.txt"))
     expected = {"mode": "0100700", "uid": "7", "note": "ä", "mc-attrs": "mode:1"}
     assert client.stat("/edited/a.txt").metadata == expected == for_new_contents(metadata)
 
 
-def test_no_count_of_files_under_an_error(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    def shows_only_the_error() -> None:
-        browser.one("#files-problem:not([hidden])")
+def test_file_count_is_hidden_while_an_error_is_shown(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    def assert_only_the_error_is_shown() -> None:
+        browser.find("#files-problem:not([hidden])")
         assert browser.texts("#files-note") in ([], [""])
-        assert not browser.all("#invite *")
+        assert not browser.find_all("#invite *")
 
     client.write("/counted/a", b"", parents=True)
     log_in(browser, cluster, "/counted")
-    browser.one("#files-note", "1 item")
+    browser.find("#files-note", "1 item")
     wait_for_events(browser)
     browser.run("location.hash = '#/missing'")
-    shows_only_the_error()
+    assert_only_the_error_is_shown()
     browser.click("[data-column=size] button")  # redraws the list
-    shows_only_the_error()
+    assert_only_the_error_is_shown()
     client.mkdir("/missing")
-    browser.one("#files-note", "This folder is empty")
-    browser.gone("#files-problem:not([hidden])")
+    browser.find("#files-note", "This folder is empty")
+    browser.wait_gone("#files-problem:not([hidden])")
     client.rmdir("/missing")
-    shows_only_the_error()
+    assert_only_the_error_is_shown()
 
 
 @pytest.mark.parametrize(
     ("view", "target"),
     [("shared", "shares"), ("snapshots", "snapshots"), ("quotas", "quotas"), ("tokens", "tokens")],
 )
-def test_no_empty_table_under_an_error(browser: Browser, cluster: LocalCluster, view: str, target: str) -> None:
+def test_empty_table_is_hidden_while_an_error_is_shown(
+    browser: Browser, cluster: LocalCluster, view: str, target: str
+) -> None:
     shown = ".view:not([hidden]) :is(.inviting, .wide):not([hidden])"
     log_in(browser, cluster, view)
-    browser.one(".view:not([hidden]) .inviting:not([hidden])")
-    with failing(browser, f"v1/{target}"):
+    browser.find(".view:not([hidden]) .inviting:not([hidden])")
+    with blocked_requests(browser, f"v1/{target}"):
         browser.click("#views a", "Files")
         browser.click(f'#views a[href="#{view}"]')
-        browser.one(".notice.bad", "blocked")
-        assert not browser.all(shown)
+        browser.find(".notice.bad", "blocked")
+        assert not browser.find_all(shown)
 
 
-def test_no_figures_of_the_cluster_under_an_error(browser: Browser, cluster: LocalCluster) -> None:
+def test_cluster_statistics_are_hidden_while_an_error_is_shown(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster, "cluster")
-    browser.one("#missing", "under-replicated")
-    with failing(browser, "v1/cluster"):
-        browser.one("#state", "blocked")
-        browser.one("#missing", "status is unavailable")
-        assert not browser.all("#members li")
-    browser.one("#members li")
-    assert not browser.complaints()
+    browser.find("#missing", "under-replicated")
+    with blocked_requests(browser, "v1/cluster"):
+        browser.find("#state", "blocked")
+        browser.find("#missing", "status is unavailable")
+        assert not browser.find_all("#members li")
+    browser.find("#members li")
+    assert not browser.console_errors()
 
 
 @pytest.mark.parametrize("with_shares", [True, False])
@@ -178,9 +182,9 @@ def test_revoking_a_token_offers_to_revoke_its_shares(
         sharer.share(path)
     log_in(browser, cluster, "tokens")
     browser.click(f'[aria-label="Revoke {name}"]')
-    offer = browser.one("dialog[open] label", "Also revoke the 1 share")
+    offer = browser.find("dialog[open] label", "Also revoke the 1 share")
     if not with_shares:
         offer.click()
     browser.click("dialog button", "Revoke")
-    browser.gone(".table tr", name)
+    browser.wait_gone(".table tr", name)
     assert (path in [share.path for share in client.shares()]) is not with_shares

@@ -9,7 +9,7 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import act, browser, client, cluster, log_in, violations, wait_for_events
+from tests.dashboard.helpers import axe_violations, browser, client, cluster, log_in, run_action, wait_for_events
 from tests.support.clusters import wait_until
 
 __all__ = ["browser", "client", "cluster"]  # fixtures
@@ -17,11 +17,11 @@ __all__ = ["browser", "client", "cluster"]  # fixtures
 DELETED = ".deleted li"
 
 
-def names(browser: Browser) -> list[str]:
+def deleted_names(browser: Browser) -> list[str]:
     return browser.texts(f"{DELETED} div > :first-child")
 
 
-def test_all_that_was_deleted_is_there_and_comes_back(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+def test_trash_lists_deleted_entries_and_restores_them(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     for path in ("/desk/plan <b>.txt", "/desk/letters/a.txt", "/desk/letters/old/b.txt", "/elsewhere.txt"):
         client.write(path, path.encode(), parents=True)
     client.remove("/desk/letters/old/b.txt")
@@ -31,54 +31,56 @@ def test_all_that_was_deleted_is_there_and_comes_back(browser: Browser, cluster:
     log_in(browser, cluster, "/desk")
     browser.click("#about")
     browser.click("#panel a", "Deleted items")
-    browser.one(DELETED, "from /desk/letters/old")
-    assert names(browser) == ["letters", "plan <b>.txt", "b.txt"]
+    browser.find(DELETED, "from /desk/letters/old")
+    assert deleted_names(browser) == ["letters", "plan <b>.txt", "b.txt"]
     for dark, phone in ((True, True), (False, False)):
-        browser.look(dark=dark, phone=phone)
-        assert violations(browser) == []
+        browser.emulate(dark=dark, phone=phone)
+        assert axe_violations(browser) == []
     browser.click('[aria-label="Download plan <b>.txt"]')
-    assert browser.downloaded() == b"/desk/plan <b>.txt"
+    assert browser.take_download() == b"/desk/plan <b>.txt"
 
     browser.click('[aria-label="Select all"]')
     browser.click("main .main", "Restore 3 items")
-    browser.one(".notice", "Restored 3 items")
-    browser.one(".invite h3", "Trash is empty")
+    browser.find(".notice", "Restored 3 items")
+    browser.find(".invite h3", "Trash is empty")
     assert client.read("/desk/letters/a.txt") == b"/desk/letters/a.txt"
     assert client.read("/desk/letters/old/b.txt") == b"/desk/letters/old/b.txt"
     browser.click(".notice button", "Undo")
-    browser.one(DELETED, "plan <b>.txt")
+    browser.find(DELETED, "plan <b>.txt")
     assert not client.exists("/desk/letters")
     browser.click('[aria-label="Restore plan <b>.txt"]')
-    browser.gone(DELETED, "plan <b>.txt")
+    browser.wait_gone(DELETED, "plan <b>.txt")
     assert client.read("/desk/plan <b>.txt") == b"/desk/plan <b>.txt"
 
     wait_for_events(browser)
     client.write("/desk/deep/by others.txt", b"x", parents=True)
     client.remove("/desk/deep/by others.txt")
-    browser.one(DELETED, "by others.txt")
+    browser.find(DELETED, "by others.txt")
     browser.click(".place a", "Files")
-    browser.one(DELETED, "elsewhere.txt")
+    browser.find(DELETED, "elsewhere.txt")
 
 
-def test_undo_goes_back_step_by_step(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+def test_undo_reverts_one_step_at_a_time(browser: Browser, cluster: LocalCluster, client: Client) -> None:
     """The second Ctrl+Z undoes the preceding step, not the first undo."""
     for name in ("a", "b"):
         client.write(f"/steps/{name}", b"x", parents=True)
     log_in(browser, cluster, "/steps")
     for name in ("a", "b"):
-        act(browser, name, "Rename")
+        run_action(browser, name, "Rename")
         browser.press(f"{name}{name}", Keys.ENTER)
-        browser.gone("dialog[open]")
-    act(browser, "bb", "Delete")
-    browser.one(".notice", "Deleted bb")
+        browser.wait_gone("dialog[open]")
+    run_action(browser, "bb", "Delete")
+    browser.find(".notice", "Deleted bb")
     browser.press(Keys.CONTROL + "z")
     wait_until("the file", lambda: client.exists("/steps/bb"))
-    browser.one(".notice", "Restored")
+    browser.find(".notice", "Restored")
     browser.press(Keys.CONTROL + "z")
     wait_until("the old names", lambda: [entry.name for entry in client.list("/steps")] == ["a", "b"])
 
 
-def test_a_directory_as_it_was(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
+    browser: Browser, cluster: LocalCluster, client: Client
+) -> None:
     client.write("/was/plan.txt", b"first", parents=True)
     client.write("/was/letters/a.txt", b"a letter", parents=True)
     time.sleep(1.1)  # the page's time field has a resolution of one second
@@ -89,23 +91,23 @@ def test_a_directory_as_it_was(browser: Browser, cluster: LocalCluster, client: 
     log_in(browser, cluster, "/was")
     browser.click("#about")
     browser.click("#panel a", "Folder history")
-    browser.one(".invite button", "Yesterday")
-    assert violations(browser) == []
+    browser.find(".invite button", "Yesterday")
+    assert axe_violations(browser) == []
     browser.run(f"document.querySelector('[type=datetime-local]').value = '{then}'")
     browser.click("main button", "Show")
     browser.click(".versions a", "letters")
     browser.click('[aria-label="Download a.txt"]')
-    assert browser.downloaded() == b"a letter"
+    assert browser.take_download() == b"a letter"
     browser.chrome.back()
     browser.click('[aria-label="Download plan.txt"]')
-    assert browser.downloaded() == b"first"
-    assert violations(browser) == []
+    assert browser.take_download() == b"first"
+    assert axe_violations(browser) == []
     browser.click('[aria-label="Restore plan.txt"]')
-    browser.one(".notice", "Replaced /was/plan.txt")
+    browser.find(".notice", "Replaced /was/plan.txt")
     assert client.read("/was/plan.txt") == b"first"
     browser.click(".notice button", "Undo")
     wait_until("the newer one", lambda: client.read("/was/plan.txt") == b"second")
 
 
-def test_nothing_complained(browser: Browser) -> None:
-    assert browser.complaints() == []
+def test_browser_console_has_no_errors(browser: Browser) -> None:
+    assert browser.console_errors() == []

@@ -10,15 +10,15 @@ import zlib
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import browser, client, cluster, log_in, show_details, violations
+from tests.dashboard.helpers import axe_violations, browser, client, cluster, log_in, show_details
 from tests.support.clusters import wait_until
 
 __all__ = ["browser", "client", "cluster"]  # fixtures
 
-OWNED = "parent.document.title = document.title = 'owned'"
+XSS_SCRIPT = "parent.document.title = document.title = 'owned'"
 
 
-def picture() -> bytes:
+def small_png() -> bytes:
     """Return a PNG of 3 by 2 pixels."""
 
     def chunk(kind: bytes, data: bytes) -> bytes:
@@ -29,7 +29,7 @@ def picture() -> bytes:
     return b"\x89PNG\r\n\x1a\n" + chunk(b"IHDR", head) + chunk(b"IDAT", zlib.compress(pixels)) + chunk(b"IEND", b"")
 
 
-def sound(seconds: int) -> bytes:
+def silent_wav(seconds: int) -> bytes:
     file = io.BytesIO()
     with wave.open(file, "wb") as out:
         out.setparams((1, 2, 8000, 0, "NONE", "not compressed"))
@@ -37,53 +37,53 @@ def sound(seconds: int) -> bytes:
     return file.getvalue()
 
 
-def details(browser: Browser, name: str, shown: str) -> None:
+def open_preview(browser: Browser, name: str, shown: str) -> None:
     """Open the details of a file, and wait for the preview element ``shown``."""
     show_details(browser, name)
-    browser.one(f"#panel .preview {shown}")
+    browser.find(f"#panel .preview {shown}")
 
 
-def test_what_is_in_a_file_is_shown_and_runs_nothing(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    evil = f'<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9" onload="{OWNED}"></svg>'
-    client.write("/shown/picture.png", picture(), parents=True)
+def test_previews_show_the_content_and_run_no_scripts(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    evil = f'<svg xmlns="http://www.w3.org/2000/svg" width="9" height="9" onload="{XSS_SCRIPT}"></svg>'
+    client.write("/shown/picture.png", small_png(), parents=True)
     client.write("/shown/drawing.svg", evil.encode(), content_type="image/svg+xml")
-    client.write("/shown/sound.wav", sound(seconds=600))
-    client.write("/shown/page.html", f"<script>{OWNED}</script>".encode())
-    client.write("/shown/paper.pdf", f"<script>{OWNED}</script>".encode(), content_type="application/pdf")
+    client.write("/shown/sound.wav", silent_wav(seconds=600))
+    client.write("/shown/page.html", f"<script>{XSS_SCRIPT}</script>".encode())
+    client.write("/shown/paper.pdf", f"<script>{XSS_SCRIPT}</script>".encode(), content_type="application/pdf")
     client.write("/shown/old.txt", "Grüße\r\n".encode("cp1252"))
     client.write("/shown/nothing.bin", bytes(100))
     log_in(browser, cluster, "/shown")
 
-    details(browser, "picture.png", "img")
+    open_preview(browser, "picture.png", "img")
     wait_until("the picture", lambda: browser.run("return document.querySelector('.preview img').naturalWidth") == 3)
-    details(browser, "drawing.svg", "img")
+    open_preview(browser, "drawing.svg", "img")
     wait_until("the drawing", lambda: browser.run("return document.querySelector('.preview img').naturalWidth") == 9)
-    details(browser, "page.html", "pre")
-    assert browser.one(".preview pre").text == f"<script>{OWNED}</script>"
-    details(browser, "old.txt", "pre")
-    assert browser.one(".preview pre").text == "Grüße"
-    assert violations(browser) == []
-    details(browser, "paper.pdf", "iframe")
-    details(browser, "sound.wav", "audio")
+    open_preview(browser, "page.html", "pre")
+    assert browser.find(".preview pre").text == f"<script>{XSS_SCRIPT}</script>"
+    open_preview(browser, "old.txt", "pre")
+    assert browser.find(".preview pre").text == "Grüße"
+    assert axe_violations(browser) == []
+    open_preview(browser, "paper.pdf", "iframe")
+    open_preview(browser, "sound.wav", "audio")
     browser.run("const sound = document.querySelector('.preview audio'); sound.muted = true; sound.currentTime = 500")
     at = "const sound = document.querySelector('.preview audio'); return !sound.seeking && sound.currentTime"
     wait_until("a later part of the sound", lambda: browser.run(at) == 500)
 
     show_details(browser, "nothing.bin")
-    browser.gone("#panel .preview")
+    browser.wait_gone("#panel .preview")
     assert browser.chrome.title == "raftfs"
 
 
-def test_a_stored_page_runs_nothing_at_its_own_address(browser: Browser, cluster: LocalCluster, client: Client) -> None:
-    client.write("/evil.html", f"<p>shown</p><script>{OWNED}</script>".encode(), content_type="text/html")
+def test_stored_html_runs_no_scripts_at_its_own_url(browser: Browser, cluster: LocalCluster, client: Client) -> None:
+    client.write("/evil.html", f"<p>shown</p><script>{XSS_SCRIPT}</script>".encode(), content_type="text/html")
     log_in(browser, cluster)
     token = browser.run("return sessionStorage['raftfs-token']")
     browser.chrome.add_cookie({"name": "raftfs_download", "value": token, "path": "/v1/files/evil.html"})
     browser.open(f"{cluster.url}/v1/files/evil.html")
-    browser.one("p", "shown")
+    browser.find("p", "shown")
     assert browser.chrome.title != "owned"
-    assert any("sandboxed" in complaint for complaint in browser.complaints())
+    assert any("sandboxed" in complaint for complaint in browser.console_errors())
 
 
-def test_nothing_complained(browser: Browser) -> None:
-    assert browser.complaints() == []
+def test_browser_console_has_no_errors(browser: Browser) -> None:
+    assert browser.console_errors() == []

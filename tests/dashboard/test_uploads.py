@@ -12,9 +12,18 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import browser, choose, choose_folder, client, cluster, log_in, requests, violations
+from tests.dashboard.helpers import (
+    axe_violations,
+    browser,
+    choose_files,
+    choose_folder,
+    client,
+    cluster,
+    count_requests,
+    log_in,
+)
 from tests.support.clusters import wait_until
-from tests.support.http_requests import ask
+from tests.support.http_requests import send
 
 __all__ = ["browser", "client", "cluster"]  # fixtures
 
@@ -32,10 +41,10 @@ def folder(tmp_path: Path) -> Path:
     return folder
 
 
-def send_at(browser: Browser, bytes_per_s: int) -> None:
+def throttle_uploads(browser: Browser, bytes_per_s: int) -> None:
     """Limit the browser's upload rate; -1 removes the limit."""
-    browser.tell("Network.enable")
-    browser.tell(
+    browser.send_cdp("Network.enable")
+    browser.send_cdp(
         "Network.emulateNetworkConditions",
         offline=False,
         latency=0,
@@ -46,71 +55,75 @@ def send_at(browser: Browser, bytes_per_s: int) -> None:
 
 @pytest.fixture
 def slow(browser: Browser) -> Iterator[None]:
-    send_at(browser, 2 * MIB)
+    throttle_uploads(browser, 2 * MIB)
     yield
-    send_at(browser, -1)
+    throttle_uploads(browser, -1)
 
 
-def contents(client: Client, folder: Path) -> dict[str, bytes]:
+def download_tree(client: Client, folder: Path) -> dict[str, bytes]:
     client.get_tree(f"/{folder.name}", folder.with_name("back"))
-    return read(folder.with_name("back"))
+    return read_tree(folder.with_name("back"))
 
 
-def read(folder: Path) -> dict[str, bytes]:
+def read_tree(folder: Path) -> dict[str, bytes]:
     return {str(path.relative_to(folder)): path.read_bytes() for path in folder.rglob("*") if path.is_file()}
 
 
-def asks_before_leaving(browser: Browser) -> bool:
+def warns_before_leaving(browser: Browser) -> bool:
     return bool(browser.run("return !dispatchEvent(new Event('beforeunload', {cancelable: true}))"))
 
 
-def test_many_files_go_together_and_replace_nothing_unasked(
+def test_small_files_are_batched_and_replace_nothing_without_confirmation(
     browser: Browser, cluster: LocalCluster, client: Client, folder: Path
 ) -> None:
     log_in(browser, cluster)
     browser.drop("#files", folder)
-    browser.one("#uploads h2", "251 files uploaded")
-    assert contents(client, folder) == read(folder)
+    browser.find("#uploads h2", "251 files uploaded")
+    assert download_tree(client, folder) == read_tree(folder)
     assert client.stat("/papers/000 é&<b>.txt").content_type == "text/plain; charset=utf-8"
-    assert requests(browser, "v1/transactions") < 10, "each went alone"
-    assert requests(browser, "v1/uploads") < 10
-    browser.gone("#uploads h2", "uploaded")
+    assert count_requests(browser, "v1/transactions") < 10, "each went alone"
+    assert count_requests(browser, "v1/uploads") < 10
+    browser.wait_gone("#uploads h2", "uploaded")
 
     (folder / "000 é&<b>.txt").write_text("changed")
     (folder / "added.txt").write_text("is not there yet")
     browser.drop("#files", folder)
-    browser.one("#uploads h2", "251 files already exist")
+    browser.find("#uploads h2", "251 files already exist")
     assert client.read("/papers/added.txt") == b"is not there yet"
     assert client.read("/papers/000 é&<b>.txt") == b""
-    browser.one("#uploads p", "more")
+    browser.find("#uploads p", "more")
     for dark, phone in ((True, True), (False, False)):
-        browser.look(dark=dark, phone=phone)
-        assert violations(browser) == []
-    assert asks_before_leaving(browser)
+        browser.emulate(dark=dark, phone=phone)
+        assert axe_violations(browser) == []
+    assert warns_before_leaving(browser)
     browser.click("#uploads button", "Replace all")
-    browser.one("#uploads h2", "252 files uploaded")
-    assert contents(client, folder) == read(folder)
-    assert not asks_before_leaving(browser)
+    browser.find("#uploads h2", "252 files uploaded")
+    assert download_tree(client, folder) == read_tree(folder)
+    assert not warns_before_leaving(browser)
 
 
-def test_a_folder_is_chosen(browser: Browser, cluster: LocalCluster, client: Client, folder: Path) -> None:
+def test_directory_is_uploaded_from_the_file_picker(
+    browser: Browser, cluster: LocalCluster, client: Client, folder: Path
+) -> None:
     client.write("/chosen/papers/long.bin", b"is there already", parents=True)
     log_in(browser, cluster, "/chosen")
     browser.click("#pick")
     assert browser.texts("#pick-menu button") == ["Files…", "Folder…"]
-    assert violations(browser) == []
-    assert browser.focused() == "Files…"
+    assert axe_violations(browser) == []
+    assert browser.focused_label() == "Files…"
     browser.press(Keys.ARROW_DOWN)
-    assert browser.focused() == "Folder…"
+    assert browser.focused_label() == "Folder…"
     browser.press(Keys.ESCAPE)
     choose_folder(browser, folder)
     browser.click("#uploads button", "Replace")
-    browser.one("#uploads h2", "251 files uploaded")
+    browser.find("#uploads h2", "251 files uploaded")
     client.get_tree("/chosen/papers", folder.with_name("back"))
-    assert read(folder.with_name("back")) == read(folder)
+    assert read_tree(folder.with_name("back")) == read_tree(folder)
 
 
-def test_empty_folders_are_dropped(browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path) -> None:
+def test_dropped_empty_directories_are_created(
+    browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
+) -> None:
     """They go into the directory that was open at the drop, even if the user navigates away in the meantime."""
     (tmp_path / "plan" / "2026 <b>" / "later").mkdir(parents=True)
     (tmp_path / "plan" / "now.txt").write_text("x")
@@ -123,68 +136,68 @@ def test_empty_folders_are_dropped(browser: Browser, cluster: LocalCluster, clie
     assert not client.exists("/plan")
 
 
-def test_one_that_cannot_go_holds_up_no_other(
+def test_failed_upload_does_not_block_the_others(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path
 ) -> None:
     client.mkdir("/mixed/1.txt", parents=True)
     for number in range(5):
         (tmp_path / f"{number}.txt").write_text("x")
     log_in(browser, cluster, "/mixed")
-    choose(browser, *tmp_path.glob("*.txt"))
-    browser.one("#uploads li.bad", "is a directory")
-    browser.one("#uploads h2", "1 file failed to upload")
+    choose_files(browser, *tmp_path.glob("*.txt"))
+    browser.find("#uploads li.bad", "is a directory")
+    browser.find("#uploads h2", "1 file failed to upload")
     assert [entry.type for entry in client.list("/mixed")] == ["file", "directory", "file", "file", "file"]
     browser.click("#uploads li button", "Cancel")
-    browser.gone("#uploads li")
+    browser.wait_gone("#uploads li")
 
 
-def test_an_upload_that_was_interrupted_is_offered_again(
+def test_interrupted_upload_can_be_resumed_after_a_reload(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path, slow: None
 ) -> None:
-    film, other = tmp_path / "film.mkv", tmp_path / "other.mkv"
-    film.write_bytes(random.randbytes(24 * MIB))
+    video, other = tmp_path / "film.mkv", tmp_path / "other.mkv"
+    video.write_bytes(random.randbytes(24 * MIB))
     other.write_bytes(b"another one")
     log_in(browser, cluster)
-    choose(browser, film)
-    browser.wait("a part", lambda: float(browser.one("#uploads progress").get_attribute("value") or 0) > 0.2)
-    assert asks_before_leaving(browser)
+    choose_files(browser, video)
+    browser.wait("a part", lambda: float(browser.find("#uploads progress").get_attribute("value") or 0) > 0.2)
+    assert warns_before_leaving(browser)
     log_in(browser, cluster)
-    browser.one("#uploads li", "interrupted at")
-    assert violations(browser) == []
-    assert not asks_before_leaving(browser)
-    chooser = browser.all('#uploads [aria-label="Choose /film.mkv again"]')[0]
+    browser.find("#uploads li", "interrupted at")
+    assert axe_violations(browser) == []
+    assert not warns_before_leaving(browser)
+    chooser = browser.find_all('#uploads [aria-label="Choose /film.mkv again"]')[0]
     chooser.send_keys(str(other))
-    browser.one("#uploads li", "other.mkv is a different file")
-    chooser.send_keys(str(film))
-    done = browser.wait("it to go on", lambda: float(browser.one("#uploads li progress").get_attribute("value") or 0))
+    browser.find("#uploads li", "other.mkv is a different file")
+    chooser.send_keys(str(video))
+    done = browser.wait("it to go on", lambda: float(browser.find("#uploads li progress").get_attribute("value") or 0))
     assert done > 0.1
-    send_at(browser, -1)
+    throttle_uploads(browser, -1)
     wait_until("the film", lambda: client.exists("/film.mkv"))
-    assert client.read("/film.mkv") == film.read_bytes()
-    browser.gone("#uploads li")
+    assert client.read("/film.mkv") == video.read_bytes()
+    browser.wait_gone("#uploads li")
 
 
-def test_all_are_cancelled_at_once(
+def test_cancel_all_aborts_and_deletes_every_upload(
     browser: Browser, cluster: LocalCluster, client: Client, tmp_path: Path, slow: None
 ) -> None:
     for number in range(5):
         (tmp_path / f"cancelled-{number}").write_bytes(random.randbytes(8 * MIB))
     log_in(browser, cluster)
-    choose(browser, *tmp_path.glob("cancelled-*"))
-    browser.wait("three at once", lambda: len(browser.all("#uploads li progress")) == 3)
+    choose_files(browser, *tmp_path.glob("cancelled-*"))
+    browser.wait("three at once", lambda: len(browser.find_all("#uploads li progress")) == 3)
     browser.click("#uploads button", "Cancel all")
-    browser.gone("#uploads li")
+    browser.wait_gone("#uploads li")
     log_in(browser, cluster)
-    assert not browser.all("#uploads li")
+    assert not browser.find_all("#uploads li")
     assert cluster.token is not None
     identity = {"Authorization": f"Bearer {cluster.token.read_text().strip()}"}
 
-    def kept() -> list[object]:
-        return list(ask(cluster.url, "GET", "/v1/uploads", headers=identity).json["uploads"])
+    def stored_uploads() -> list[object]:
+        return list(send(cluster.url, "GET", "/v1/uploads", headers=identity).json["uploads"])
 
-    wait_until("the store to forget them", lambda: not kept())
+    wait_until("the store to forget them", lambda: not stored_uploads())
     assert not [entry for entry in client.list("/") if entry.name.startswith("cancelled")]
 
 
-def test_nothing_complained(browser: Browser) -> None:
-    assert browser.complaints() == []
+def test_browser_console_has_no_errors(browser: Browser) -> None:
+    assert browser.console_errors() == []

@@ -20,11 +20,11 @@ from typing import Final
 
 from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.deploy.harness import wheels
-from tests.deploy.harness.base_system import tree
-from tests.deploy.harness.fleet import Fleet, check_machine, remove_leftovers
+from tests.deploy.harness.base_system import ensure_rootfs
+from tests.deploy.harness.fleet import Fleet, check_host, remove_leftovers
 from tests.deploy.machines import ALL, FRONTENDS, NODES
-from tests.deploy.scenario.phases import STEPS, chosen
-from tests.deploy.scenario.runner import Report, Trial, say
+from tests.deploy.scenario.phases import STEPS, select_steps
+from tests.deploy.scenario.runner import DeployReport, Scenario, log_progress
 
 _FAILED: Final = 1
 _CANNOT_RUN: Final = 2
@@ -32,50 +32,50 @@ _INTERRUPTED: Final = 130
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    given = _parser().parse_args(arguments)
-    if given.cleanup:
-        say(f"cleaned up: {', '.join(remove_leftovers()) or 'nothing was left over'}")
+    args = _parser().parse_args(arguments)
+    if args.cleanup:
+        log_progress(f"cleaned up: {', '.join(remove_leftovers()) or 'nothing was left over'}")
         return 0
-    signal.signal(signal.SIGTERM, _stop)
-    folder = (given.dir or Path(tempfile.mkdtemp(prefix="raftfs-deploy-"))).resolve()
+    signal.signal(signal.SIGTERM, _raise_interrupt)
+    folder = (args.dir or Path(tempfile.mkdtemp(prefix="raftfs-deploy-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
     try:
-        report = _run(given, folder)
+        report = _run_scenario(args, folder)
     except CannotRun as error:
-        say(f"DID NOT RUN: {error}")
-        say(f"not run: {', '.join(step.title for step in STEPS)}")
+        log_progress(f"DID NOT RUN: {error}")
+        log_progress(f"not run: {', '.join(step.title for step in STEPS)}")
         return _CANNOT_RUN
     except KeyboardInterrupt:
-        say("interrupted, and cleaned up; there is no verdict")
+        log_progress("interrupted, and cleaned up; there is no verdict")
         return _INTERRUPTED
-    if report.passed and not given.dir:
+    if report.passed and not args.dir:
         shutil.rmtree(folder)
-    print(json.dumps(report.as_json(), indent=2) if given.json else report.text())
+    print(json.dumps(report.as_json(), indent=2) if args.json else report.text())
     return 0 if report.passed else _FAILED
 
 
-def _run(given: argparse.Namespace, folder: Path) -> Report:
-    check_machine()
+def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
+    check_host()
     wheels.check_python()
     remove_leftovers()
-    seed = secrets.randbelow(2**31) if given.seed is None else given.seed
-    say(f"seed {seed}; making wheels, and machines")
-    with ThreadPoolExecutor(1) as beside:
-        making = beside.submit(wheels.make, folder / "wheels")
-        tree()  # if the base system is not cached yet, this mostly waits for a mirror
-    made = making.result()
+    seed = secrets.randbelow(2**31) if args.seed is None else args.seed
+    log_progress(f"seed {seed}; making wheels, and machines")
+    with ThreadPoolExecutor(1) as pool:
+        building = pool.submit(wheels.build, folder / "wheels")
+        ensure_rootfs()  # if the base system is not cached yet, this mostly waits for a mirror
+    built = building.result()
     fleet = Fleet(ALL)
     try:
         with fleet.network.enter_hub():
             fleet.boot([*NODES, *FRONTENDS])
-            trial = Trial(fleet, made, folder, seed)
+            trial = Scenario(fleet, built, folder, seed)
             try:
-                report = asyncio.run(trial.run(chosen(given.only)))
+                report = asyncio.run(trial.run(select_steps(args.only)))
             finally:
-                trial.keep_journals()
+                trial.save_journals()
     finally:
         fleet.close()
-    if not report.passed or given.dir:
+    if not report.passed or args.dir:
         report.folder = str(folder)
     return report
 
@@ -89,13 +89,13 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     parser.add_argument("--cleanup", action="store_true", help="remove what runs that died have left behind, and end")
     parser.add_argument(
-        "--only", nargs="+", default=[], choices=[step.word for step in STEPS], metavar="PHASE",
-        help=f"only these, and what they need, to try them out; of {' '.join(step.word for step in STEPS)}",
+        "--only", nargs="+", default=[], choices=[step.name for step in STEPS], metavar="PHASE",
+        help=f"only these, and what they need, to try them out; of {' '.join(step.name for step in STEPS)}",
     )  # fmt: skip
     return parser
 
 
-def _stop(number: int, frame: object) -> None:
+def _raise_interrupt(number: int, frame: object) -> None:
     """Handle SIGTERM like Ctrl-C, so that all cleanup runs."""
     raise KeyboardInterrupt
 

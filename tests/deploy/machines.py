@@ -20,7 +20,7 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.errors import NotFound, RaftfsError
-from raftfs.fault_injection.nemesis.machine import is_alive
+from raftfs.fault_injection.nemesis.machine import is_run_alive
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.base_system import ADMINISTRATOR
 from tests.deploy.harness.fleet import TOOL, Fleet, remove_leftovers
@@ -38,15 +38,15 @@ Groups = Mapping[str, Mapping[str, Mapping[str, Any]]]
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    given = _parser().parse_args(arguments)
+    args = _parser().parse_args(arguments)
     try:
-        return int(given.do(given) or 0)
+        return int(args.do(args) or 0)
     except RaftfsError as error:
         print(f"machines: {error}", file=sys.stderr)
         return _CANNOT_RUN
 
 
-def inventory(groups: Groups, ssh_config: Path, variables: Mapping[str, Any]) -> str:
+def render_inventory(groups: Groups, ssh_config: Path, variables: Mapping[str, Any]) -> str:
     """Return an Ansible inventory in JSON, which is valid YAML. ``variables`` apply to all hosts."""
     common = {
         "ansible_user": ADMINISTRATOR,
@@ -60,7 +60,7 @@ def inventory(groups: Groups, ssh_config: Path, variables: Mapping[str, Any]) ->
     return json.dumps({"all": {"vars": common | dict(variables), "children": children}}, indent=2) + "\n"
 
 
-class _Run(msgspec.Struct):
+class _RunInfo(msgspec.Struct):
     """The details of an active run that later commands need. The prefix ``inside`` runs a command in the hub."""
 
     folder: str
@@ -74,14 +74,14 @@ class _Run(msgspec.Struct):
         return Path(self.folder).name
 
 
-class _Orders(socketserver.UnixStreamServer):
+class _ControlServer(socketserver.UnixStreamServer):
     """Accepts the requests of later commands: ``boot NAME`` and ``cut NAME``."""
 
     fleet: Fleet
 
 
-class _Order(socketserver.StreamRequestHandler):
-    server: _Orders
+class _ControlHandler(socketserver.StreamRequestHandler):
+    server: _ControlServer
 
     def handle(self) -> None:
         word, name = self.rfile.readline().decode().split()
@@ -89,43 +89,43 @@ class _Order(socketserver.StreamRequestHandler):
             if word == "boot":
                 self.server.fleet.boot([name])
             else:
-                self.server.fleet.machines[name].cut()
+                self.server.fleet.machines[name].cut_power()
             self.wfile.write(b"done\n")
         except (RaftfsError, AssertionError, KeyError) as error:
             self.wfile.write(f"failed: {error!r}\n".encode())
 
 
-def _up(given: argparse.Namespace) -> int:
-    if given.detach:
-        return _detach(given)
+def _up(args: argparse.Namespace) -> int:
+    if args.detach:
+        return _detach(args)
     remove_leftovers()
-    signal.signal(signal.SIGTERM, _stop)
+    signal.signal(signal.SIGTERM, _raise_interrupt)
     fleet = Fleet(ALL)
     with suppress(KeyboardInterrupt):
         try:
-            _keep(fleet, given.names)
+            _boot_and_serve(fleet, args.names)
         finally:
             fleet.close()
     return 0
 
 
-def _keep(fleet: Fleet, names: Sequence[str]) -> None:
+def _boot_and_serve(fleet: Fleet, names: Sequence[str]) -> None:
     """Boot machines, and serve control requests until interrupted."""
     fleet.boot(names)
-    with _Orders(str(fleet.folder / "orders"), _Order) as orders:
+    with _ControlServer(str(fleet.folder / "orders"), _ControlHandler) as orders:
         orders.fleet = fleet
         addresses = {name: machine.address for name, machine in fleet.machines.items()}
-        run = _Run(str(fleet.folder), os.getpid(), addresses, str(fleet.ssh_config), fleet.inside)
+        run = _RunInfo(str(fleet.folder), os.getpid(), addresses, str(fleet.ssh_config), fleet.hub_prefix)
         (fleet.folder / "run.json").write_bytes(msgspec.json.encode(run))
         print(f"machines: run {fleet.run} is up: {', '.join(names)}", flush=True)
         orders.serve_forever()
 
 
-def _detach(given: argparse.Namespace) -> int:
+def _detach(args: argparse.Namespace) -> int:
     TOOL.root.mkdir(parents=True, exist_ok=True)
     log = TOOL.root.parent / f"up-{os.getpid()}.log"
     with log.open("wb") as out:
-        command = [sys.executable, "-m", "tests.deploy.machines", "up", *given.names]
+        command = [sys.executable, "-m", "tests.deploy.machines", "up", *args.names]
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=out, stderr=out, start_new_session=True)
     end = time.monotonic() + _UP_S_MAX
     while time.monotonic() < end and process.poll() is None:
@@ -137,59 +137,59 @@ def _detach(given: argparse.Namespace) -> int:
     return 1
 
 
-def _down(given: argparse.Namespace) -> None:
-    for run in _runs(given.run):
+def _down(args: argparse.Namespace) -> None:
+    for run in _active_runs(args.run):
         os.kill(run.pid, signal.SIGTERM)
         while Path(run.folder).exists():
             time.sleep(0.1)
         print(f"machines: run {run.name} is gone")
 
 
-def _inventory(given: argparse.Namespace) -> None:
-    run = _one(given.run)
+def _print_inventory(args: argparse.Namespace) -> None:
+    run = _single_run(args.run)
     groups = {
         f"raftfs_{group}": {name: {"ansible_host": run.addresses[name]} for name in names}
-        for group, names in (("nodes", given.nodes), ("frontends", given.frontends), ("backups", given.backups))
+        for group, names in (("nodes", args.nodes), ("frontends", args.frontends), ("backups", args.backups))
     }
-    print(inventory(groups, Path(run.ssh_config), {}), end="")
+    print(render_inventory(groups, Path(run.ssh_config), {}), end="")
 
 
-def _ssh(given: argparse.Namespace) -> int:
-    run = _one(given.run)
-    return subprocess.call([*run.inside, "ssh", "-F", run.ssh_config, given.name, *given.command])
+def _ssh(args: argparse.Namespace) -> int:
+    run = _single_run(args.run)
+    return subprocess.call([*run.inside, "ssh", "-F", run.ssh_config, args.name, *args.command])
 
 
-def _do(given: argparse.Namespace) -> int:
-    return subprocess.call([*_one(given.run).inside, *given.command])
+def _run_in_hub(args: argparse.Namespace) -> int:
+    return subprocess.call([*_single_run(args.run).inside, *args.command])
 
 
-def _order(given: argparse.Namespace) -> int:
+def _send_control_request(args: argparse.Namespace) -> int:
     with socket.socket(socket.AF_UNIX) as client:
-        client.connect(str(Path(_one(given.run).folder) / "orders"))
-        client.sendall(f"{given.word} {given.name}\n".encode())
-        said = client.makefile().readline()
-    print(said, end="")
-    return 0 if said == "done\n" else 1
+        client.connect(str(Path(_single_run(args.run).folder) / "orders"))
+        client.sendall(f"{args.word} {args.name}\n".encode())
+        reply = client.makefile().readline()
+    print(reply, end="")
+    return 0 if reply == "done\n" else 1
 
 
-def _clean(given: argparse.Namespace) -> None:
+def _clean_up(args: argparse.Namespace) -> None:
     print("cleaned up:", ", ".join(remove_leftovers()) or "nothing was left over")
 
 
-def _runs(name: str | None) -> list[_Run]:
+def _active_runs(name: str | None) -> list[_RunInfo]:
     """Return the active run called ``name``, or all active runs if ``name`` is None."""
-    paths = [path for path in sorted(TOOL.root.glob("*/run.json")) if is_alive(path.parent.name, TOOL)]
-    return [msgspec.json.decode(path.read_bytes(), type=_Run) for path in paths if name in (None, path.parent.name)]
+    paths = [path for path in sorted(TOOL.root.glob("*/run.json")) if is_run_alive(path.parent.name, TOOL)]
+    return [msgspec.json.decode(path.read_bytes(), type=_RunInfo) for path in paths if name in (None, path.parent.name)]
 
 
-def _one(name: str | None) -> _Run:
-    found = _runs(name)
+def _single_run(name: str | None) -> _RunInfo:
+    found = _active_runs(name)
     if len(found) != 1:
         raise NotFound(f"{len(found)} runs are up: {', '.join(run.name for run in found)}; --run says which")
     return found[0]
 
 
-def _stop(number: int, frame: object) -> None:
+def _raise_interrupt(number: int, frame: object) -> None:
     raise KeyboardInterrupt
 
 
@@ -207,17 +207,19 @@ def _parser() -> argparse.ArgumentParser:
     up.add_argument("names", nargs="*", default=[*NODES, *FRONTENDS], help=f"of {' '.join(ALL)}; default {_DEFAULT}")
     up.add_argument("--detach", action="store_true", help="keep them in the background, until `down`")
     command("down", _down, "remove the machines")
-    command("cleanup", _clean, "remove what a run that was killed has left behind")
+    command("cleanup", _clean_up, "remove what a run that was killed has left behind")
     for name, text in (("boot", "switch a machine on, and wait until it is up"), ("cut", "cut a machine's power")):
-        command(name, _order, text).add_argument("name", choices=ALL)
-    found = command("inventory", _inventory, "print an Ansible inventory")
+        command(name, _send_control_request, text).add_argument("name", choices=ALL)
+    found = command("inventory", _print_inventory, "print an Ansible inventory")
     found.add_argument("--nodes", nargs="+", default=NODES, choices=ALL, metavar="NAME")
     found.add_argument("--frontends", nargs="*", default=FRONTENDS, choices=ALL, metavar="NAME")
     found.add_argument("--backups", nargs="*", default=[], choices=ALL, metavar="NAME")
     found = command("ssh", _ssh, "log in, or run a command, as the administrator (who may use sudo)")
     found.add_argument("name", choices=ALL)
     found.add_argument("command", nargs=argparse.REMAINDER)
-    found = command("do", _do, "run a command of this machine in the machines' network, e.g. ansible-playbook or curl")
+    found = command(
+        "do", _run_in_hub, "run a command of this machine in the machines' network, e.g. ansible-playbook or curl"
+    )
     found.add_argument("command", nargs=argparse.REMAINDER)
     return parser
 

@@ -16,7 +16,7 @@ from tests.support.repository import ROOT
 
 DEPLOY = ROOT / "deploy"
 PLAYBOOKS = [*DEPLOY.glob("*.yml"), *DEPLOY.glob("plays/*.yml"), *DEPLOY.glob("roles/*/tasks/*.yml")]
-WORDS = {"when", "until", "failed_when", "changed_when", "that"}
+CONDITION_KEYS = {"when", "until", "failed_when", "changed_when", "that"}
 BOOLEAN_NAMES = {"ansible_check_mode"}
 
 
@@ -31,7 +31,7 @@ def _boolean_filters() -> set[str]:
     return {"bool"} | {name for name, function in own.items() if function.__annotations__["return"] == "bool"}
 
 
-FILTERS = _boolean_filters()
+BOOLEAN_FILTERS = _boolean_filters()
 
 
 def is_boolean(found: nodes.Node | None) -> bool:
@@ -41,7 +41,7 @@ def is_boolean(found: nodes.Node | None) -> bool:
         case nodes.CondExpr():
             return is_boolean(found.expr1) and is_boolean(found.expr2)
         case nodes.Filter():
-            return found.name in FILTERS
+            return found.name in BOOLEAN_FILTERS
         case nodes.Name():
             return found.name in BOOLEAN_NAMES
         case nodes.Call():
@@ -65,21 +65,21 @@ def condition_is_boolean(condition: object) -> bool:
     return is_boolean(expression)
 
 
-def conditions(part: Any) -> Iterator[object]:
+def iter_conditions(part: Any) -> Iterator[object]:
     """Yield all conditions in a part of a playbook."""
     if isinstance(part, list):
         for each in part:
-            yield from conditions(each)
+            yield from iter_conditions(each)
     if isinstance(part, dict):
         for word, value in part.items():
-            if word in WORDS:
+            if word in CONDITION_KEYS:
                 yield from value if isinstance(value, list) else [value]
             else:
-                yield from conditions(value)
+                yield from iter_conditions(value)
 
 
 def test_every_condition_is_a_boolean() -> None:
-    found = [(path, each) for path in PLAYBOOKS for each in conditions(yaml.safe_load(path.read_text()))]
+    found = [(path, each) for path in PLAYBOOKS for each in iter_conditions(yaml.safe_load(path.read_text()))]
     assert len(found) > 100
     assert [f"{path.relative_to(DEPLOY)}: {each}" for path, each in found if not condition_is_boolean(each)] == []
 
@@ -95,5 +95,5 @@ def test_every_condition_is_a_boolean() -> None:
         "yes",
     ],
 )
-def test_a_condition_that_is_no_boolean_is_found(condition: str) -> None:
+def test_non_boolean_condition_is_detected(condition: str) -> None:
     assert not condition_is_boolean(condition)

@@ -22,25 +22,25 @@ from raftfs.testing.processes import raftfs_environment
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
 
-FOLDER = ROOT / "deploy" / "containers"
-CONTAINERFILE = (FOLDER / "Containerfile").read_text()
-COMPOSE: dict[str, Any] = yaml.safe_load((FOLDER / "compose.yaml").read_text())
+CONTAINERS_DIR = ROOT / "deploy" / "containers"
+CONTAINERFILE = (CONTAINERS_DIR / "Containerfile").read_text()
+COMPOSE: dict[str, Any] = yaml.safe_load((CONTAINERS_DIR / "compose.yaml").read_text())
 NODES = ["n1", "n2", "n3"]
 
 
-def mounts(service: str) -> dict[str, str]:
+def read_only_mounts(service: str) -> dict[str, str]:
     """Return a service's read-only mounts, as a map from target to source."""
     volumes = [volume.split(":") for volume in COMPOSE["services"][service]["volumes"]]
     return {parts[1]: parts[0] for parts in volumes if parts[-1] == "ro"}
 
 
-def config(service: str) -> Path:
-    [source] = [source for target, source in mounts(service).items() if target.endswith(".toml")]
-    return FOLDER / source
+def config_path(service: str) -> Path:
+    [source] = [source for target, source in read_only_mounts(service).items() if target.endswith(".toml")]
+    return CONTAINERS_DIR / source
 
 
-def test_each_node_has_a_service_a_volume_and_a_configuration_of_its_own() -> None:
-    configs = [NodeConfig.load(config(name)) for name in NODES]
+def test_each_node_has_its_own_service_volume_and_configuration() -> None:
+    configs = [NodeConfig.load(config_path(name)) for name in NODES]
     assert [values.id for values in configs] == NODES == sorted(COMPOSE["volumes"])
     for values in configs:
         assert values.members == configs[0].members
@@ -52,16 +52,16 @@ def test_each_node_has_a_service_a_volume_and_a_configuration_of_its_own() -> No
 
 
 def test_the_frontend_knows_every_node() -> None:
-    frontend, node = FrontendConfig.load(config("frontend")), NodeConfig.load(config("n1"))
+    frontend, node = FrontendConfig.load(config_path("frontend")), NodeConfig.load(config_path("n1"))
     assert frontend.nodes == [member.url for member in node.members]
     assert not frontend.insecure
 
 
 @pytest.mark.parametrize("service", [*NODES, "frontend"])
 def test_every_file_that_a_configuration_names_is_mounted(service: str) -> None:
-    values = tomllib.loads(config(service).read_text())
+    values = tomllib.loads(config_path(service).read_text())
     named = {path for name, table in values.items() if name.endswith("tls") for path in table.values()}
-    mounted = mounts(service)
+    mounted = read_only_mounts(service)
     assert named
     assert named <= set(mounted)
     # ... from what docs/operations/containers.md creates
@@ -72,41 +72,43 @@ def test_every_file_that_a_configuration_names_is_mounted(service: str) -> None:
 
 
 @pytest.mark.parametrize("service", [*NODES, "frontend"])
-def test_the_health_check_asks_the_port_that_listens(service: str) -> None:
-    values = tomllib.loads(config(service).read_text())
+def test_health_check_uses_the_listening_port(service: str) -> None:
+    values = tomllib.loads(config_path(service).read_text())
     listen = values.get("listen") or values["client_listen"]
     url = COMPOSE["services"][service]["environment"]["RAFTFS_HEALTH_URL"]
     assert url == f"https://localhost:{split_address(listen)[1]}/livez"
 
 
-def test_the_s3_endpoint_has_what_its_command_names() -> None:
-    service, mounted = COMPOSE["services"]["s3"], mounts("s3")
+def test_s3_service_mounts_the_files_that_its_command_needs() -> None:
+    service, mounted = COMPOSE["services"]["s3"], read_only_mounts("s3")
     words = dict(word.removeprefix("--").split("=", 1) for word in service["command"][2:])
     assert {words["tls-cert"], words["tls-key"], words["token"].removeprefix("@")} <= set(mounted)
     assert service["environment"]["RAFTFS_CA"] in mounted
     assert service["environment"]["RAFTFS_HEALTH_URL"] == f"https://localhost:{split_address(words['listen'])[1]}/livez"
-    assert words["endpoint"] == f"https://frontend:{split_address(FrontendConfig.load(config('frontend')).listen)[1]}"
+    assert (
+        words["endpoint"] == f"https://frontend:{split_address(FrontendConfig.load(config_path('frontend')).listen)[1]}"
+    )
     run = [*service["command"], "--help"]
     assert subprocess.run([sys.executable, "-m", "raftfs_cli", *run], capture_output=True, check=False).returncode == 0
 
 
-def test_what_is_copied_into_the_image_is_there_and_is_all_that_a_wheel_needs() -> None:
+def test_image_copies_exactly_the_files_that_a_wheel_needs() -> None:
     copied = {word for line in re.findall(r"^COPY (?!--from)(.+)$", CONTAINERFILE, re.M) for word in line.split()[:-1]}
     assert all((ROOT / name).exists() for name in copied)
     project = tomllib.loads((ROOT / "pyproject.toml").read_text())
     wheel = project["tool"]["hatch"]["build"]["targets"]["wheel"]["packages"]
     assert copied == {"pyproject.toml", project["project"]["readme"], *project["project"]["license-files"], *wheel}
-    let_through = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line.startswith("!")}
-    assert let_through == copied
+    included = {line[1:] for line in (ROOT / ".dockerignore").read_text().splitlines() if line.startswith("!")}
+    assert included == copied
 
 
-def test_nobody_is_root() -> None:
+def test_no_container_runs_as_root() -> None:
     users = re.findall(r"^USER (.+)$", CONTAINERFILE, re.M)
     assert users == ["7400:7400"]
     assert all(service["cap_drop"] == ["ALL"] and service["read_only"] for service in COMPOSE["services"].values())
 
 
-def healthy(url: str) -> bool:
+def health_check_passes(url: str) -> bool:
     [words] = re.findall(r"^HEALTHCHECK .*\\\n\s+CMD (\[.+\])$", CONTAINERFILE, re.M)
     command = json.loads(words)
     assert command[0] == "python"
@@ -116,10 +118,10 @@ def healthy(url: str) -> bool:
     return done.returncode == 0
 
 
-async def test_the_health_check_tells_a_node_that_answers_from_none(tmp_path: Path) -> None:
+async def test_health_check_passes_only_while_the_node_responds(tmp_path: Path) -> None:
     url = f"http://{free_address()}"
     member = MemberConfig(id="n1", peer=free_address(), url=url)
     async with Node(NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path / "data", members=[member])):
-        assert await asyncio.to_thread(healthy, f"{url}/livez")
-        assert not await asyncio.to_thread(healthy, f"{url}/nothing-here")
-    assert not healthy(f"{url}/livez")
+        assert await asyncio.to_thread(health_check_passes, f"{url}/livez")
+        assert not await asyncio.to_thread(health_check_passes, f"{url}/nothing-here")
+    assert not health_check_passes(f"{url}/livez")

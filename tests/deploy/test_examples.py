@@ -26,7 +26,7 @@ def test_each_member_has_a_file_and_all_have_the_same_members() -> None:
 
 
 @pytest.mark.parametrize("path", NODES, ids=lambda path: path.stem)
-def test_members_speak_tls_beyond_their_machine(path: Path) -> None:
+def test_members_use_tls_on_non_loopback_addresses(path: Path) -> None:
     config = NodeConfig.load(path)
     assert not is_loopback(config.peer_address)
     assert config.peer_tls is not None
@@ -38,7 +38,7 @@ def test_the_frontend_knows_every_member() -> None:
     assert frontend.nodes == [member.url for member in NodeConfig.load(NODES[0]).members]
 
 
-def test_every_variable_that_one_may_set_is_explained() -> None:
+def test_every_configurable_variable_is_documented() -> None:
     specs = [yaml.safe_load(path.read_text()) for path in DEPLOY.glob("roles/*/meta/argument_specs.yml")]
     explained = {name for spec in specs for entry in spec["argument_specs"].values() for name in entry["options"]}
     defaults = [yaml.safe_load(path.read_text()) for path in DEPLOY.glob("roles/*/defaults/main.yml")]
@@ -48,7 +48,7 @@ def test_every_variable_that_one_may_set_is_explained() -> None:
     assert named | {name for file in defaults for name in file} <= explained
 
 
-def test_the_second_site_names_the_first_one() -> None:
+def test_standby_example_refers_to_the_source_example() -> None:
     def read(name: str, file: str) -> Any:
         return yaml.safe_load((DEPLOY / "inventories" / name / file).read_text())
 

@@ -16,7 +16,7 @@ PLUGIN = ROOT / "deploy" / "filter_plugins" / "raftfs.py"
 DEFAULTS = {"client_port": 7401, "peer_port": 7411, "scheme": "https"}
 
 
-def _load() -> ModuleType:
+def _load_plugin() -> ModuleType:
     spec = importlib.util.spec_from_file_location("deploy_filters", PLUGIN)
     assert spec is not None
     assert spec.loader is not None
@@ -25,7 +25,7 @@ def _load() -> ModuleType:
     return module
 
 
-filters = _load()
+filters = _load_plugin()
 
 
 def _members(**hosts: dict[str, Any]) -> list[dict[str, Any]]:
@@ -33,20 +33,20 @@ def _members(**hosts: dict[str, Any]) -> list[dict[str, Any]]:
     return found
 
 
-def _three(**more: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def _three_hosts(**more: dict[str, Any]) -> dict[str, dict[str, Any]]:
     return {f"n{n}": {"ansible_host": f"192.0.2.{n}"} for n in (1, 2, 3)} | more
 
 
 def _status(**changed: dict[str, Any]) -> dict[str, Any]:
-    whole = {"reachable": True, "role": "follower", "lag": 0, "missing_chunks": 0, "rejoining": None}
+    healthy = {"reachable": True, "role": "follower", "lag": 0, "missing_chunks": 0, "rejoining": None}
     members = [
-        {"id": one["id"], "peer": one["peer"], "url": one["url"], **whole, **changed.get(one["id"], {})}
-        for one in _members(**_three())
+        {"id": one["id"], "peer": one["peer"], "url": one["url"], **healthy, **changed.get(one["id"], {})}
+        for one in _members(**_three_hosts())
     ]
     return {"quorum": True, "leader": {"id": "n1", "url": ""}, "format": 1, "members": members}
 
 
-def test_members_take_what_the_inventory_says() -> None:
+def test_members_are_built_from_the_inventory() -> None:
     n1, n2 = _members(
         n1={"ansible_host": "192.0.2.1"}, n2={"raftfs_id": "b", "raftfs_address": "2001:db8::2", "raftfs_peer_port": 9}
     )
@@ -54,34 +54,34 @@ def test_members_take_what_the_inventory_says() -> None:
     assert (n2["id"], n2["peer"], n2["url"]) == ("b", "[2001:db8::2]:9", "https://[2001:db8::2]:7401")
 
 
-def test_an_inventory_without_a_mistake_passes() -> None:
-    assert filters.inventory_problems(_members(**_three())) == []
+def test_valid_inventory_has_no_problems() -> None:
+    assert filters.inventory_problems(_members(**_three_hosts())) == []
 
 
 @pytest.mark.parametrize(
     ("hosts", "word"),
     [
         ({}, "empty"),
-        (_three(n3={"ansible_host": "192.0.2.2"}), "must be unique"),
-        (_three(n3={"ansible_host": "192.0.2.3", "raftfs_id": "n1"}), "same id"),
-        (_three(n4={"ansible_host": "192.0.2.4"}), "odd number"),
-        (_three(n3={"ansible_host": "127.0.0.1"}), "cannot reach"),
-        (_three(n3={"ansible_host": "192.0.2.3", "raftfs_id": "no spaces"}), "is not a valid node ID"),
-        (_three(n3={"ansible_host": "192.0.2.3", "raftfs_peer_port": 7401}), "client port and peer port"),
+        (_three_hosts(n3={"ansible_host": "192.0.2.2"}), "must be unique"),
+        (_three_hosts(n3={"ansible_host": "192.0.2.3", "raftfs_id": "n1"}), "same id"),
+        (_three_hosts(n4={"ansible_host": "192.0.2.4"}), "odd number"),
+        (_three_hosts(n3={"ansible_host": "127.0.0.1"}), "cannot reach"),
+        (_three_hosts(n3={"ansible_host": "192.0.2.3", "raftfs_id": "no spaces"}), "is not a valid node ID"),
+        (_three_hosts(n3={"ansible_host": "192.0.2.3", "raftfs_peer_port": 7401}), "client port and peer port"),
     ],
 )
-def test_an_inventory_with_a_mistake_is_refused(hosts: dict[str, dict[str, Any]], word: str) -> None:
+def test_invalid_inventory_is_rejected(hosts: dict[str, dict[str, Any]], word: str) -> None:
     problems = filters.inventory_problems(_members(**hosts))
     assert any(word in problem for problem in problems), problems
 
 
-def test_an_even_number_may_be_wanted() -> None:
-    assert filters.inventory_problems(_members(**_three(n4={"ansible_host": "192.0.2.4"})), True) == []
+def test_even_number_of_members_can_be_allowed() -> None:
+    assert filters.inventory_problems(_members(**_three_hosts(n4={"ansible_host": "192.0.2.4"})), True) == []
 
 
-def test_an_inventory_of_other_members_than_the_cluster_is_refused() -> None:
-    assert filters.membership_problems(_members(**_three()), _status()) == []
-    hosts = _three(n3={"ansible_host": "192.0.2.9"}, n4={"ansible_host": "192.0.2.4"})
+def test_inventory_that_differs_from_the_cluster_membership_is_rejected() -> None:
+    assert filters.membership_problems(_members(**_three_hosts()), _status()) == []
+    hosts = _three_hosts(n3={"ansible_host": "192.0.2.9"}, n4={"ansible_host": "192.0.2.4"})
     del hosts["n2"]
     problems = "\n".join(filters.membership_problems(_members(**hosts), _status()))
     assert "n4 is not a cluster member" in problems
@@ -93,7 +93,7 @@ def test_an_inventory_of_other_members_than_the_cluster_is_refused() -> None:
     )
 
 
-def test_clients_may_come_from_addresses_networks_and_ranges() -> None:
+def test_client_sources_accept_addresses_networks_and_ranges() -> None:
     good = ["192.0.2.1", "203.0.113.0/24", "192.0.2.1 - 192.0.2.9", "2001:db8::/64", "2001:db8::1-2001:db8::9"]
     others = ["web1", "my-host", "192.0.2.300", "192.0.2.9-192.0.2.1", "192.0.2.1-2001:db8::1", "192.0.2.0/33"]
     assert filters.no_networks([*good, *others]) == others
@@ -109,7 +109,7 @@ def test_clients_may_come_from_addresses_networks_and_ranges() -> None:
         ({"not_after_ms": (time.time() + 86_400 * 29) * 1000}, True),
     ],
 )
-def test_a_certificate_is_issued_again_when_it_has_to_be(changed: dict[str, Any], due: bool) -> None:
+def test_certificate_is_reissued_when_missing_outdated_or_expiring(changed: dict[str, Any], due: bool) -> None:
     ca = {"file": "pki/ca.crt", "subject": "CA", "names": [], "issuer": "CA", "not_after_ms": 0}
     own = {"file": "pki/n1.crt", "subject": "n1", "names": ["n1", "192.0.2.1"], "issuer": "CA"}
     own["not_after_ms"] = (time.time() + 86_400 * 31) * 1000
@@ -129,13 +129,13 @@ OWNER = {"uuid": "1", "id": "n1", "cluster_id": "files"}
         ({"insecure": True}, "was created with the opposite setting"),
     ],
 )
-def test_what_never_changes_is_compared_with_the_data(changed: dict[str, Any], word: str | None) -> None:
+def test_immutable_settings_are_compared_with_the_data_directory(changed: dict[str, Any], word: str | None) -> None:
     configured = {"id": "n1", "cluster_id": "files", "data_dir": "/data"}
-    wanted: dict[str, Any] = {"member": "n1", "cluster": "files", "data_dir": "/data", "insecure": False, **changed}
-    found = filters.fixed_problems({"identity": OWNER, "configured": configured, "data": []}, **wanted)
+    desired: dict[str, Any] = {"member": "n1", "cluster": "files", "data_dir": "/data", "insecure": False, **changed}
+    found = filters.fixed_problems({"identity": OWNER, "configured": configured, "data": []}, **desired)
     assert len(found) == (word is not None)
     assert word is None or word in found[0]
-    assert filters.fixed_problems({"identity": {}, "configured": {}, "data": []}, **wanted) == []
+    assert filters.fixed_problems({"identity": {}, "configured": {}, "data": []}, **desired) == []
 
 
 def test_toml_strings_are_quoted() -> None:
@@ -146,12 +146,19 @@ def test_toml_strings_are_quoted() -> None:
         filters.toml({"a": 1})
 
 
-def test_prometheus_asks_frontends_at_their_own_addresses() -> None:
+def test_prometheus_scrapes_frontends_at_their_own_addresses() -> None:
     hosts = {"f1": {"ansible_host": "192.0.2.21"}, "f2": {"raftfs_address": "2001:db8::1", "raftfs_frontend_port": 80}}
     assert filters.frontend_targets(hosts, hosts, 7400) == ["192.0.2.21:7400", "[2001:db8::1]:80"]
 
 
-WANTED = ["mount", "--foreground", "-o", "ro", "https://a:7401,https://b:7401,https://c:7401:/team", "/mnt/raftfs"]
+MOUNT_ARGUMENTS = [
+    "mount",
+    "--foreground",
+    "-o",
+    "ro",
+    "https://a:7401,https://b:7401,https://c:7401:/team",
+    "/mnt/raftfs",
+]
 
 
 @pytest.mark.parametrize(
@@ -166,13 +173,13 @@ WANTED = ["mount", "--foreground", "-o", "ro", "https://a:7401,https://b:7401,ht
         ({7: "/mnt/other"}, False),
     ],
 )
-def test_a_mount_stays_while_it_shows_what_it_should(changed: dict[int, str], serves: bool) -> None:
+def test_running_mount_is_kept_while_it_matches_the_configuration(changed: dict[int, str], serves: bool) -> None:
     """A mount may lack a new member, as long as every quorum includes a member that it knows."""
-    process = ["/opt/raftfs/releases/0.1.0/bin/python3", "/opt/raftfs/current/bin/raftfs", *WANTED]
-    for place, word in changed.items():
-        process[place] = word
-    assert filters.mount_serves(process, WANTED, "/opt/raftfs/releases/0.1.0") is serves
-    assert not filters.mount_serves([], WANTED, "/opt/raftfs/releases/0.1.0")
+    process = ["/opt/raftfs/releases/0.1.0/bin/python3", "/opt/raftfs/current/bin/raftfs", *MOUNT_ARGUMENTS]
+    for index, word in changed.items():
+        process[index] = word
+    assert filters.mount_serves(process, MOUNT_ARGUMENTS, "/opt/raftfs/releases/0.1.0") is serves
+    assert not filters.mount_serves([], MOUNT_ARGUMENTS, "/opt/raftfs/releases/0.1.0")
 
 
 @pytest.mark.parametrize(
@@ -184,11 +191,11 @@ def test_a_mount_stays_while_it_shows_what_it_should(changed: dict[int, str], se
         ("/", "-.mount"),
     ],
 )
-def test_the_unit_of_a_mount_is_named_as_systemd_names_it(path: str, unit: str) -> None:
+def test_mount_unit_name_uses_systemd_escaping(path: str, unit: str) -> None:
     assert filters.mount_unit(path) == unit
 
 
-def test_a_target_has_options_of_its_own_and_a_token_stays_in_its_file() -> None:
+def test_standby_has_its_own_options_and_tokens_are_passed_as_files() -> None:
     site = {"urls": ["https://a:1", "https://b:1"], "files": {"ca": "other.ca", "token": "other.token"}}
     urls = "https://a:1,https://b:1"
     assert filters.site_words(site, "from", "/x") == [f"--from={urls}", "--ca=/x/other.ca", "--token=@/x/other.token"]
@@ -217,50 +224,67 @@ REPLICATOR = {
         ({"options": ["--to-token=raftfs_secret"]}, "contains --to-token"),
     ],
 )
-def test_a_mistake_of_a_replicator_is_named_and_no_secret(changed: dict[str, Any], reason: str) -> None:
+def test_replicator_errors_are_reported_without_revealing_secrets(changed: dict[str, Any], reason: str) -> None:
     assert filters.replicator_problems(**REPLICATOR) == []
     (problem,) = filters.replicator_problems(**REPLICATOR | changed)
     assert reason in problem
     assert "secret" not in problem
 
 
-def _marker(source: str, **changed: object) -> dict[str, Any]:
+def _follow_status(source: str, **changed: object) -> dict[str, Any]:
     status = {"source": source, "is_promoted": False, "is_returning": False, "turn": 1} | changed
     return {"rc": 0, "stdout": json.dumps(status)}
 
 
-NEVER, SILENT = {"rc": 3}, {"rc": 5, "stderr": '{"status": 503, "detail": "no quorum"}'}
+NO_MARKER, UNAVAILABLE = {"rc": 3}, {"rc": 5, "stderr": '{"status": 503, "detail": "no quorum"}'}
 
 
 @pytest.mark.parametrize(
     ("here", "there", "source", "says"),
     [
-        (_marker("a"), NEVER, "there", "b is read-only. a accepts writes. b is the standby of a."),
-        (_marker("a"), _marker("b", is_promoted=True), "there", "b is the standby of a."),
+        (_follow_status("a"), NO_MARKER, "there", "b is read-only. a accepts writes. b is the standby of a."),
+        (_follow_status("a"), _follow_status("b", is_promoted=True), "there", "b is the standby of a."),
         (
-            _marker("a", is_promoted=True),
-            _marker("b"),
+            _follow_status("a", is_promoted=True),
+            _follow_status("b"),
             "here",
             "b accepts writes. a is read-only. a is the standby of b.",
         ),
-        (_marker("a", is_promoted=True), NEVER, "", "raftfs_change_to=b"),
-        (_marker("a", is_promoted=True), _marker("b", is_returning=True), "", "raftfs_change_to=b"),
-        (_marker("a"), _marker("b", is_returning=True), "", "raftfs_change_to=b"),
-        (_marker("a", is_returning=True), _marker("b"), "", "raftfs_change_to=a"),
-        (_marker("a", is_promoted=True), _marker("b", is_promoted=True, turn=2), "", "raftfs_change_to=a"),
-        (_marker("a", is_promoted=True, turn=3), _marker("b", is_promoted=True, turn=2), "", "raftfs_change_to=b"),
-        (_marker("a"), SILENT, "", "(no quorum). If the source is lost, run promote.yml with the inventory of b."),
-        (_marker("a", is_promoted=True), SILENT, "", "b accepts writes. a is unavailable (no quorum)."),
-        (NEVER, NEVER, "", "has not started. See `journalctl -u raftfs-replicator`."),
+        (_follow_status("a", is_promoted=True), NO_MARKER, "", "raftfs_change_to=b"),
+        (_follow_status("a", is_promoted=True), _follow_status("b", is_returning=True), "", "raftfs_change_to=b"),
+        (_follow_status("a"), _follow_status("b", is_returning=True), "", "raftfs_change_to=b"),
+        (_follow_status("a", is_returning=True), _follow_status("b"), "", "raftfs_change_to=a"),
+        (
+            _follow_status("a", is_promoted=True),
+            _follow_status("b", is_promoted=True, turn=2),
+            "",
+            "raftfs_change_to=a",
+        ),
+        (
+            _follow_status("a", is_promoted=True, turn=3),
+            _follow_status("b", is_promoted=True, turn=2),
+            "",
+            "raftfs_change_to=b",
+        ),
+        (
+            _follow_status("a"),
+            UNAVAILABLE,
+            "",
+            "(no quorum). If the source is lost, run promote.yml with the inventory of b.",
+        ),
+        (_follow_status("a", is_promoted=True), UNAVAILABLE, "", "b accepts writes. a is unavailable (no quorum)."),
+        (NO_MARKER, NO_MARKER, "", "has not started. See `journalctl -u raftfs-replicator`."),
     ],
 )
-def test_two_sites_are_told_with_what_to_run(here: object, there: object, source: str, says: str) -> None:
+def test_cluster_pair_status_names_the_roles_and_the_next_step(
+    here: object, there: object, source: str, says: str
+) -> None:
     found = filters.pair([here, there], "b")
     assert (found["source"], found["target"]) == (source, {"here": "there", "there": "here", "": ""}[source])
     assert found["says"].endswith(says)
 
 
-def test_the_time_of_commands_is_never_told_too_short() -> None:
+def test_duration_of_commands_is_rounded_up() -> None:
     first = {"start": "2026-12-31 23:59:59.000000", "end": "2027-01-01 00:00:00.010000"}
     last = {"start": "2027-01-01 00:00:05.000000", "end": "2027-01-01 00:00:06.500000"}
     assert (filters.seconds([first]), filters.seconds([first, last])) == (1.1, 7.5)

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.deploy.harness.image import FOLDER, PLACES, Project, build
+from tests.deploy.harness.image import CONTAINERS_DIR, MACHINE_BY_SERVICE, ComposeProject, build
 from tests.deploy.harness.wheels import ROOT
 
 pytestmark = pytest.mark.deep
@@ -22,19 +22,19 @@ CLIENT = "raftfs --endpoint https://localhost:7400 --ca certs/ca.crt --token @me
 START_S_MAX = 120.0
 
 
-def test_the_services_of_compose_keep_a_file(fleet, tmp_path):
+def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
     """Uses the commands of ``docs/operations/containers.md``."""
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     subprocess.run([*pip, "wheel", "--wheel-dir", tmp_path / "wheels", ROOT, "hatchling"], check=True)
     image = build(fleet, tmp_path / "wheels")
 
     folder = tmp_path / "containers"
-    shutil.copytree(FOLDER, folder)
+    shutil.copytree(CONTAINERS_DIR, folder)
     run(folder, "raftfs certs ca certs")
     run(folder, "for name in n1 n2 n3 frontend; do raftfs certs issue certs $name --host localhost; done")
     run(folder, "chown 7400 certs/n?.key certs/frontend.key")
-    project = Project(image, folder)
-    on_host = fleet.network.inside(PLACES["frontend"])
+    project = ComposeProject(image, folder)
+    on_host = fleet.network.inside(MACHINE_BY_SERVICE["frontend"])
     try:
         project.up()
         wait_until_healthy(project, image)
@@ -59,7 +59,7 @@ def run(folder, command, *inside):
 
 def wait_until_healthy(project, image):
     end = time.monotonic() + START_S_MAX
-    for name in PLACES:
+    for name in MACHINE_BY_SERVICE:
         while True:
             try:
                 project.execute(name, *image.words["HEALTHCHECK"])

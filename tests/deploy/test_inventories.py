@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 DEPLOY = ROOT / "deploy"
@@ -21,12 +21,12 @@ PLAYBOOKS = sorted(path.name for path in DEPLOY.glob("*.yml"))
 GOOD = "all: {children: {raftfs_nodes: {hosts: {n1: {ansible_host: 192.0.2.1}}}}}\n"
 
 
-def start(folder: Path, playbook: str, *options: str) -> subprocess.Popen[str]:
+def start_playbook(folder: Path, playbook: str, *options: str) -> subprocess.Popen[str]:
     """Start a playbook from another directory, without an Ansible configuration."""
-    beside = Path(sys.executable).parent
-    program = shutil.which("ansible-playbook", path=f"{beside}:{os.environ['PATH']}")
+    bin_dir = Path(sys.executable).parent
+    program = shutil.which("ansible-playbook", path=f"{bin_dir}:{os.environ['PATH']}")
     if program is None:
-        not_shown("what the playbooks refuse; ansible-playbook is not here")
+        skip_unsupported("what the playbooks refuse; ansible-playbook is not here")
     own = {name: value for name, value in os.environ.items() if not name.startswith("ANSIBLE_")}
     return subprocess.Popen(
         [program, "--inventory", "hosts.yml", str(DEPLOY / playbook), *options],
@@ -35,11 +35,11 @@ def start(folder: Path, playbook: str, *options: str) -> subprocess.Popen[str]:
     )  # fmt: skip
 
 
-def refused(folder: Path, playbook: str, *options: str) -> str:
-    process = start(folder, playbook, *options)
-    said, _ = process.communicate(timeout=300)
-    assert process.returncode != 0, said
-    return said
+def run_expecting_failure(folder: Path, playbook: str, *options: str) -> str:
+    process = start_playbook(folder, playbook, *options)
+    output, _ = process.communicate(timeout=300)
+    assert process.returncode != 0, output
+    return output
 
 
 @pytest.mark.cluster
@@ -54,36 +54,36 @@ def refused(folder: Path, playbook: str, *options: str) -> str:
         (GOOD, ["-e", "raftfs_clusterid=files"], "raftfs_clusterid: did you mean raftfs_cluster_id?"),
     ],
 )
-def test_a_mistake_that_ansible_passes_over_is_refused(
+def test_error_that_ansible_would_ignore_is_rejected(
     tmp_path: Path, inventory: str, options: list[str], reason: str
 ) -> None:
     (tmp_path / "hosts.yml").write_text(inventory)
-    assert reason in refused(tmp_path, "site.yml", *options)
+    assert reason in run_expecting_failure(tmp_path, "site.yml", *options)
 
 
 @pytest.mark.cluster
-def test_what_is_about_the_whole_cluster_takes_no_limit(tmp_path: Path) -> None:
+def test_cluster_wide_playbook_rejects_the_limit_option(tmp_path: Path) -> None:
     (tmp_path / "hosts.yml").write_text(GOOD)
-    assert "Run it without --limit" in refused(tmp_path, "add_node.yml", "--limit", "n1")
+    assert "Run it without --limit" in run_expecting_failure(tmp_path, "add_node.yml", "--limit", "n1")
 
 
 @pytest.mark.cluster
 @pytest.mark.parametrize("playbook", ["change_sites.yml", "rehearse_change.yml"])
-def test_sites_do_not_change_with_an_inventory_without_replicators(tmp_path: Path, playbook: str) -> None:
+def test_switchover_is_rejected_if_the_inventory_has_no_replicators(tmp_path: Path, playbook: str) -> None:
     (tmp_path / "hosts.yml").write_text(GOOD)
-    assert "The group raftfs_replicators has no hosts" in refused(tmp_path, playbook)
+    assert "The group raftfs_replicators has no hosts" in run_expecting_failure(tmp_path, playbook)
 
 
 @pytest.mark.cluster
-def test_a_second_run_waits_and_says_so(tmp_path: Path) -> None:
+def test_concurrent_run_waits_for_the_lock_and_reports_it(tmp_path: Path) -> None:
     inventory = tmp_path / "hosts.yml"
     inventory.write_text(GOOD)
     with inventory.open() as other:
         fcntl.flock(other, fcntl.LOCK_EX)
-        process = start(tmp_path, "site.yml", "-e", "raftfs_clusterid=files")
+        process = start_playbook(tmp_path, "site.yml", "-e", "raftfs_clusterid=files")
         assert process.stdout is not None
-        said = iter(process.stdout.readline, "")
-        assert any("Another playbook is using" in line for line in said)
+        lines = iter(process.stdout.readline, "")
+        assert any("Another playbook is using" in line for line in lines)
         assert process.poll() is None
     assert "did you mean raftfs_cluster_id?" in process.communicate(timeout=300)[0], (
         "it goes on when the other one has ended"
@@ -91,16 +91,16 @@ def test_a_second_run_waits_and_says_so(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("playbook", PLAYBOOKS)
-def test_every_playbook_looks_through_the_inventory_first(playbook: str) -> None:
+def test_every_playbook_validates_the_inventory_first(playbook: str) -> None:
     text = (DEPLOY / playbook).read_text()
     first = text[text.index("\n- name: ") :].split("\n- name: ")[1]
     assert "import_playbook: plays/inventory.yml" in first
 
 
-def test_one_range_of_ansible_stands_everywhere() -> None:
-    (wanted,) = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["deploy"]
-    assert wanted == "ansible-core>=2.14,<2.21"
-    assert f'"{wanted}"' in (ROOT / "docs/operations/first-cluster.md").read_text()
+def test_supported_ansible_range_is_the_same_everywhere() -> None:
+    (requirement,) = tomllib.loads((ROOT / "pyproject.toml").read_text())["dependency-groups"]["deploy"]
+    assert requirement == "ansible-core>=2.14,<2.21"
+    assert f'"{requirement}"' in (ROOT / "docs/operations/first-cluster.md").read_text()
     assert "OLDEST, NEWEST = (2, 14), (2, 20)" in (DEPLOY / "lookup_plugins/raftfs_hosts.py").read_text()
     for path in DEPLOY.glob("roles/*/meta/main.yml"):
         assert 'min_ansible_version: "2.14"' in path.read_text()

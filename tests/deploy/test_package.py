@@ -10,21 +10,21 @@ import pytest
 import raftfs
 from tests.deploy.harness import package, wheels
 from tests.deploy.harness.fleet import DATA
-from tests.deploy.harness.managed_cluster import Site
+from tests.deploy.harness.managed_cluster import ManagedCluster
 from tests.deploy.machines import NODES
 
 pytestmark = pytest.mark.deep
 
-TRY = """su --login admin -c '
+SMOKE_TEST = """su --login admin -c '
 set -e
 raftfs dev up --detach
 echo hello | raftfs put - /hello.txt
 raftfs cat /hello.txt
 raftfs dev down'"""
 FRONTEND = "n1"
-STATE = "systemctl show --property=ActiveState,MainPID raftfs-node"
+SHOW_STATE = "systemctl show --property=ActiveState,MainPID raftfs-node"
 POLICY = "/usr/sbin/policy-rc.d"
-HELP = {
+HELP_FILES = {
     "/usr/share/doc/raftfs/changelog.gz",
     "/usr/share/man/man1/raftfs.1.gz",
     "/usr/share/bash-completion/completions/raftfs",
@@ -33,15 +33,15 @@ HELP = {
 }
 
 
-def test_a_cluster_from_the_package(fleet, tmp_path):
+def test_cluster_is_installed_upgraded_and_removed_with_the_package(fleet, tmp_path):
     first, newer = package.build(tmp_path)
     fleet.boot(NODES)
     machines = {name: fleet.machines[name] for name in NODES}
     for machine in machines.values():
         package.install(machine, first)
         assert machine.run("raftfs --version").stdout == f"raftfs {raftfs.__version__}\n"
-    assert "\nhello\n" in machines["n1"].run(TRY).stdout
-    assert set(machines["n1"].run("dpkg --listfiles raftfs").stdout.split()) >= HELP
+    assert "\nhello\n" in machines["n1"].run(SMOKE_TEST).stdout
+    assert set(machines["n1"].run("dpkg --listfiles raftfs").stdout.split()) >= HELP_FILES
 
     configure(machines)
     for machine in machines.values():
@@ -54,10 +54,10 @@ def test_a_cluster_from_the_package(fleet, tmp_path):
 
     machines["n3"].run("systemctl stop raftfs-node")
     for machine in machines.values():
-        before = machine.run(STATE).stdout
+        before = machine.run(SHOW_STATE).stdout
         package.install(machine, newer)
         assert machine.run("raftfs --version").stdout == f"raftfs {package.NEXT_VERSION}\n"
-        after = machine.run(STATE).stdout
+        after = machine.run(SHOW_STATE).stdout
         if machine.name == "n3":
             assert after == before  # it was stopped, and is not started
         else:
@@ -83,35 +83,35 @@ def test_a_cluster_from_the_package(fleet, tmp_path):
     machines["n1"].run(f"{member} cluster wait")
 
 
-def test_beside_the_playbooks(fleet, tmp_path):
+def test_package_does_not_interfere_with_the_playbooks(fleet, tmp_path):
     """On a machine that the playbooks manage, the package changes nothing, and the playbooks find nothing to do."""
     first, newer = package.build(tmp_path)
     fleet.boot(["n1"])
     machine = fleet.machines["n1"]
-    site = Site(fleet, wheels.make(tmp_path / "wheels"), tmp_path, "files", members=["n1"])
+    site = ManagedCluster(fleet, wheels.build(tmp_path / "wheels"), tmp_path, "files", members=["n1"])
     asyncio.run(site.play("site.yml"))
-    look = "pgrep --list-full --exact raftfs && command -v raftfs"
-    before = machine.run(look).stdout
+    probe = "pgrep --list-full --exact raftfs && command -v raftfs"
+    before = machine.run(probe).stdout
 
     for built in (first, newer):
         package.install(machine, built)
-        assert machine.run(look).stdout == before
-    assert not asyncio.run(site.play("site.yml")).touched
+        assert machine.run(probe).stdout == before
+    assert not asyncio.run(site.play("site.yml")).changed_hosts
     machine.run("apt-get purge --yes raftfs")
-    assert machine.run(look).stdout == before
+    assert machine.run(probe).stdout == before
 
 
 def check_restart_policy(machine, built):
     """policy-rc.d can forbid the restart. Without it, a running service is restarted even if it is disabled."""
     (machine.root / "srv/again.deb").write_bytes(built.read_bytes())
-    before = machine.run(STATE).stdout
+    before = machine.run(SHOW_STATE).stdout
     machine.run(f"printf '#!/bin/sh\\nexit 101\\n' > {POLICY} && chmod 755 {POLICY}")
     machine.run("dpkg --install /srv/again.deb 2>&1", timeout_s=300)
-    assert machine.run(STATE).stdout == before
+    assert machine.run(SHOW_STATE).stdout == before
 
     machine.run(f"rm {POLICY} && systemctl disable raftfs-node")
     machine.run("dpkg --install /srv/again.deb 2>&1", timeout_s=300)
-    after = machine.run(STATE).stdout
+    after = machine.run(SHOW_STATE).stdout
     assert after != before
     assert "ActiveState=active" in after
     assert machine.run("systemctl show --property=UnitFileState --value raftfs-node").stdout == "disabled\n"

@@ -14,7 +14,7 @@ import pytest
 
 import raftfs
 from scripts.debian import COMPLETIONS, changelog, write_help
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 
 MARKDOWN = """# Changelog
 
@@ -42,7 +42,7 @@ def tree(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def run(*command: str | Path) -> str:
     """Return the output of a tool, which must succeed without warnings."""
     if not shutil.which(command[0]):
-        not_shown(f"that {command[0]}, which is not installed, reads the package's files")
+        skip_unsupported(f"that {command[0]}, which is not installed, reads the package's files")
     path = f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"
     done = subprocess.run(command, env=os.environ | {"PATH": path}, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stderr) == (0, "")

@@ -26,21 +26,23 @@ from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
 from raftfs.models.replication import Lag
 from raftfs.net.certificates import issue, make_ca
 from raftfs.server.node import Node
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
 
-FOLDER = ROOT / "deploy" / "prometheus"
-RULES: list[dict[str, Any]] = yaml.safe_load((FOLDER / "alerts.yml").read_text())["groups"][0]["rules"]
+PROMETHEUS_DIR = ROOT / "deploy" / "prometheus"
+RULES: list[dict[str, Any]] = yaml.safe_load((PROMETHEUS_DIR / "alerts.yml").read_text())["groups"][0]["rules"]
 EXPRESSIONS = {rule["alert"]: rule["expr"] for rule in RULES}
-PANELS: list[dict[str, Any]] = json.loads((FOLDER / "grafana.json").read_text())["panels"]
-SHOWN = [target["expr"] for panel in PANELS for target in panel["targets"]]
+PANELS: list[dict[str, Any]] = json.loads((PROMETHEUS_DIR / "grafana.json").read_text())["panels"]
+PANEL_EXPRESSIONS = [target["expr"] for panel in PANELS for target in panel["targets"]]
 
 
-def samples(url: str, ca: Path) -> set[str]:
+def exported_metrics(url: str, ca: Path) -> set[str]:
     """Return the names of all metrics that a server exports with a value."""
-    with urllib.request.urlopen(f"{url}/metrics", timeout=30, context=ssl.create_default_context(cafile=ca)) as answer:
-        lines = answer.read().decode().splitlines()
+    with urllib.request.urlopen(
+        f"{url}/metrics", timeout=30, context=ssl.create_default_context(cafile=ca)
+    ) as response:
+        lines = response.read().decode().splitlines()
     return {re.split(r"[{ ]", line)[0] for line in lines if not line.startswith("#")}
 
 
@@ -55,19 +57,19 @@ def node_with_tls(folder: Path) -> NodeConfig:
     )  # fmt: skip
 
 
-async def test_every_metric_that_rules_and_dashboard_name_is_one_of_a_node(tmp_path: Path) -> None:
-    expressions = [*EXPRESSIONS.values(), *SHOWN]
+async def test_node_exports_every_metric_that_rules_and_dashboard_use(tmp_path: Path) -> None:
+    expressions = [*EXPRESSIONS.values(), *PANEL_EXPRESSIONS]
     named = {name for expression in expressions for name in re.findall(r"(?:raftfs|process)_\w+", expression)}
     assert len(named) > 15
     config = node_with_tls(tmp_path)
     async with Node(config), AsyncClient(config.me.url, ca=tmp_path / "ca.crt") as client, asyncio.timeout(60):
         await report_lag(client, "c", "d", Lag(seconds=1, revisions=1, bytes=1))
-        while missing := named - await asyncio.to_thread(samples, config.me.url, tmp_path / "ca.crt"):
+        while missing := named - await asyncio.to_thread(exported_metrics, config.me.url, tmp_path / "ca.crt"):
             print(f"not there yet: {missing}")  # some metrics appear only after a periodic check or a request
             await asyncio.sleep(0.1)
 
 
-def test_rules_say_what_is_wrong_and_how_bad_it_is() -> None:
+def test_every_rule_has_a_summary_a_severity_and_a_duration() -> None:
     assert len(EXPRESSIONS) == len(RULES)
     for rule in RULES:
         assert rule["labels"]["severity"] in ("critical", "warning")
@@ -75,12 +77,12 @@ def test_rules_say_what_is_wrong_and_how_bad_it_is() -> None:
         assert rule["for"]
 
 
-def test_rules_and_doctor_agree_on_what_is_too_much() -> None:
+def test_rules_and_doctor_use_the_same_lag_threshold() -> None:
     assert f"raftfs_member_lag_entries > {DOCTOR_LAG_ENTRIES_MAX} " in EXPRESSIONS["RaftfsMemberLags"]
 
 
-def test_the_rules_know_the_jobs_and_the_label_of_the_scrape_configuration() -> None:
-    scrape = yaml.safe_load((FOLDER / "scrape.yml").read_text())
+def test_rules_match_the_jobs_and_labels_of_the_scrape_configuration() -> None:
+    scrape = yaml.safe_load((PROMETHEUS_DIR / "scrape.yml").read_text())
     jobs = {job["job_name"]: job for job in scrape["scrape_configs"]}
     named = {job for expression in EXPRESSIONS.values() for job in re.findall(r'job="([^"]+)"', expression)}
     assert named == set(jobs)
@@ -94,22 +96,22 @@ def test_the_rules_know_the_jobs_and_the_label_of_the_scrape_configuration() -> 
 def promtool(*words: object) -> subprocess.CompletedProcess[str]:
     program = shutil.which("promtool")
     if program is None:
-        not_shown("what Prometheus says of the rules; promtool (Debian's package prometheus) is not here")
+        skip_unsupported("what Prometheus says of the rules; promtool (Debian's package prometheus) is not here")
     return subprocess.run([program, *map(str, words)], capture_output=True, text=True, timeout=300, check=False)
 
 
-def test_prometheus_takes_the_rules_and_the_scrape_configuration() -> None:
-    done = promtool("check", "rules", FOLDER / "alerts.yml")
+def test_promtool_accepts_the_rules_and_the_scrape_configuration() -> None:
+    done = promtool("check", "rules", PROMETHEUS_DIR / "alerts.yml")
     assert done.returncode == 0, done.stdout + done.stderr
     # --syntax-only: the CA's file is not on this machine
-    done = promtool("check", "config", "--syntax-only", FOLDER / "scrape.yml")
+    done = promtool("check", "config", "--syntax-only", PROMETHEUS_DIR / "scrape.yml")
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def test_prometheus_understands_what_the_dashboard_asks(tmp_path: Path) -> None:
+def test_promtool_accepts_the_queries_of_the_dashboard(tmp_path: Path) -> None:
     rules = [
         {"record": f"panel:{number}", "expr": expression.replace("$__rate_interval", "1m")}
-        for number, expression in enumerate(SHOWN)
+        for number, expression in enumerate(PANEL_EXPRESSIONS)
     ]
     (tmp_path / "rules.yml").write_text(yaml.safe_dump({"groups": [{"name": "dashboard", "rules": rules}]}))
     done = promtool("check", "rules", tmp_path / "rules.yml")
@@ -156,7 +158,7 @@ HEALTHY = {
 }  # fmt: skip
 """The series of a healthy cluster, without their ``cluster`` label."""
 
-WRONG = {
+UNHEALTHY = {
     "RaftfsNoLeader": {'raftfs_raft_is_leader{instance="1"}': "0"},
     "RaftfsQuorumLost": dict.fromkeys(
         ['raftfs_raft_has_quorum{instance="1"}', 'raftfs_raft_has_quorum{instance="2"}'], "0"
@@ -201,38 +203,38 @@ WRONG = {
 }
 """For each alert, the changed series that must make it fire."""
 
-BESIDE = {"RaftfsNoNodeAnswers": {"RaftfsNodeDown"}, "RaftfsDiskFull": {"RaftfsDiskNearlyFull"}}
+ALSO_FIRING = {"RaftfsNoNodeAnswers": {"RaftfsNodeDown"}, "RaftfsDiskFull": {"RaftfsDiskNearlyFull"}}
 """Additional alerts that fire for the same cause."""
 
 
-def firing(folder: Path, cases: dict[str, dict[str, str]]) -> dict[str, set[str]]:
+def firing_alerts(folder: Path, cases: dict[str, dict[str, str]]) -> dict[str, set[str]]:
     """Return, for each case, the alerts that fire after a few hours of its series, according to promtool."""
     # promtool reports only mismatches, so expect no alerts: it then lists those that fire.
     expected = [{"eval_time": "150m", "alertname": alert, "exp_alerts": []} for alert in EXPRESSIONS]
     tests = [
-        {"name": name, "interval": "1m", "input_series": inputs(series), "alert_rule_test": expected}
+        {"name": name, "interval": "1m", "input_series": input_series(series), "alert_rule_test": expected}
         for name, series in cases.items()
     ]
     path = folder / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(FOLDER / "alerts.yml")], "tests": tests}))
+    path.write_text(yaml.safe_dump({"rule_files": [str(PROMETHEUS_DIR / "alerts.yml")], "tests": tests}))
     done = promtool("test", "rules", path)
-    said = done.stdout + done.stderr
-    assert ("SUCCESS" in said) != ("alertname:" in said), said
+    output = done.stdout + done.stderr
+    assert ("SUCCESS" in output) != ("alertname:" in output), output
     found: dict[str, set[str]] = {name: set() for name in cases}
-    for name, alert in re.findall(r"name: (\w+),\s+alertname:\s*(\w+)", said):
+    for name, alert in re.findall(r"name: (\w+),\s+alertname:\s*(\w+)", output):
         found[name].add(alert)
     return found
 
 
-def inputs(series: dict[str, str]) -> list[dict[str, str]]:
+def input_series(series: dict[str, str]) -> list[dict[str, str]]:
     return [
         {"series": name.replace("{", '{cluster="c",', 1), "values": value if "x" in value else f"{value}x150"}
         for name, value in series.items()
     ]
 
 
-def test_each_alert_fires_on_what_it_is_for_and_none_on_a_healthy_cluster(tmp_path: Path) -> None:
-    assert WRONG.keys() == EXPRESSIONS.keys()
-    cases = {"healthy": HEALTHY, **{alert: HEALTHY | series for alert, series in WRONG.items()}}
-    expected = {"healthy": set[str](), **{alert: {alert} | BESIDE.get(alert, set()) for alert in WRONG}}
-    assert firing(tmp_path, cases) == expected
+def test_each_alert_fires_on_its_condition_and_none_on_a_healthy_cluster(tmp_path: Path) -> None:
+    assert UNHEALTHY.keys() == EXPRESSIONS.keys()
+    cases = {"healthy": HEALTHY, **{alert: HEALTHY | series for alert, series in UNHEALTHY.items()}}
+    expected = {"healthy": set[str](), **{alert: {alert} | ALSO_FIRING.get(alert, set()) for alert in UNHEALTHY}}
+    assert firing_alerts(tmp_path, cases) == expected

@@ -5,15 +5,15 @@ from __future__ import annotations
 import pytest
 
 from raftfs.fault_injection.checkers import history as h
-from raftfs.fault_injection.nemesis.operations import Notes
-from tests.deploy.harness.controller import Recap
-from tests.deploy.scenario.history_checker import complaints, table
+from raftfs.fault_injection.nemesis.operations import ClientResults
+from tests.deploy.harness.controller import PlaybookResult
+from tests.deploy.scenario.history_checker import find_violations, format_table
 from tests.deploy.scenario.traffic import longest_gap
 
 
-def notes(*operations: tuple[h.Call, str | None, int | None]) -> Notes:
+def sequential_history(*operations: tuple[h.Call, str | None, int | None]) -> ClientResults:
     """Return a history in which the operations run one after another, each with its result and revision."""
-    found = Notes()
+    found = ClientResults()
     for number, (call, result, revision) in enumerate(operations):
         end = h.NEVER if result is None else number + 0.5
         found.history.append(h.Operation(call, result, float(number), end, "c0", revision))
@@ -21,7 +21,7 @@ def notes(*operations: tuple[h.Call, str | None, int | None]) -> Notes:
     return found
 
 
-RIGHT = [
+VALID = [
     (h.Write("/a/x", "v1"), h.CREATED, 1),
     (h.Write("/a/x", "v2"), h.REPLACED, 2),
     (h.Write("/a/x", "v3"), None, None),
@@ -29,8 +29,8 @@ RIGHT = [
 ]
 
 
-def test_what_is_right_is_right() -> None:
-    assert complaints(notes(*RIGHT), 3) == []
+def test_valid_history_has_no_violations() -> None:
+    assert find_violations(sequential_history(*VALID), 3) == []
 
 
 @pytest.mark.parametrize(
@@ -38,27 +38,27 @@ def test_what_is_right_is_right() -> None:
     [(h.Read("/a/x"), "v1", 2), (h.Read("/a/x"), h.MISSING, 2), (h.Read("/a/x"), "v9", 2)],
     ids=["a lost write", "a lost file", "a write of nobody"],
 )
-def test_what_was_acknowledged_and_is_not_there_at_the_end_is_noticed(lie: tuple[h.Call, str, int]) -> None:
-    found = complaints(notes(*RIGHT, lie), 3)
+def test_final_read_that_contradicts_the_acknowledged_writes_is_detected(lie: tuple[h.Call, str, int]) -> None:
+    found = find_violations(sequential_history(*VALID, lie), 3)
     assert len(found) == 1
     assert "no order explains this answer" in found[0]
 
 
-def test_a_revision_that_goes_back_is_noticed() -> None:
-    assert complaints(notes(*RIGHT, (h.Read("/a/x"), "v2", 1)), 3)
+def test_decreasing_revision_is_detected() -> None:
+    assert find_violations(sequential_history(*VALID, (h.Read("/a/x"), "v2", 1)), 3)
 
 
-def test_damaged_bytes_are_noticed() -> None:
-    found = notes(*RIGHT)
-    found.wrong.append("damaged bytes")
-    assert complaints(found, 3) == ["damaged bytes"]
+def test_corrupt_content_is_reported() -> None:
+    found = sequential_history(*VALID)
+    found.anomalies.append("damaged bytes")
+    assert find_violations(found, 3) == ["damaged bytes"]
 
 
-def test_too_little_is_not_enough() -> None:
-    assert "too little" in complaints(notes(*RIGHT), 1000)[0]
+def test_history_with_too_few_operations_is_rejected() -> None:
+    assert "too little" in find_violations(sequential_history(*VALID), 1000)[0]
 
 
-def test_the_longest_gap_is_within_the_time_that_is_looked_at() -> None:
+def test_longest_gap_is_clipped_to_the_interval() -> None:
     moments = [1.0, 2.0, 5.0, 5.5, 20.0]
     assert longest_gap(moments, 1.5, 6.0) == 3.0
     assert longest_gap(moments, 3.0, 6.0) == 2.0, "what began before counts from the beginning on"
@@ -66,18 +66,18 @@ def test_the_longest_gap_is_within_the_time_that_is_looked_at() -> None:
     assert longest_gap([], 0.0, 4.0) == 4.0
 
 
-SAID = """
+RECAP_OUTPUT = """
 PLAY RECAP *********************************************************************
 f1                         : ok=31   changed=0    unreachable=0    failed=0    skipped=12   rescued=0    ignored=0
 n1                         : ok=64   changed=3    unreachable=0    failed=0    skipped=20   rescued=0    ignored=0
 """
 
 
-def test_what_a_playbook_changed_is_read_from_its_recap() -> None:
-    recap = Recap(0, SAID)
-    assert recap.changed == {"f1": 0, "n1": 3}
-    assert recap.touched == {"n1": 3}
+def test_changed_hosts_are_parsed_from_the_play_recap() -> None:
+    recap = PlaybookResult(0, RECAP_OUTPUT)
+    assert recap.change_counts == {"f1": 0, "n1": 3}
+    assert recap.changed_hosts == {"n1": 3}
 
 
-def test_a_table_has_columns() -> None:
-    assert table([("phase", "s"), ("a", "10.0")]) == "phase     s\na      10.0"
+def test_table_aligns_its_columns() -> None:
+    assert format_table([("phase", "s"), ("a", "10.0")]) == "phase     s\na      10.0"

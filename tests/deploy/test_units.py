@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 
-from scripts.debian import SERVICES, unit
+from scripts.debian import SERVICES, render_unit
 
 
 @pytest.mark.parametrize("service", SERVICES)
 def test_a_unit_runs_the_command_of_the_package(service):
-    text = unit(service)
+    text = render_unit(service)
     assert f"\nExecStart=/usr/bin/raftfs {service} run --config /etc/raftfs/{service}.toml\n" in text
     assert "{" not in text

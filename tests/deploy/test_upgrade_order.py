@@ -4,17 +4,17 @@ from __future__ import annotations
 
 import pytest
 
-from tests.deploy.harness.controller import Recap
-from tests.deploy.scenario.runner import Wrong
-from tests.deploy.scenario.upgrade_phases import expect_order
+from tests.deploy.harness.controller import PlaybookResult
+from tests.deploy.scenario.runner import CheckFailed
+from tests.deploy.scenario.upgrade_phases import expect_upgrade_order
 
 MEMBERS = ("n1", "n2", "n3")
 
 
-def said(*steps: tuple[str, str]) -> Recap:
+def playbook_result(*steps: tuple[str, str]) -> PlaybookResult:
     """Return the output that ansible-playbook prints for these tasks, each given with the host that it changed."""
     tasks = [f"TASK [raftfs : {task}] ********\n--- before\n+++ after\nchanged: [{host}]\n" for task, host in steps]
-    return Recap(
+    return PlaybookResult(
         0,
         "\n".join(
             [
@@ -26,9 +26,9 @@ def said(*steps: tuple[str, str]) -> Recap:
     )
 
 
-def test_the_leader_last_and_by_transfer_is_right() -> None:
+def test_restarting_the_leader_last_after_a_transfer_is_accepted() -> None:
     steps = [("Restart the node", "n1"), ("Restart the node", "n3"), ("Transfer leadership to another member", "n2")]
-    expect_order(said(*steps, ("Restart the node", "n2")), MEMBERS, "n2")
+    expect_upgrade_order(playbook_result(*steps, ("Restart the node", "n2")), MEMBERS, "n2")
 
 
 @pytest.mark.parametrize(
@@ -46,6 +46,6 @@ def test_the_leader_last_and_by_transfer_is_right() -> None:
         pytest.param([], id="nothing done"),
     ],
 )
-def test_another_order_is_found(steps: list[tuple[str, str]]) -> None:
-    with pytest.raises(Wrong, match="n2 led"):
-        expect_order(said(*steps), MEMBERS, "n2")
+def test_any_other_restart_order_is_rejected(steps: list[tuple[str, str]]) -> None:
+    with pytest.raises(CheckFailed, match="n2 led"):
+        expect_upgrade_order(playbook_result(*steps), MEMBERS, "n2")

@@ -21,7 +21,7 @@ import pytest
 import yaml
 
 from raftfs_cli.main import run
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 DEPLOY = ROOT / "deploy"
@@ -33,15 +33,15 @@ OPTIONS: dict[str, dict[str, Any]] = {
 SWITCHES = sorted(name for name, option in OPTIONS.items() if option["type"] == "bool")
 
 
-def plain_uses(text: str) -> list[str]:
+def uncast_uses(text: str) -> list[str]:
     """Return the lines that use a boolean variable without the ``| bool`` filter."""
     names = "|".join(SWITCHES)
     # `name: value` sets it, and `name=value` is a message
-    plain = re.compile(rf"\b(?:{names})\b(?!: |=| (?:\| default\(false\) )?\| bool\b)")
-    return [line for line in text.splitlines() if not line.lstrip().startswith("#") and plain.search(line)]
+    uncast = re.compile(rf"\b(?:{names})\b(?!: |=| (?:\| default\(false\) )?\| bool\b)")
+    return [line for line in text.splitlines() if not line.lstrip().startswith("#") and uncast.search(line)]
 
 
-def test_every_switch_is_read_as_one_wherever_it_is_used() -> None:
+def test_every_boolean_variable_is_cast_wherever_it_is_used() -> None:
     assert len(SWITCHES) > 5
     used = [
         *DEPLOY.glob("*.yml"),
@@ -50,13 +50,13 @@ def test_every_switch_is_read_as_one_wherever_it_is_used() -> None:
         *ROLES.glob("*/vars/*.yml"),
     ]
     used += ROLES.glob("*/templates/*.j2")
-    assert {path.name: found for path in used if (found := plain_uses(path.read_text()))} == {}
+    assert {path.name: found for path in used if (found := uncast_uses(path.read_text()))} == {}
 
 
-def test_a_switch_that_is_used_as_it_came_is_found() -> None:
-    assert plain_uses("when: not raftfs_insecure") == ["when: not raftfs_insecure"]
-    assert plain_uses("when: not raftfs_insecure | default(false)") == ["when: not raftfs_insecure | default(false)"]
-    assert plain_uses("raftfs_tls_renew: true\nwhen: raftfs_insecure | default(false) | bool") == []
+def test_boolean_variable_without_a_cast_is_detected() -> None:
+    assert uncast_uses("when: not raftfs_insecure") == ["when: not raftfs_insecure"]
+    assert uncast_uses("when: not raftfs_insecure | default(false)") == ["when: not raftfs_insecure | default(false)"]
+    assert uncast_uses("raftfs_tls_renew: true\nwhen: raftfs_insecure | default(false) | bool") == []
 
 
 # --- with ansible-playbook -------------------------------------------------------------------------------------------
@@ -79,10 +79,10 @@ TEMPLATES = [
 
 def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, Any]]) -> str:
     """Run tasks with the roles' variables on hosts that are all this machine, and return ansible-playbook's output."""
-    beside = Path(sys.executable).parent
-    program = shutil.which("ansible-playbook", path=f"{beside}:{os.environ['PATH']}")
+    bin_dir = Path(sys.executable).parent
+    program = shutil.which("ansible-playbook", path=f"{bin_dir}:{os.environ['PATH']}")
     if program is None:
-        not_shown("what Ansible makes of strings; ansible-playbook is not here")
+        skip_unsupported("what Ansible makes of strings; ansible-playbook is not here")
     defaults: dict[str, Any] = {}
     for path in ROLES.glob("*/defaults/main.yml"):
         defaults |= yaml.safe_load(path.read_text())
@@ -104,21 +104,25 @@ def play(folder: Path, hosts: dict[str, dict[str, Any]], tasks: list[dict[str, A
 
 
 @pytest.mark.cluster
-def test_a_misspelt_switch_is_refused_before_anything_is_touched(tmp_path: Path) -> None:
-    look = {"ansible.builtin.import_role": {"name": "raftfs", "tasks_from": "inventory"}}
-    said = play(tmp_path, {"n1": {"raftfs_firewall": "off"}, "n2": {"raftfs_firewall": "ofn"}}, [look])
-    assert "fatal: [n2]" in said, said
-    assert "raftfs_firewall" in said
-    assert "fatal: [n1]" not in said, said
+def test_misspelled_boolean_is_rejected_before_anything_is_changed(tmp_path: Path) -> None:
+    validate = {"ansible.builtin.import_role": {"name": "raftfs", "tasks_from": "inventory"}}
+    output = play(tmp_path, {"n1": {"raftfs_firewall": "off"}, "n2": {"raftfs_firewall": "ofn"}}, [validate])
+    assert "fatal: [n2]" in output, output
+    assert "raftfs_firewall" in output
+    assert "fatal: [n1]" not in output, output
 
 
-BEHIND = {
+PROXY_VARIABLES = {
     f"raftfs_{who}{name}": value
     for who in ("", "frontend_")
     for name, value in (("public_url", "https://files.example.org/store"), ("trusted_proxies", ["127.0.0.1", "::1"]))
 }
 
-OTHER = {"raftfs_other_urls": ["https://192.0.2.9:7401"], "raftfs_other_ca": "/a.crt", "raftfs_other_cert": "/a.pem"}
+SOURCE_VARIABLES = {
+    "raftfs_other_urls": ["https://192.0.2.9:7401"],
+    "raftfs_other_ca": "/a.crt",
+    "raftfs_other_cert": "/a.pem",
+}
 
 
 @pytest.fixture(scope="module")
@@ -127,20 +131,26 @@ def made(tmp_path_factory: pytest.TempPathFactory) -> dict[str, dict[str, str]]:
     folder = tmp_path_factory.mktemp("play")
     words = {f"word-{word}": word for word in OFF + ON} | {"off": False, "on": True}
     hosts = {
-        name: {**dict.fromkeys(SWITCHES, word), **BEHIND, **OTHER, "raftfs_id": "n1", "raftfs_requests_per_s": "0"}
+        name: {
+            **dict.fromkeys(SWITCHES, word),
+            **PROXY_VARIABLES,
+            **SOURCE_VARIABLES,
+            "raftfs_id": "n1",
+            "raftfs_requests_per_s": "0",
+        }
         for name, word in words.items()
     }
     texts = ", ".join(
         f"'{Path(path).name}': lookup('ansible.builtin.template', '{ROLES / path}')" for path in TEMPLATES
     )
     write = {"content": "{{ {%s} | to_json }}" % texts, "dest": "%s/{{ inventory_hostname }}.json" % folder}  # noqa: UP031
-    said = play(folder, hosts, [{"ansible.builtin.copy": write}])
-    assert "failed=0" in said, said
+    output = play(folder, hosts, [{"ansible.builtin.copy": write}])
+    assert "failed=0" in output, output
     return {name.removeprefix("word-"): json.loads((folder / f"{name}.json").read_text()) for name in hosts}
 
 
 @pytest.mark.cluster
-def test_off_is_tls_and_on_is_none(made: dict[str, dict[str, str]]) -> None:
+def test_tls_is_configured_unless_insecure_is_on(made: dict[str, dict[str, str]]) -> None:
     assert "insecure" not in made["off"]["node.toml.j2"]
     assert "[peer_tls]" in made["off"]["node.toml.j2"]
     assert "require_client_cert = false" in made["off"]["frontend.toml.j2"]
@@ -151,7 +161,7 @@ def test_off_is_tls_and_on_is_none(made: dict[str, dict[str, str]]) -> None:
 
 @pytest.mark.cluster
 @pytest.mark.parametrize(("name", "port"), [("s3", 7410), ("webdav", 7420)])
-def test_an_endpoint_has_tls_and_a_token_or_neither(made: dict[str, dict[str, str]], name: str, port: int) -> None:
+def test_gateway_has_both_tls_and_a_token_or_neither(made: dict[str, dict[str, str]], name: str, port: int) -> None:
     for word, tls in (("off", True), ("on", False)):
         unit = made[word][f"raftfs-{name}.service.j2"]
         (words,) = re.findall(r"^ExecStart=\S+/raftfs (.+)$", unit, re.MULTILINE)
@@ -162,7 +172,7 @@ def test_an_endpoint_has_tls_and_a_token_or_neither(made: dict[str, dict[str, st
 
 
 @pytest.mark.cluster
-def test_a_mount_has_a_certificate_or_none(made: dict[str, dict[str, str]]) -> None:
+def test_mount_uses_a_certificate_only_with_tls(made: dict[str, dict[str, str]]) -> None:
     for word, options in (("off", r"ca=\S+/ca.crt,cert=\S+/mount.crt,key=\S+/mount.key"), ("on", "defaults")):
         (line,) = re.findall(r"^ExecStart=(.+)$", made[word]["raftfs-mount.service.j2"], re.MULTILINE)
         _, *words, source, folder = shlex.split(line)
@@ -173,7 +183,7 @@ def test_a_mount_has_a_certificate_or_none(made: dict[str, dict[str, str]]) -> N
 
 
 @pytest.mark.cluster
-def test_a_replicator_shows_each_site_its_own_files(made: dict[str, dict[str, str]]) -> None:
+def test_replicator_presents_each_cluster_with_its_own_credentials(made: dict[str, dict[str, str]]) -> None:
     for word, own in (("off", ["ca=ca.crt", "cert=replicator.crt", "key=replicator.key"]), ("on", [])):
         unit = made[word]["raftfs-replicator.service.j2"].replace("/run/credentials/raftfs-replicator.service/", "")
         (line,) = re.findall(r"^ExecStart=/bin/sh -c (.+)$", unit, re.MULTILINE)
@@ -189,7 +199,7 @@ def test_a_replicator_shows_each_site_its_own_files(made: dict[str, dict[str, st
 
 
 @pytest.mark.cluster
-def test_proxies_are_named_to_nodes_and_frontends(made: dict[str, dict[str, str]]) -> None:
+def test_proxy_settings_reach_nodes_and_frontends(made: dict[str, dict[str, str]]) -> None:
     for name in ("node.toml.j2", "frontend.toml.j2"):
         found = tomllib.loads(made["off"][name])
         assert found["public_url"] == "https://files.example.org/store"
@@ -198,5 +208,7 @@ def test_proxies_are_named_to_nodes_and_frontends(made: dict[str, dict[str, str]
 
 @pytest.mark.cluster
 @pytest.mark.parametrize(("word", "meant"), [*((word, "off") for word in OFF), *((word, "on") for word in ON)])
-def test_a_word_switches_as_a_boolean_does(made: dict[str, dict[str, str]], word: str, meant: str) -> None:
+def test_string_values_render_like_the_corresponding_booleans(
+    made: dict[str, dict[str, str]], word: str, meant: str
+) -> None:
     assert made[word] == made[meant]

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.deploy.harness.wheels import BAD
-from tests.support.next_release import HASTY, NEXT, make_release
+from tests.deploy.harness.wheels import BAD_EDITS
+from tests.support.next_release import EARLY_UPGRADE, NEXT_EDITS, build_release
 
 
-def test_the_edits_fit_the_code(tmp_path: Path) -> None:
-    make_release(tmp_path / "bad", *BAD)
-    make_release(tmp_path / "next", *NEXT, HASTY)
+def test_release_edits_still_apply_to_the_code(tmp_path: Path) -> None:
+    build_release(tmp_path / "bad", *BAD_EDITS)
+    build_release(tmp_path / "next", *NEXT_EDITS, EARLY_UPGRADE)

@@ -16,17 +16,17 @@ from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.node import Node
-from raftfs.server.state.storage.schema import translate
+from raftfs.server.state.storage.schema import translate_error
 from raftfs.testing.ports import free_ports
 
 
-def watched(seen: list[tuple[str, Path]]) -> WatchedKernel:
+def recording_kernel(seen: list[tuple[str, Path]]) -> WatchedKernel:
     return WatchedKernel(lambda what, path: seen.append((what, path)))
 
 
-def test_every_new_directory_has_its_name_synced(tmp_path: Path) -> None:
+def test_parent_of_every_new_directory_is_synced(tmp_path: Path) -> None:
     seen: list[tuple[str, Path]] = []
-    with fsync.simulated(watched(seen)):
+    with fsync.simulated(recording_kernel(seen)):
         fsync.make_directory(tmp_path / "a" / "b" / "c")
         assert seen == [("directory", tmp_path), ("directory", tmp_path / "a"), ("directory", tmp_path / "a" / "b")]
         fsync.make_directory(tmp_path / "a" / "b")
@@ -35,14 +35,14 @@ def test_every_new_directory_has_its_name_synced(tmp_path: Path) -> None:
         fsync.make_directory(Path("/proc/raftfs"))
 
 
-async def test_a_node_makes_its_data_directory_to_last(tmp_path: Path) -> None:
+async def test_node_creates_its_data_directory_durably(tmp_path: Path) -> None:
     """If the directory's name were not synced, a power failure could remove it with everything that was synced in
     it."""
     seen: list[tuple[str, Path]] = []
     http, peer = free_ports(2)
     members = [MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")]
     config = NodeConfig(id="n1", cluster_id="test", data_dir=tmp_path / "new" / "n1", members=members)
-    with fsync.simulated(watched(seen)):
+    with fsync.simulated(recording_kernel(seen)):
         async with Node(config):
             pass
     assert seen[:2] == [("directory", tmp_path), ("directory", tmp_path / "new")]
@@ -50,7 +50,7 @@ async def test_a_node_makes_its_data_directory_to_last(tmp_path: Path) -> None:
     assert term < seen.index(("replace", config.data_dir / "node.json")), "who has a name has a file for its votes"
 
 
-def test_a_failed_fsync_ends_the_process_with_its_own_code() -> None:
+def test_failed_fsync_terminates_the_process_with_a_distinct_exit_code() -> None:
     """A pipe cannot be synced. ``tests/system/faults/test_failed_fsync.py`` does the same to a node."""
     code = (
         "import os; from raftfs.disk import fsync; fsync.sync_data(os.pipe()[1], 'journal/1.segment'); print('went on')"
@@ -61,34 +61,34 @@ def test_a_failed_fsync_ends_the_process_with_its_own_code() -> None:
     assert "fsync of journal/1.segment failed: [Errno 22]" in done.stderr
 
 
-class Ended(BaseException):
+class ProcessExited(BaseException):
     """Stands in for the termination of the process."""
 
 
-class EndingKernel(fsync.Kernel):
-    def end_process(self, message: str) -> NoReturn:
-        raise Ended(message)
+class RaisingKernel(fsync.Kernel):
+    def exit_process(self, message: str) -> NoReturn:
+        raise ProcessExited(message)
 
 
 @pytest.mark.parametrize(
     "code", [sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC, sqlite3.SQLITE_IOERR_WRITE]
 )
-def test_a_write_or_fsync_that_sqlite_saw_fail_ends_the_process_too(code: int, tmp_path: Path) -> None:
+def test_write_or_fsync_failure_in_sqlite_terminates_the_process(code: int, tmp_path: Path) -> None:
     error = sqlite3.OperationalError("disk I/O error")
     error.sqlite_errorcode = code
-    with fsync.simulated(EndingKernel()), pytest.raises(Ended, match=r"state\.db failed: disk"):
-        translate(tmp_path / "state.db", error)
+    with fsync.simulated(RaisingKernel()), pytest.raises(ProcessExited, match=r"state\.db failed: disk"):
+        translate_error(tmp_path / "state.db", error)
     assert not list(tmp_path.iterdir())
 
 
-def test_a_failed_write_ends_the_process_and_a_full_disk_does_not() -> None:
+def test_failed_write_terminates_the_process_but_a_full_disk_does_not() -> None:
     for number in (errno.EIO, errno.EROFS):
-        with fsync.simulated(EndingKernel()), pytest.raises(Ended, match=r"writing journal/1\.segment failed"):
-            fail("journal/1.segment", number)
-    with fsync.simulated(EndingKernel()), pytest.raises(OSError, match="No space left"):
-        fail("journal/1.segment", errno.ENOSPC)
+        with fsync.simulated(RaisingKernel()), pytest.raises(ProcessExited, match=r"writing journal/1\.segment failed"):
+            fail_write("journal/1.segment", number)
+    with fsync.simulated(RaisingKernel()), pytest.raises(OSError, match="No space left"):
+        fail_write("journal/1.segment", errno.ENOSPC)
 
 
-def fail(name: str, number: int) -> None:
-    with fsync.writing(name):
+def fail_write(name: str, number: int) -> None:
+    with fsync.guard_write(name):
         raise OSError(number, os.strerror(number))

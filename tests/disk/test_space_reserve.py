@@ -16,53 +16,53 @@ from raftfs.errors import StorageFull
 from raftfs.fault_injection.in_memory.fakes import FakeVolume
 from raftfs.limits import CHUNK_BYTES, RESERVE_BYTES_MAX, RESERVE_FILES, RESERVE_PIECE_BYTES
 from raftfs.server.chunks import ChunkStore, hash_chunk
-from tests.support.host_resources import not_shown
-from tests.support.no_fallocate_disk import hollow_disk
+from tests.support.host_resources import skip_unsupported
+from tests.support.no_fallocate_disk import no_fallocate_disk
 
 MIB = 2**20
 
 
-def test_the_reserve_is_in_proportion_to_the_disk(tmp_path: Path) -> None:
+def test_reserve_is_proportional_to_the_disk_size(tmp_path: Path) -> None:
     for total, reserve in ((2**40, RESERVE_BYTES_MAX), (10 * 2**30, 512 * MIB), (160 * MIB, 8 * MIB)):
         assert Space(tmp_path, volume=FakeVolume(total, total)).reserve_bytes == reserve
     assert Space(tmp_path, 5 * MIB, FakeVolume()).reserve_bytes == 5 * MIB
 
 
-def test_new_bytes_leave_the_reserve_alone_and_the_log_lives_on_it(tmp_path: Path) -> None:
+def test_reserve_is_available_to_the_log_but_not_to_new_data(tmp_path: Path) -> None:
     volume = FakeVolume(200 * MIB, 1000 * MIB)
     space = Space(tmp_path, 100 * MIB, volume)
     space.measure()
     assert (volume.free_bytes, space.free_bytes, space.full) == (100 * MIB, 200 * MIB, False)
-    with space.taking(CHUNK_BYTES):
+    with space.admit_write(CHUNK_BYTES):
         volume.free_bytes -= CHUNK_BYTES
     volume.free_bytes = 3 * MIB
     with pytest.raises(StorageFull, match=r"accepts no new data until 116 MiB are free") as caught:
-        space.taking(CHUNK_BYTES).__enter__()
+        space.admit_write(CHUNK_BYTES).__enter__()
     assert caught.value.outcome == "not_applied"
     volume.free_bytes = 0
-    gifts = 0
-    while space.release():
-        gifts += 1
+    releases = 0
+    while space.release_reserve():
+        releases += 1
         assert volume.free_bytes > 0
         volume.free_bytes = 0  # the log or another program used the space
         space.measure()
         assert space.full
-    assert gifts == 100 * MIB // RESERVE_PIECE_BYTES
-    assert space.exhausted
+    assert releases == 100 * MIB // RESERVE_PIECE_BYTES
+    assert space.is_reserve_exhausted
     volume.free_bytes = 110 * MIB
     space.measure()
     assert space.full, "not back and forth with each chunk"
-    assert not space.exhausted
+    assert not space.is_reserve_exhausted
     volume.free_bytes = 150 * MIB
     space.measure()
     assert not space.full
     assert volume.free_bytes == 50 * MIB, "the reserve is held again"
 
 
-def test_chunks_that_are_being_written_count(tmp_path: Path) -> None:
+def test_writes_in_flight_count_as_used_space(tmp_path: Path) -> None:
     space = Space(tmp_path, 100 * MIB, FakeVolume(107 * MIB, 1000 * MIB))
-    with space.taking(CHUNK_BYTES), pytest.raises(StorageFull):
-        space.taking(CHUNK_BYTES).__enter__()
+    with space.admit_write(CHUNK_BYTES), pytest.raises(StorageFull):
+        space.admit_write(CHUNK_BYTES).__enter__()
 
 
 @pytest.fixture
@@ -76,7 +76,7 @@ def small_disk(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Path]
     subprocess.run(["mkfs.ext4", "-q", "-F", "-m", str(getattr(request, "param", 0)), str(image)], check=True)
     done = subprocess.run(["mount", "-o", "loop", str(image), str(folder)], capture_output=True, text=True, check=False)
     if done.returncode:
-        not_shown(f"the reserve on a real disk; this user may not mount one: {done.stderr.strip()}")
+        skip_unsupported(f"the reserve on a real disk; this user may not mount one: {done.stderr.strip()}")
     yield folder
     subprocess.run(["umount", str(folder)], check=True)
 
@@ -85,38 +85,38 @@ def small_disk(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Path]
 def hollow(tmp_path: Path) -> Iterator[Path]:
     folder = tmp_path / "disk"
     folder.mkdir()
-    with hollow_disk(folder, 40 * MIB, "rigid"):
+    with no_fallocate_disk(folder, 40 * MIB, "rigid"):
         yield folder
 
 
 @pytest.mark.parametrize(("disk", "gifts_there"), [("small_disk", 5), ("hollow", 1)])
-def test_what_is_given_back_can_be_written_at_once(disk: str, gifts_there: int, request: pytest.FixtureRequest) -> None:
+def test_released_space_can_be_written_immediately(disk: str, gifts_there: int, request: pytest.FixtureRequest) -> None:
     folder: Path = request.getfixturevalue(disk)
     space = Space(folder, 20 * MIB)
     space.measure()
     assert (folder / "reserve").stat().st_blocks * 512 >= 20 * MIB
     fd = os.open(folder / "log", os.O_WRONLY | os.O_CREAT)
-    written = gifts = 0
+    written = releases = 0
     while True:
         try:
             written += os.write(fd, random.randbytes(MIB))
             os.fdatasync(fd)
         except OSError:
-            if not space.release():
+            if not space.release_reserve():
                 break
-            gifts += 1
+            releases += 1
             before = written
             written += os.write(fd, random.randbytes(4096))
             assert written > before
     os.close(fd)
-    assert gifts == gifts_there
+    assert releases == gifts_there
     os.unlink(folder / "log")
     space.measure()
     assert not space.full
     assert (folder / "reserve").stat().st_size == 20 * MIB
 
 
-def test_a_reserve_that_was_never_there_is_none(hollow: Path) -> None:
+def test_sparse_reserve_file_does_not_count_as_reserved(hollow: Path) -> None:
     """An earlier release may have left such a file, or a copy program that preserves holes."""
     (hollow / "reserve").touch()
     os.truncate(hollow / "reserve", 20 * MIB)
@@ -128,42 +128,42 @@ def test_a_reserve_that_was_never_there_is_none(hollow: Path) -> None:
 
 
 @pytest.mark.parametrize("small_disk", [50], indirect=True)
-def test_what_is_kept_for_root_is_no_part_of_the_disk(small_disk: Path) -> None:
+def test_space_reserved_for_root_is_excluded_from_the_total(small_disk: Path) -> None:
     space = Space(small_disk, 0)
     assert space.total_bytes < 32 * MIB
     assert space.free_bytes > space.total_bytes * 0.8, "an empty disk is not nearly full"
 
 
-def test_a_disk_without_inodes_is_full_and_the_log_gets_the_last_ones(small_disk: Path) -> None:
+def test_disk_without_inodes_is_full_and_the_log_gets_the_spare_ones(small_disk: Path) -> None:
     space = Space(small_disk, 4 * MIB)
     space.measure()
     assert not space.full
     others = small_disk / "others"
     others.mkdir()
-    made = 0
+    created = 0
     while True:  # another program uses up the inodes
         try:
-            (others / str(made)).touch()
+            (others / str(created)).touch()
         except OSError:
             break
-        made += 1
+        created += 1
     with pytest.raises(StorageFull, match=r"0 of \d+ inodes are free") as caught:
-        space.taking(CHUNK_BYTES).__enter__()
+        space.admit_write(CHUNK_BYTES).__enter__()
     assert caught.value.outcome == "not_applied"
     for number in range(RESERVE_FILES):
-        space.with_reserve((small_disk / f"log.{number}").touch)
+        space.retry_with_reserve((small_disk / f"log.{number}").touch)
     with pytest.raises(OSError, match="No space"):
-        space.with_reserve((small_disk / "one more").touch)
+        space.retry_with_reserve((small_disk / "one more").touch)
     space.measure()
-    assert space.exhausted
-    for number in range(made):
+    assert space.is_reserve_exhausted
+    for number in range(created):
         (others / str(number)).unlink()
     space.measure()
-    assert (space.full, space.exhausted) == (False, False)
+    assert (space.full, space.is_reserve_exhausted) == (False, False)
     assert len(os.listdir(small_disk / "reserve-files")) == RESERVE_FILES
 
 
-def test_a_disk_that_refuses_against_its_figures_is_full_until_it_takes_a_file(tmp_path: Path) -> None:
+def test_disk_that_rejects_writes_despite_free_space_is_full_until_a_probe_succeeds(tmp_path: Path) -> None:
     space = Space(tmp_path, 0)
     limit = resource.getrlimit(resource.RLIMIT_FSIZE)
     store = ChunkStore(tmp_path / "chunks", space=space)

@@ -10,7 +10,7 @@ import pytest
 
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError
-from raftfs.net.tokens import digest_of, keep_token, make_token, read_token
+from raftfs.net.tokens import digest_of, make_token, read_or_create_token, read_token
 from raftfs.settings import FrontendSettings
 
 ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"]
@@ -19,10 +19,10 @@ CONFIG = 'listen = "127.0.0.1:1"\nnodes = ["http://127.0.0.1:1"] # größer\n'
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("encoding", ENCODINGS)
-def test_each_reader_takes_each_form(tmp_path: Path, encoding: str, end: str) -> None:
+def test_every_reader_accepts_every_encoding_and_line_ending(tmp_path: Path, encoding: str, end: str) -> None:
     token, file = make_token(), tmp_path / "file"
     file.write_bytes(f"{token} {end}{end}".encode(encoding))
-    assert read_token(f"@{file}") == keep_token(file) == token
+    assert read_token(f"@{file}") == read_or_create_token(file) == token
     file.write_bytes(CONFIG.replace("\n", end).encode(encoding))
     assert FrontendSettings.load(file).nodes == ["http://127.0.0.1:1"]
 
@@ -35,27 +35,27 @@ def test_each_reader_takes_each_form(tmp_path: Path, encoding: str, end: str) ->
         (CONFIG.encode() + b"\0", "line 3 contains a NUL byte"),
     ],
 )
-def test_what_is_no_text_is_named_with_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:
+def test_invalid_text_is_rejected_with_its_cause(tmp_path: Path, data: bytes, cause: str) -> None:
     file = tmp_path / "file"
     file.write_bytes(data)
     with pytest.raises(ConfigError, match=f"{file}.*{cause}"):
         FrontendSettings.load(file)
-    for read in (keep_token, lambda path: read_token(f"@{path}")):
+    for read in (read_or_create_token, lambda path: read_token(f"@{path}")):
         with pytest.raises(ConfigError, match=f"{file}.*{cause}"):
             read(file)
 
 
-def test_a_token_of_the_environment_may_end_in_a_line_end() -> None:
+def test_token_from_the_environment_may_end_with_a_line_ending() -> None:
     token = make_token()
     assert read_token(f"{token}\r") == token
     assert digest_of(token) is not None
 
 
 @pytest.mark.parametrize("encoding", ENCODINGS)
-def test_standard_input_is_decoded_as_it_begins(encoding: str) -> None:
+def test_encoding_of_standard_input_is_detected_from_its_first_bytes(encoding: str) -> None:
     reading, writing = os.pipe()
     with open(writing, "wb") as end:
         end.write("ls /größe\r\nquit\r\n".encode(encoding))
     with io.TextIOWrapper(open(reading, "rb"), encoding="ascii") as stream:
-        text_files.recode(stream)
+        text_files.set_detected_encoding(stream)
         assert stream.read() == "ls /größe\nquit\n"

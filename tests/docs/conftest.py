@@ -29,9 +29,9 @@ from subprocess import PIPE
 
 import pytest
 
-from raftfs.testing.layout import Layout
+from raftfs.testing.layout import ClusterLayout
 from raftfs.testing.ports import free_block
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 
 DOCUMENTED_PORTS = range(7400, 7420)
 TASK_S_MAX = 120.0
@@ -40,28 +40,28 @@ _FENCE = re.compile(r"^(?P<fence>```+)(?P<language>[a-z]*|\{[a-z-]+\})\s*$")
 _NOT_RUN = re.compile(r"^<!-- not run: (?P<reason>.+) -->\s*$")
 
 
-class DocumentationLies(AssertionError):
+class ExampleFailed(AssertionError):
     """An example does not do what the document shows."""
 
 
 @dataclass(frozen=True)
-class Block:
+class CodeBlock:
     """A fenced code block. ``line`` is the 1-based number of its first line; ``skip_reason`` says why it is not run."""
 
     language: str
     line: int
     text: str
-    not_run: str | None
+    skip_reason: str | None
 
 
 @dataclass(frozen=True)
-class Step:
+class ConsoleCommand:
     line: int
     command: str
-    shown: str
+    expected: str
 
 
-def blocks(text: str) -> list[Block]:
+def code_blocks(text: str) -> list[CodeBlock]:
     """Return all fenced code blocks of a Markdown text."""
     found = []
     lines = iter(enumerate(text.splitlines(), start=1))
@@ -75,13 +75,13 @@ def blocks(text: str) -> list[Block]:
                 body.append(inner)
             reason = _NOT_RUN.match(before)
             found.append(
-                Block(fence["language"], number + 1, "\n".join(body) + "\n", reason["reason"] if reason else None)
+                CodeBlock(fence["language"], number + 1, "\n".join(body) + "\n", reason["reason"] if reason else None)
             )
         before = line
     return found
 
 
-def steps(block: Block) -> list[Step]:
+def console_commands(block: CodeBlock) -> list[ConsoleCommand]:
     """Return the commands of a console block, each with its expected output."""
     found: list[tuple[int, list[str], list[str]]] = []
     for number, line in enumerate(block.text.splitlines(), start=block.line):
@@ -92,29 +92,29 @@ def steps(block: Block) -> list[Step]:
         elif found:
             found[-1][2].append(line)
         else:
-            raise DocumentationLies(f"line {number}: a console block begins with a command ($ )")
-    return [Step(number, "\n".join(command), "\n".join(shown)) for number, command, shown in found]
+            raise ExampleFailed(f"line {number}: a console block begins with a command ($ )")
+    return [ConsoleCommand(number, "\n".join(command), "\n".join(shown)) for number, command, shown in found]
 
 
-def is_as_shown(shown: str, printed: str) -> bool:
+def output_matches(expected: str, actual: str) -> bool:
     """Return True if ``actual`` matches ``expected``, in which ``...`` is a wildcard.
 
     Column widths vary between runs, so consecutive spaces count as one, and trailing spaces are ignored.
     """
     pattern = []
-    for line in _tidy(shown):
+    for line in _normalized_lines(expected):
         if line.strip() == "...":
             pattern.append(r"(?:.*\n)*?")
         else:
             pattern.append(".*?".join(re.escape(part) for part in line.split("...")) + r"\n")
-    return re.fullmatch("".join(pattern), "".join(f"{line}\n" for line in _tidy(printed))) is not None
+    return re.fullmatch("".join(pattern), "".join(f"{line}\n" for line in _normalized_lines(actual))) is not None
 
 
-def _tidy(text: str) -> list[str]:
+def _normalized_lines(text: str) -> list[str]:
     return [re.sub(" {2,}", " ", line.rstrip()) for line in text.strip("\n").splitlines()]
 
 
-class Conversation:
+class TaskProcess:
     """A subprocess that executes one task at a time, and prints a delimiter and an exit code after each."""
 
     def __init__(self, command: list[str], folder: Path, environment: dict[str, str]) -> None:
@@ -122,7 +122,7 @@ class Conversation:
             command, cwd=folder, env=environment, stdin=PIPE, stdout=PIPE, stderr=subprocess.STDOUT
         )
 
-    def ask(self, line: str, mark: str, what: str) -> tuple[str, int]:
+    def execute(self, line: str, mark: str, what: str) -> tuple[str, int]:
         """Send a task, and return its interleaved standard output and error, and its exit code."""
         assert self._process.stdin is not None
         self._process.stdin.write(line.encode() + b"\n")
@@ -137,10 +137,10 @@ class Conversation:
             selector.register(self._process.stdout, selectors.EVENT_READ)
             while (end := re.search(rb"\n%s (\d+)\n" % mark, output)) is None:
                 if not selector.select(timeout=max(0.0, deadline - time.monotonic())):
-                    raise DocumentationLies(f"no end after {TASK_S_MAX} s of: {what}\n{output.decode()}")
+                    raise ExampleFailed(f"no end after {TASK_S_MAX} s of: {what}\n{output.decode()}")
                 read = os.read(self._process.stdout.fileno(), 65536)
                 if not read:
-                    raise DocumentationLies(f"ended the shell: {what}\n{output.decode()}")
+                    raise ExampleFailed(f"ended the shell: {what}\n{output.decode()}")
                 output += read
         return output[: end.start()].decode(errors="replace"), int(end[1])
 
@@ -153,12 +153,12 @@ class Conversation:
         self._process.stdout.close()
 
 
-class Shell:
+class BashSession:
     """A bash process that retains its variables and working directory between commands."""
 
     def __init__(self, folder: Path, environment: dict[str, str]) -> None:
         self._script = folder / ".command"
-        self._bash = Conversation(["bash", "--noprofile", "--norc"], folder, environment)
+        self._bash = TaskProcess(["bash", "--noprofile", "--norc"], folder, environment)
         self.close = self._bash.close
 
     def run(self, command: str) -> tuple[str, int]:
@@ -166,20 +166,20 @@ class Shell:
         mark = f"end-{time.monotonic_ns()}"
         # Source a file, so that a command that reads standard input does not consume the next command.
         line = f". '{self._script}' </dev/null; printf '\\n{mark} %d\\n' $?"
-        return self._bash.ask(line, mark, command)
+        return self._bash.execute(line, mark, command)
 
 
-class Python:
+class PythonSession:
     """A Python interpreter in which the blocks of a document share one namespace."""
 
     def __init__(self, folder: Path, environment: dict[str, str]) -> None:
         command = [sys.executable, "-W", "error", "-c", _PYTHON_DRIVER]
-        self._python = Conversation(command, folder, environment)
+        self._python = TaskProcess(command, folder, environment)
         self.close = self._python.close
 
     def run(self, source: str, name: str) -> tuple[str, int]:
         mark = f"end-{time.monotonic_ns()}"
-        return self._python.ask(json.dumps([mark, name, source]), mark, name)
+        return self._python.execute(json.dumps([mark, name, source]), mark, name)
 
 
 _PYTHON_DRIVER = """
@@ -197,7 +197,7 @@ for line in sys.stdin:
 """
 
 
-class Examples:
+class ExampleRunner:
     """Runs the examples of documents in ``folder``. Every local cluster in it is stopped at the end."""
 
     def __init__(self, folder: Path) -> None:
@@ -205,8 +205,8 @@ class Examples:
         self._port = free_block()
         home = folder / "home"
         home.mkdir()
-        kept = ("LANG", "LC_ALL", "TMPDIR")
-        self._environment = {name: os.environ[name] for name in kept if name in os.environ} | {
+        inherited = ("LANG", "LC_ALL", "TMPDIR")
+        self._environment = {name: os.environ[name] for name in inherited if name in os.environ} | {
             "HOME": str(home),
             "XDG_STATE_HOME": str(home / "state"),
             "PATH": f"{Path(sys.executable).parent}:/usr/local/bin:/usr/bin:/bin",
@@ -216,82 +216,84 @@ class Examples:
             "COLUMNS": "120",
         }
         self._closing = ExitStack()
-        self._shell = Shell(folder, self._environment)
+        self._shell = BashSession(folder, self._environment)
         self._closing.callback(self._shell.close)
-        self._python: Python | None = None
+        self._python: PythonSession | None = None
         self._closing.callback(self.stop_clusters)
 
     def run(self, text: str, name: str) -> None:
         """Run all blocks of a document. Raise ``ExampleFailed`` with the line of the first example that fails."""
         # A page may unset the variable, and commands would then use the default port instead of the mapped one.
         self._shell.run(f"export RAFTFS_ENDPOINTS=${{RAFTFS_ENDPOINTS:-{self._environment['RAFTFS_ENDPOINTS']}}}")
-        for block in blocks(text):
-            if block.not_run is not None:
+        for block in code_blocks(text):
+            if block.skip_reason is not None:
                 continue
             if block.language == "console":
-                for step in steps(block):
-                    self.command(step.command, step.shown, f"{name}:{step.line}")
+                for step in console_commands(block):
+                    self.run_command(step.command, step.expected, f"{name}:{step.line}")
             elif block.language in ("sh", "shell", "bash"):
-                self.command(block.text, "...", f"{name}:{block.line}")
+                self.run_command(block.text, "...", f"{name}:{block.line}")
             elif block.language == "python":
-                self._python_block(block, name)
+                self._run_python_block(block, name)
 
-    def command(self, command: str, shown: str, where: str) -> None:
+    def run_command(self, command: str, expected: str, where: str) -> None:
         output, code = self._shell.run(self._to_real_ports(command))
         printed = self._to_documented_ports(output)
         if code != 0:
-            raise DocumentationLies(f"{where}: exit code {code} of: {command}\n{printed}")
-        if not is_as_shown(shown, printed):
-            raise DocumentationLies(f"{where}: {command}\n--- the document shows\n{shown}\n--- it prints\n{printed}")
+            raise ExampleFailed(f"{where}: exit code {code} of: {command}\n{printed}")
+        if not output_matches(expected, printed):
+            raise ExampleFailed(f"{where}: {command}\n--- the document shows\n{expected}\n--- it prints\n{printed}")
 
-    def _python_block(self, block: Block, name: str) -> None:
+    def _run_python_block(self, block: CodeBlock, name: str) -> None:
         if self._python is None:
-            self._python = Python(self.folder, self._environment)
+            self._python = PythonSession(self.folder, self._environment)
             self._closing.callback(self._python.close)
         # Leading blank lines make the line numbers of a traceback match the document.
         source = "\n" * (block.line - 1) + self._to_real_ports(block.text)
         output, code = self._python.run(source, name)
         if code != 0:
-            raise DocumentationLies(f"{name}:{block.line}: the Python block fails\n{output}")
+            raise ExampleFailed(f"{name}:{block.line}: the Python block fails\n{output}")
 
     def _to_real_ports(self, text: str) -> str:
         text = re.sub(r"raftfs dev up(?!.* --port)", f"raftfs dev up --port {DOCUMENTED_PORTS.start}", text)
-        return _translate(text, DOCUMENTED_PORTS.start, self._port)
+        return _translate_ports(text, DOCUMENTED_PORTS.start, self._port)
 
     def _to_documented_ports(self, text: str) -> str:
-        return _translate(text, self._port, DOCUMENTED_PORTS.start)
+        return _translate_ports(text, self._port, DOCUMENTED_PORTS.start)
 
     def close(self) -> None:
         self._closing.close()
 
     def stop_clusters(self) -> None:
         for cluster in self.folder.iterdir():
-            if Layout.exists(cluster):
+            if ClusterLayout.exists(cluster):
                 self._shell.run(f"raftfs dev down --dir '{cluster}'")
 
 
-def _translate(text: str, old: int, new: int) -> str:
+def _translate_ports(text: str, old: int, new: int) -> str:
     """Return ``text`` with the port range that starts at ``old`` mapped to the range that starts at ``new``."""
     ports = {str(old + offset): str(new + offset) for offset in range(len(DOCUMENTED_PORTS))}
     return re.sub(r"(?<![\w.])\d{4,5}(?![\w.]*\d)", lambda found: ports.get(found[0], found[0]), text)
 
 
 @pytest.fixture
-def examples(tmp_path: Path) -> Iterator[Callable[..., Examples]]:
+def examples(tmp_path: Path) -> Iterator[Callable[..., ExampleRunner]]:
     """A factory of ``ExampleRunner`` objects, which are all closed at the end of the test."""
     with ExitStack() as stack:
 
-        def make() -> Examples:
-            made = Examples(tmp_path)
-            stack.callback(made.close)
-            return made
+        def make() -> ExampleRunner:
+            runner = ExampleRunner(tmp_path)
+            stack.callback(runner.close)
+            return runner
 
         yield make
 
 
 def require_mounts() -> None:
     if shutil.which("fusermount3") is None or not os.access("/dev/fuse", os.R_OK | os.W_OK):
-        not_shown("what the documentation says of mounts: it takes /dev/fuse, and fusermount3 of the package fuse3")
+        skip_unsupported(
+            "what the documentation says of mounts: it takes /dev/fuse, and fusermount3 of the package fuse3"
+        )
 
 
 def unmount_below(folder: Path) -> None:

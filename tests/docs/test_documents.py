@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from tests.docs.conftest import DocumentationLies, Examples, blocks, require_mounts, unmount_below
-from tests.support.host_resources import not_shown, require_aws
+from tests.docs.conftest import ExampleFailed, ExampleRunner, code_blocks, require_mounts, unmount_below
+from tests.support.host_resources import require_aws, skip_unsupported
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
@@ -41,12 +41,12 @@ PAGES = (
 )
 """Every page with examples that run, in the order of docs/index.md."""
 
-ELSEWHERE = {
+TESTED_ELSEWHERE = {
     "docs/how-to/fsspec.md": "tests/system/ecosystem/test_libraries.py",
     "docs/reference/python.md": "signatures, no examples",
 }
 
-OLD_STORE = """raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach | grep -o 'export AWS.*' > minio.env
+START_FAKE_MINIO = """raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach | grep -o 'export AWS.*' > minio.env
 . ./minio.env
 aws s3 mb s3://reports
 for month in q3 q4; do echo month,sum | aws s3 cp - s3://reports/2026/$month.csv; done
@@ -54,37 +54,37 @@ export MINIO=$AWS_ENDPOINT_URL; unset AWS_ENDPOINT_URL"""
 """The S3 gateway of a second cluster stands in for MinIO."""
 
 
-def require_copiers() -> None:
+def require_copy_tools() -> None:
     for program in ("rclone", "rsync"):
         if shutil.which(program) is None:
-            not_shown(f"what docs/migrate.md says: there is no {program}")
+            skip_unsupported(f"what docs/migrate.md says: there is no {program}")
 
 
-NEEDS = {
-    "docs/migrate.md": (require_aws, require_mounts, require_copiers),
+REQUIREMENTS = {
+    "docs/migrate.md": (require_aws, require_mounts, require_copy_tools),
     "docs/how-to/mount.md": (require_mounts,),
     "docs/how-to/s3.md": (require_aws,),
 }
 
 
 @pytest.fixture(scope="module")
-def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Examples]:
+def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ExampleRunner]:
     """One directory and one shell for all pages."""
-    with closing(Examples(tmp_path_factory.mktemp("reader"))) as made:
-        yield made
+    with closing(ExampleRunner(tmp_path_factory.mktemp("reader"))) as runner:
+        yield runner
 
 
 @pytest.mark.parametrize("name", PAGES)
-def test_page_after_the_pages_before_it(name: str, reader: Examples) -> None:
-    for require in NEEDS.get(name, ()):
+def test_examples_of_each_page_work_after_the_preceding_pages(name: str, reader: ExampleRunner) -> None:
+    for require in REQUIREMENTS.get(name, ()):
         require()
     try:
         if name == "docs/migrate.md":
-            reader.command(OLD_STORE, "...", "in the place of MinIO")
+            reader.run_command(START_FAKE_MINIO, "...", "in the place of MinIO")
         reader.run((ROOT / name).read_text(encoding="utf-8"), name)
         if name == "docs/migrate.md":
-            reader.command("raftfs dev down --dir minio", "...", "in the place of MinIO")
-    except DocumentationLies:
+            reader.run_command("raftfs dev down --dir minio", "...", "in the place of MinIO")
+    except ExampleFailed:
         unmount_below(reader.folder)
         reader.stop_clusters()  # free the ports for the next page
         raise
@@ -96,21 +96,24 @@ def test_each_page_with_examples_is_run() -> None:
     with_examples = {
         name
         for name, path in pages.items()
-        if any(block.language in run and block.not_run is None for block in blocks(path.read_text(encoding="utf-8")))
+        if any(
+            block.language in run and block.skip_reason is None
+            for block in code_blocks(path.read_text(encoding="utf-8"))
+        )
     }
-    assert with_examples == {*PAGES, *ELSEWHERE}
+    assert with_examples == {*PAGES, *TESTED_ELSEWHERE}
 
 
-def test_python_of_every_page_can_be_saved_as_a_file() -> None:
+def test_python_examples_of_every_page_compile() -> None:
     pages = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
-    found = [(page, block) for page in pages for block in blocks(page.read_text(encoding="utf-8"))]
+    found = [(page, block) for page in pages for block in code_blocks(page.read_text(encoding="utf-8"))]
     examples = [(page, block) for page, block in found if block.language == "python"]
     assert len({page for page, _ in examples}) > 5
     for page, block in examples:  # including the examples that are not run
         compile("\n" * (block.line - 1) + block.text, str(page), "exec")
 
 
-def test_a_lie_about_a_real_cluster_is_seen(examples: Callable[..., Any]) -> None:
+def test_wrong_example_is_detected_against_a_real_cluster(examples: Callable[..., Any]) -> None:
     reader = examples()
     reader.command("raftfs dev up --detach --nodes 1", "...", "page.md")
     reader.run("```console\n$ echo true | raftfs put - /a\nsent /a\n$ raftfs cat /a\ntrue\n```\n", "page.md")

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.docs.conftest import blocks
+from tests.docs.conftest import code_blocks
 from tests.support.repository import ROOT
 
 GENERATED = re.compile(r"<!-- made by .*?<!-- end of .*?-->", re.DOTALL)
@@ -24,11 +24,11 @@ ignore_missing_imports = True
 """
 
 
-def python_of(page: str) -> str:
+def extract_python(page: str) -> str:
     """Return the Python blocks of a page as one module, in which each line has the number that it has in the page."""
     written = GENERATED.sub(lambda found: "\n" * found[0].count("\n"), page)
     source = ""
-    for block in blocks(written):
+    for block in code_blocks(written):
         if block.language == "python":
             source += "\n" * (block.line - 1 - source.count("\n")) + block.text
     return source
@@ -36,14 +36,14 @@ def python_of(page: str) -> str:
 
 def test_blocks_keep_their_line_numbers_and_generated_parts_are_left_out() -> None:
     page = "```python\na = 1\n```\n<!-- made by x: y -->\n```python\nb\n```\n<!-- end of y -->\n```python\nc = a\n```\n"
-    assert python_of(page) == "\na = 1" + "\n" * 8 + "c = a\n"
+    assert extract_python(page) == "\na = 1" + "\n" * 8 + "c = a\n"
 
 
 @pytest.mark.cluster
 def test_all_python_examples_pass_strict_type_checking(tmp_path: Path) -> None:
     pages: dict[str, str] = {}
     for page in [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]:
-        if source := python_of(page.read_text(encoding="utf-8")):
+        if source := extract_python(page.read_text(encoding="utf-8")):
             module = f"page_{len(pages)}.py"
             pages[module] = str(page.relative_to(ROOT))
             (tmp_path / module).write_text(source, encoding="utf-8")

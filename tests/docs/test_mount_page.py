@@ -13,8 +13,8 @@ import pytest
 
 from raftfs import LocalCluster
 from raftfs_cli.main import run
-from tests.docs.conftest import blocks
-from tests.support.host_resources import not_shown
+from tests.docs.conftest import code_blocks
+from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
@@ -33,17 +33,17 @@ umount shown
 """
 
 
-def block(language: str) -> str:
-    (found,) = (one.text for one in blocks(PAGE.read_text(encoding="utf-8")) if one.language == language)
+def page_block(language: str) -> str:
+    (found,) = (one.text for one in code_blocks(PAGE.read_text(encoding="utf-8")) if one.language == language)
     return found
 
 
-def test_line_of_fstab(folder: Path) -> None:
+def test_documented_fstab_line_mounts_the_store(folder: Path) -> None:
     if os.getuid() != 0:
-        not_shown("what mount does with a line of /etc/fstab; that takes root")
+        skip_unsupported("what mount does with a line of /etc/fstab; that takes root")
     with LocalCluster(nodes=1, tls=True, auth=True) as cluster, cluster.client() as fs:
         fs.write("/team/file", b"read as at boot", parents=True)
-        source, _, kind, options, *rest = block("text").split()
+        source, _, kind, options, *rest = page_block("text").split()
         assert source.endswith(":/team")
         options = options.replace("/etc/raftfs/ca.crt", str(cluster.ca))
         options = options.replace("/etc/raftfs/team.token", str(cluster.token))
@@ -58,6 +58,6 @@ def test_line_of_fstab(folder: Path) -> None:
     assert re.fullmatch(r"fuse\.raftfs\s+rw,nosuid,nodev\S+\nread as at boot", done.stdout), done.stdout
 
 
-def test_unit() -> None:
-    (line,) = re.findall(r"^ExecStart=\S+/raftfs (.+)$", block("ini"), re.MULTILINE)
+def test_documented_systemd_unit_uses_valid_options() -> None:
+    (line,) = re.findall(r"^ExecStart=\S+/raftfs (.+)$", page_block("ini"), re.MULTILINE)
     assert run([*shlex.split(line), "--help"]) == 0, "the command has no such option"

@@ -15,7 +15,7 @@ def console(*lines: str) -> str:
     return document("```console", *lines, "```")
 
 
-TRUE = {
+CORRECT_EXAMPLES = {
     "exact output": console("$ echo one; echo two", "one", "two"),
     "no output": console("$ true"),
     "dots within a line": console("$ echo 'took 17 ms'", "took ... ms"),
@@ -40,7 +40,7 @@ TRUE = {
     "python that awaits": document("```python", "import asyncio", "asyncio.run(asyncio.sleep(0))", "```"),
 }
 
-LIES = {
+WRONG_EXAMPLES = {
     "other output": console("$ echo one", "two"),
     "hidden output": console("$ echo one"),
     "more output than shown": console("$ seq 3", "1", "2"),
@@ -60,20 +60,20 @@ LIES = {
 }
 
 
-@pytest.mark.parametrize("text", TRUE.values(), ids=TRUE)
-def test_what_is_true_passes(text: str, examples: Callable[..., object]) -> None:
+@pytest.mark.parametrize("text", CORRECT_EXAMPLES.values(), ids=CORRECT_EXAMPLES)
+def test_correct_example_passes(text: str, examples: Callable[..., object]) -> None:
     examples().run(text, "page.md")
 
 
-@pytest.mark.parametrize("text", LIES.values(), ids=LIES)
-def test_a_lie_is_seen(text: str, examples: Callable[..., object]) -> None:
+@pytest.mark.parametrize("text", WRONG_EXAMPLES.values(), ids=WRONG_EXAMPLES)
+def test_wrong_example_is_detected(text: str, examples: Callable[..., object]) -> None:
     with pytest.raises(AssertionError, match=r"page.md|line 2|ended the shell"):
         examples().run(text, "page.md")
 
 
 def test_ports_are_translated_both_ways(examples: Callable[..., object]) -> None:
-    made = examples()
-    made.run(
+    runner = examples()
+    runner.run(
         console("$ echo http://127.0.0.1:7400/x 7413 7420 17400", "http://127.0.0.1:7400/x 7413 7420 17400"), "p.md"
     )
-    made.run(console("$ test 7400 != 74''00 && test 7420 = 74''20"), "p.md")
+    runner.run(console("$ test 7400 != 74''00 && test 7420 = 74''20"), "p.md")

@@ -43,4 +43,4 @@ def test_error_codes_have_the_documented_status() -> None:
 
 
 def test_exit_codes_that_need_an_operator_have_a_remedy() -> None:
-    assert {int(code) for code in re.findall(r"^\| (\d+) \|", PAGE, re.MULTILINE)} >= {*exit_codes.NOT_TO_RESTART}
+    assert {int(code) for code in re.findall(r"^\| (\d+) \|", PAGE, re.MULTILINE)} >= {*exit_codes.NO_RESTART_CODES}

@@ -6,7 +6,7 @@ import pytest
 
 from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.follow.clusters import Clusters
+from tests.follow.clusters import ClusterFactory
 
 
 @pytest.fixture
@@ -21,6 +21,6 @@ async def sites(tmp_path) -> AsyncIterator[tuple[AsyncClient, AsyncClient]]:
 
 
 @pytest.fixture
-async def clusters(tmp_path) -> AsyncIterator[Clusters]:
-    async with Clusters(tmp_path) as made:
+async def clusters(tmp_path) -> AsyncIterator[ClusterFactory]:
+    async with ClusterFactory(tmp_path) as made:
         yield made

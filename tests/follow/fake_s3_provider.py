@@ -17,10 +17,10 @@ from xml.sax.saxutils import escape
 from raftfs.follow.bucket import Bucket
 
 MARKER = ".raftfs-follow.json"
-_STORED = ("x-amz-meta-", "content-type", "cache-control", "x-amz-tagging")
+_STORED_HEADER_PREFIXES = ("x-amz-meta-", "content-type", "cache-control", "x-amz-tagging")
 
 
-class Request(NamedTuple):
+class S3Request(NamedTuple):
     method: str
     key: str
     query: dict[str, str]
@@ -33,13 +33,13 @@ class Request(NamedTuple):
         return source and unquote(source).lstrip("/").partition("/")[2]
 
 
-class Object(NamedTuple):
+class S3Object(NamedTuple):
     data: bytes
     headers: dict[str, str]
     etag: str
 
 
-class Rejected(Exception):
+class S3Rejection(Exception):
     """An error response. The arguments are the HTTP status and the S3 error code."""
 
 
@@ -47,16 +47,16 @@ def etag_of(data: bytes) -> str:
     return f'"{hashlib.md5(data).hexdigest()}"'
 
 
-class Provider:
+class FakeS3Provider:
     """``conditions`` is "enforced", "ignored" or "rejected". ``rule`` sees each request first, and may raise
     S3Rejection. ``written`` lists every (key, bytes) that was ever visible to readers."""
 
     def __init__(self) -> None:
         self.conditions = "enforced"
-        self.rule: Callable[[Request], object] = lambda _: None
-        self.objects: dict[str, Object] = {}
+        self.rule: Callable[[S3Request], object] = lambda _: None
+        self.objects: dict[str, S3Object] = {}
         self.uploads: dict[str, tuple[dict[str, str], dict[int, bytes]]] = {}
-        self.requests: list[Request] = []
+        self.requests: list[S3Request] = []
         self.written: list[tuple[str, bytes]] = []
         self.url, self._lock = "", threading.Lock()
 
@@ -72,42 +72,46 @@ class Provider:
     def uploaded_bytes(self) -> int:
         return sum(len(one.body) for one in self.requests if one.method == "PUT" and one.key != MARKER)
 
-    def respond(self, request: Request) -> tuple[int, bytes, dict[str, str]]:
+    def respond(self, request: S3Request) -> tuple[int, bytes, dict[str, str]]:
         self.requests.append(request)
         try:
             self.rule(request)
             with self._lock:
-                self._check(request)
-                return self._multipart(request) if request.query.keys() & {"uploads", "uploadId"} else self._do(request)
-        except Rejected as rejected:
+                self._check_request(request)
+                return (
+                    self._handle_multipart(request)
+                    if request.query.keys() & {"uploads", "uploadId"}
+                    else self._handle_basic(request)
+                )
+        except S3Rejection as rejected:
             status, code = rejected.args
             return status, f"<Error><Code>{code}</Code><Message>rejected</Message></Error>".encode(), {}
 
-    def _check(self, request: Request) -> None:
+    def _check_request(self, request: S3Request) -> None:
         headers, present = request.headers, self.objects.get(request.key)
         md5 = base64.b64encode(hashlib.md5(request.body).digest()).decode()
         if request.method == "PUT" and not request.origin and headers["Content-MD5"] != md5:
-            raise Rejected(400, "InvalidDigest")
+            raise S3Rejection(400, "InvalidDigest")
         if self.conditions == "rejected" and any(name.lower().endswith("-match") for name in headers):
-            raise Rejected(501, "NotImplemented")
+            raise S3Rejection(501, "NotImplemented")
         expected = {
             "If-Match": present and present.etag,
             "If-None-Match": None if present else "*",
             "x-amz-copy-source-if-match": request.origin and self._find(request.origin).etag,
         }
         if self.conditions == "enforced" and any(headers[name] not in (None, one) for name, one in expected.items()):
-            raise Rejected(412, "PreconditionFailed")
+            raise S3Rejection(412, "PreconditionFailed")
 
-    def _find(self, key: str) -> Object:
+    def _find(self, key: str) -> S3Object:
         if key not in self.objects:
-            raise Rejected(404, "NoSuchKey")
+            raise S3Rejection(404, "NoSuchKey")
         return self.objects[key]
 
-    def _store(self, key: str, stored: Object) -> None:
+    def _store(self, key: str, stored: S3Object) -> None:
         self.objects[key] = stored
         self.written.append((key, stored.data))
 
-    def _do(self, request: Request) -> tuple[int, bytes, dict[str, str]]:
+    def _handle_basic(self, request: S3Request) -> tuple[int, bytes, dict[str, str]]:
         if not request.key:
             keys = [key for key in sorted(self.objects) if key.startswith(request.query.get("prefix", ""))]
             listed = "".join(f"<Contents><Key>{escape(key)}</Key></Contents>" for key in keys)
@@ -117,17 +121,17 @@ class Provider:
             return 204, b"", {}
         if request.method == "PUT":
             data = self._find(request.origin).data if request.origin else request.body
-            self._store(request.key, Object(data, _stored_headers(request), etag_of(data)))
+            self._store(request.key, S3Object(data, _stored_headers(request), etag_of(data)))
             return 200, b"<CopyObjectResult/>" * bool(request.origin), {"ETag": etag_of(data)}
         found = self._find(request.key)
         return 200, found.data, found.headers | {"ETag": found.etag}
 
-    def _multipart(self, request: Request) -> tuple[int, bytes, dict[str, str]]:
+    def _handle_multipart(self, request: S3Request) -> tuple[int, bytes, dict[str, str]]:
         if "uploads" in request.query:
             self.uploads[name := uuid.uuid4().hex] = _stored_headers(request), {}
             return 200, f"<Result><UploadId>{name}</UploadId></Result>".encode(), {}
         if (name := request.query["uploadId"]) not in self.uploads:
-            raise Rejected(404, "NoSuchUpload")
+            raise S3Rejection(404, "NoSuchUpload")
         headers, parts = self.uploads[name]
         if request.method == "GET":
             listed = (f"<Part><PartNumber>{at}</PartNumber><ETag>{etag_of(parts[at])}</ETag></Part>" for at in parts)
@@ -145,17 +149,19 @@ class Provider:
             return 204, b"", {}
         ordered = [parts[at] for at in sorted(parts)]
         etag = etag_of(b"".join(hashlib.md5(part).digest() for part in ordered))
-        self._store(request.key, Object(b"".join(ordered), headers, f'{etag[:-1]}-{len(ordered)}"'))
+        self._store(request.key, S3Object(b"".join(ordered), headers, f'{etag[:-1]}-{len(ordered)}"'))
         return 200, b"<Result/>", {}
 
 
-def _stored_headers(request: Request) -> dict[str, str]:
-    return {name.lower(): text for name, text in request.headers.items() if name.lower().startswith(_STORED)}
+def _stored_headers(request: S3Request) -> dict[str, str]:
+    return {
+        name.lower(): text for name, text in request.headers.items() if name.lower().startswith(_STORED_HEADER_PREFIXES)
+    }
 
 
 @contextmanager
-def running_provider() -> Iterator[Provider]:
-    provider = Provider()
+def running_provider() -> Iterator[FakeS3Provider]:
+    provider = FakeS3Provider()
 
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version, disable_nagle_algorithm = "HTTP/1.1", True
@@ -163,7 +169,7 @@ def running_provider() -> Iterator[Provider]:
         def respond(self) -> None:
             url, body = urlsplit(self.path), self.rfile.read(int(self.headers.get("Content-Length", 0)))
             key, query = unquote(url.path)[1:].partition("/")[2], dict(parse_qsl(url.query, keep_blank_values=True))
-            status, data, headers = provider.respond(Request(self.command, key, query, self.headers, body))
+            status, data, headers = provider.respond(S3Request(self.command, key, query, self.headers, body))
             self.send_response(status)
             for name, text in (headers | {"Content-Length": str(len(data))}).items():
                 self.send_header(name, text)

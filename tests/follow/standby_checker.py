@@ -11,33 +11,33 @@ from raftfs import errors
 from raftfs.client import AsyncClient, Transaction
 from raftfs.follow import follow, read_status
 
-REFUSALS = (
+EXPECTED_ERRORS = (
     *(errors.NotFound, errors.Conflict, errors.InvalidRequest, errors.AlreadyExists),
     *(errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty),
 )
 
 
-def add_any(asked: Transaction, draw: random.Random) -> None:
-    path, other = ("/" + "/".join(draw.choices("ab", k=draw.randint(1, 3))) for _ in range(2))
-    metadata = {draw.choice("xy"): str(draw.randrange(9))}
-    data = draw.randbytes(draw.choice([0, 9, 9, 40_000]))
-    draw.choice([
-        *[lambda: asked.write(path, data, metadata=metadata, parents=True)] * 3,
-        lambda: asked.append(path, b"more", parents=True),
-        lambda: asked.mkdir(path, parents=True),
-        lambda: asked.set_metadata(path, {draw.choice("xy"): draw.choice([None, "set"])}),
-        lambda: asked.remove(path, recursive=True),
-        *[lambda: asked.rename(path, other, replace=True, parents=True)] * 2,
-        lambda: asked.copy(path, other, replace=True, parents=True),
+def add_random_operation(txn: Transaction, rng: random.Random) -> None:
+    path, other = ("/" + "/".join(rng.choices("ab", k=rng.randint(1, 3))) for _ in range(2))
+    metadata = {rng.choice("xy"): str(rng.randrange(9))}
+    data = rng.randbytes(rng.choice([0, 9, 9, 40_000]))
+    rng.choice([
+        *[lambda: txn.write(path, data, metadata=metadata, parents=True)] * 3,
+        lambda: txn.append(path, b"more", parents=True),
+        lambda: txn.mkdir(path, parents=True),
+        lambda: txn.set_metadata(path, {rng.choice("xy"): rng.choice([None, "set"])}),
+        lambda: txn.remove(path, recursive=True),
+        *[lambda: txn.rename(path, other, replace=True, parents=True)] * 2,
+        lambda: txn.copy(path, other, replace=True, parents=True),
     ])()  # fmt: skip
 
 
-async def tree(client: AsyncClient, tops=("/",), revision=None, known=None) -> dict:
+async def read_tree(client: AsyncClient, roots=("/",), revision=None, known=None) -> dict:
     """Return path → (type, content type, metadata, bytes). ``known`` caches file contents by their chunk lists."""
     found, known = {}, {} if known is None else known
-    for top in tops:
+    for root in roots:
         with suppress(errors.NotFound):
-            async for page in client.export_pages(top, revision=revision, data_since=0):
+            async for page in client.export_pages(root, revision=revision, data_since=0):
                 for entry in page.entries:
                     data, chunks = entry.data, tuple(entry.chunks)
                     if data is None and entry.size:
@@ -47,15 +47,15 @@ async def tree(client: AsyncClient, tops=("/",), revision=None, known=None) -> d
     return found
 
 
-class Witness:
+class StandbyChecker:
     """Samples the standby's markers, each with the revision that was visible to readers at the time."""
 
-    def __init__(self, source: AsyncClient, target: AsyncClient, tops=("/",)) -> None:
-        self._source, self._target, self._tops = source, target, tops
+    def __init__(self, source: AsyncClient, target: AsyncClient, roots=("/",)) -> None:
+        self._source, self._target, self._roots = source, target, roots
         self.seen: set[tuple[int, int]] = set()  # (source revision, standby revision)
         self.times_hidden = 0
 
-    async def look(self) -> None:
+    async def sample(self) -> None:
         before = await read_status(self._target)
         shown = await self._target.revision()
         after = await read_status(self._target)
@@ -70,47 +70,47 @@ class Witness:
         assert self.seen
         there, here = {}, {}
         for theirs, own in sorted(self.seen):
-            wanted = await tree(self._source, self._tops, theirs, there)
-            found = await tree(self._target, self._tops, own, here)
-            wrong = sorted(path for path in wanted.keys() | found.keys() if wanted.get(path) != found.get(path))
+            expected = await read_tree(self._source, self._roots, theirs, there)
+            found = await read_tree(self._target, self._roots, own, here)
+            wrong = sorted(path for path in expected.keys() | found.keys() if expected.get(path) != found.get(path))
             assert not wrong, f"the target differs from revision {theirs} of the source at {wrong[:5]}"
 
 
 @asynccontextmanager
-async def following(sites, tops=("/",), **options) -> AsyncIterator[Witness]:
+async def replicating(sites, roots=("/",), **options) -> AsyncIterator[StandbyChecker]:
     """Run a replicator and a checker. On exit, the standby has every change made inside the block."""
-    witness = Witness(*sites, tops)
+    checker = StandbyChecker(*sites, roots)
 
-    async def look() -> None:
+    async def sample_forever() -> None:
         while True:
-            await witness.look()
+            await checker.sample()
 
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        running = [tasks.create_task(follow(*sites, tops, **options)), tasks.create_task(look())]
-        yield witness
-        last = (await sites[0].write(f"{tops[0].rstrip('/')}/last", b"", parents=True)).revision
-        await wait_for_status(sites[1], lambda _: any(theirs >= last for theirs, _ in witness.seen))
+        running = [tasks.create_task(follow(*sites, roots, **options)), tasks.create_task(sample_forever())]
+        yield checker
+        last = (await sites[0].write(f"{roots[0].rstrip('/')}/last", b"", parents=True)).revision
+        await wait_for_status(sites[1], lambda _: any(theirs >= last for theirs, _ in checker.seen))
         for task in running:
             task.cancel()
     for lease in await sites[1].lease_list():  # cancellation may have cut off the response that granted it
         await sites[1].lease_release(lease.name)
-    await witness.check()
+    await checker.check()
 
 
-async def wait_for_status(site: AsyncClient, holds) -> None:
+async def wait_for_status(site: AsyncClient, predicate) -> None:
     async with asyncio.timeout(120):
         while True:
-            if holds(await read_status(site)):
+            if predicate(await read_status(site)):
                 return
             await asyncio.sleep(0.01)
 
 
-async def catch_up(sites, tops=("/",), **options) -> None:
+async def catch_up(sites, roots=("/",), **options) -> None:
     async with asyncio.timeout(120):
-        await follow(*sites, tops, once=True, **options)
+        await follow(*sites, roots, once=True, **options)
 
 
-async def changes(client: AsyncClient, since: int) -> list[tuple[str, str]]:
+async def changes_since(client: AsyncClient, since: int) -> list[tuple[str, str]]:
     found, newest = [], await client.revision()
     async for event in client.watch(since=since):
         found += [(change.change, change.path) for change in event.changes]

@@ -14,11 +14,11 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.follow import advice, follow, go_back, promote, read_status
-from raftfs.follow.target import Target
+from raftfs.follow import advice, follow, promote, read_status, start_failback
+from raftfs.follow.target import Standby
 from raftfs.models.replication import Marker
 from raftfs_cli.main import run
-from tests.follow.clusters import files, interrupt_large_change
+from tests.follow.clusters import interrupt_large_change, read_files
 from tests.follow.fake_s3_provider import MARKER, running_provider
 from tests.follow.standby_checker import catch_up
 from tests.follow.test_skipped_files import write_long_path
@@ -27,39 +27,39 @@ BUCKET = "s3://copy"
 SCENARIOS = defaultdict(list)
 
 
-def follows(function, *ways: tuple[int, ...]):
+def scenario_for(function, *remedies: tuple[int, ...]):
     """Register a scenario for an ``advice`` function. Each remedy lists commands to run, by index in the message."""
 
     def decorate(test):
         SCENARIOS[function].append(test)
-        return pytest.mark.parametrize("operator", [(way, ways) for way in ways], indirect=True, ids=str)(test)
+        return pytest.mark.parametrize("operator", [(way, remedies) for way in remedies], indirect=True, ids=str)(test)
 
     return decorate
 
 
 class Operator:
-    def __init__(self, capfd, way: tuple[int, ...], ways) -> None:
-        self._capfd, self.way, self._count = capfd, way, len({number for one in ways for number in one})
+    def __init__(self, capfd, remedy: tuple[int, ...], remedies) -> None:
+        self._capfd, self.remedy, self._count = capfd, remedy, len({number for one in remedies for number in one})
 
     async def run(self, *words: str) -> tuple[int, str]:
         self._capfd.readouterr()
         code = await asyncio.to_thread(run, list(words))
         return code, self._capfd.readouterr().err
 
-    async def fails(self, source, target, *words: str, saying: str) -> None:
+    async def fail_and_resolve(self, source, target, *words: str, saying: str) -> None:
         """Run ``raftfs follow``, which must fail, and then the commands that it suggests."""
         sites = ["--from", source.options.endpoints[0]] if source else []
         to = target if isinstance(target, str) else target.options.endpoints[0]
         code, message = await self.run("follow", *sites, "--to", to, *words)
         assert (code != 0, saying in message) == (True, True), message
-        await self.obeys(message)
+        await self.run_suggested_commands(message)
 
-    async def obeys(self, message: str) -> None:
+    async def run_suggested_commands(self, message: str) -> None:
         commands = re.findall(r"`raftfs ([^`]+)`", message)
         assert len(commands) == self._count, f"the scenario does not run every command: {message}"
-        for number in self.way:
-            code, said = await self.run(*shlex.split(commands[number]))
-            assert code == 0, f"{commands[number]}: {said}"
+        for number in self.remedy:
+            code, output = await self.run(*shlex.split(commands[number]))
+            assert code == 0, f"{commands[number]}: {output}"
 
 
 @pytest.fixture
@@ -76,100 +76,100 @@ async def pair(clusters):
     return a, b
 
 
-async def assert_follows(source, target, *paths: str) -> None:
+async def assert_is_standby(source, target, *paths: str) -> None:
     """Assert that the target is a working standby of the source, and has exactly these files."""
     marker = (await read_status(target)).marker
     assert not marker.is_promoted
     assert marker.source == (await source.cluster_status()).cluster_id
-    assert sorted(await files(target)) == sorted(paths)
+    assert sorted(await read_files(target)) == sorted(paths)
     await source.write(f"{marker.paths[0].rstrip('/')}/next", b"next", parents=True)
     await catch_up((source, target), marker.paths)
-    assert b"next" in (await files(target)).values()
+    assert b"next" in (await read_files(target)).values()
 
 
-async def warning_of(caplog, text: str, source, target) -> str:
+async def replicate_until_logged(caplog, text: str, source, target) -> str:
     """Run a replicator until it logs this text, and return that message."""
     running = asyncio.create_task(follow(source, target, ["/d"]))
-    while not (found := [line for line in caplog.messages if text in line]):
+    while not (found := [line for line in caplog.messages_for_event if text in line]):
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     return found[0]
 
 
-@follows(advice.same_cluster_id, ())
-async def test_same_cluster_id(operator, pair):
+@scenario_for(advice.same_cluster_id, ())
+async def test_identical_cluster_ids_are_rejected(operator, pair):
     await operator.fails(pair[0], pair[0], "--once", saying="the same cluster id")
 
 
-@follows(advice.wrong_direction, (0,))
-async def test_wrong_direction(operator, pair):
+@scenario_for(advice.wrong_direction, (0,))
+async def test_advice_for_the_wrong_direction_swaps_source_and_target(operator, pair):
     a, b = pair
     await a.write("/d/new", b"")
     await operator.fails(b, a, "--once", saying="swap --from and --to")
-    await assert_follows(a, b, "/d/common", "/d/new")
+    await assert_is_standby(a, b, "/d/common", "/d/new")
 
 
-@follows(advice.both_follow, (0, 1))
-async def test_both_follow(operator, clusters, pair):
+@scenario_for(advice.both_are_standbys, (0, 1))
+async def test_advice_for_mutual_standbys_promotes_one_of_them(operator, clusters, pair):
     a, b = pair
     saved = clusters.log_length(b)
     await promote(b)
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await start_failback(b, a))
     rolled_back = await clusters.rolled_back(b, saved)
     await operator.fails(rolled_back, a, "--once", "/d", saying="each cluster is the standby of the other")
-    await assert_follows(a, rolled_back, "/d/common")
+    await assert_is_standby(a, rolled_back, "/d/common")
 
 
-@follows(advice.switchover_unfinished, (0,))
-async def test_switchover_unfinished(operator, pair, caplog):
+@scenario_for(advice.switchover_unfinished, (0,))
+async def test_advice_completes_an_interrupted_switchover(operator, pair, caplog):
     a, b = pair
-    await (await Target.load(a)).commit(Marker(source="b", paths=["/d"], turn=2, is_returning=True))
-    await operator.obeys(await warning_of(caplog, "is not promoted yet", b, a))
+    await (await Standby.load(a)).commit(Marker(source="b", paths=["/d"], turn=2, is_returning=True))
+    await operator.run_suggested_commands(await replicate_until_logged(caplog, "is not promoted yet", b, a))
     await catch_up((b, a), ["/d"])
-    await assert_follows(b, a, "/d/common")
+    await assert_is_standby(b, a, "/d/common")
 
 
-@follows(advice.target_not_empty, (0,))
-async def test_target_not_empty(operator, clusters):
+@scenario_for(advice.target_not_empty, (0,))
+async def test_advice_reseeds_a_target_that_is_not_empty(operator, clusters):
     a, b = await clusters.new("a", "/new"), await clusters.new("b", "/own")
     await operator.fails(a, b, "--once", saying="/own, which replication would destroy")
-    await assert_follows(a, b, "/new")
+    await assert_is_standby(a, b, "/new")
 
 
-@follows(advice.target_not_empty, (0,), (1,))
-async def test_target_was_the_source(operator, pair):
+@scenario_for(advice.target_not_empty, (0,), (1,))
+async def test_advice_fails_back_or_reseeds_a_target_that_was_the_source(operator, pair):
     a, b = pair
     await promote(b)
     await a.write("/d/late", b"")
     await operator.fails(b, a, "--once", "/d", saying="fail back with --back")
-    await assert_follows(b, a, "/d/common", *["/d/late"] * (operator.way == (0,)))
+    await assert_is_standby(b, a, "/d/common", *["/d/late"] * (operator.remedy == (0,)))
 
 
-@follows(advice.other_source, (0, 1), (2,))
-async def test_other_source(operator, clusters, pair):
+@scenario_for(advice.source_mismatch, (0, 1), (2,))
+async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clusters, pair):
     a, b = pair
     restored = await clusters.restored(a, "c")
     await a.write("/d/late", b"")
     await catch_up(pair, ["/d"])
     await operator.fails(restored, b, "--once", "/d", saying="replicates from the cluster a, not from c")
-    if operator.way == (2,):
-        await assert_follows(restored, b, "/d/common")
+    if operator.remedy == (2,):
+        await assert_is_standby(restored, b, "/d/common")
     else:
-        await assert_follows(b, restored, "/d/common", "/d/late")
+        await assert_is_standby(b, restored, "/d/common", "/d/late")
 
 
-@follows(advice.other_paths, (0,), (1,))
-async def test_other_paths(operator, pair):
+@scenario_for(advice.paths_mismatch, (0,), (1,))
+async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
     a, b = pair
     await a.write("/it's new/f", b"", parents=True)
     await operator.fails(a, b, "--once", "/d", "/it's new", saying="replicates /d, not")
-    await assert_follows(a, b, "/d/common", *["/it's new/f"] * (operator.way == (1,)))
+    await assert_is_standby(a, b, "/d/common", *["/it's new/f"] * (operator.remedy == (1,)))
 
 
 @pytest.mark.parametrize("words", [("--once", "/d"), ("--status",)])
-@follows(advice.lost_changes, (0, 1), (2,))
-async def test_lost_changes(operator, clusters, pair, words):
+@scenario_for(advice.source_lost_changes, (0, 1), (2,))
+async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, clusters, pair, words):
     original, b = pair
     saved = clusters.log_length(original)
     await original.write("/d/lost", b"")
@@ -177,115 +177,115 @@ async def test_lost_changes(operator, clusters, pair, words):
     a = await clusters.rolled_back(original, saved)
     await a.write("/d/new", b"")
     await operator.fails(a, b, *words, saying="has lost changes")
-    if operator.way == (2,):
-        await assert_follows(a, b, "/d/common", "/d/new")
+    if operator.remedy == (2,):
+        await assert_is_standby(a, b, "/d/common", "/d/new")
     else:
-        await assert_follows(b, a, "/d/common", "/d/lost", "/d/new")
+        await assert_is_standby(b, a, "/d/common", "/d/lost", "/d/new")
 
 
-@follows(advice.promoted, (0,), (1,))
-async def test_promoted(operator, pair):
+@scenario_for(advice.target_promoted, (0,), (1,))
+async def test_advice_for_a_promoted_target_fails_back_or_reseeds(operator, pair):
     a, b = pair
     await promote(b)
     await a.write("/d/at a", b"")
     await b.write("/d/at b", b"")
     await operator.fails(a, b, "--once", "/d", saying="was promoted")
-    if operator.way == (1,):
-        await assert_follows(a, b, "/d/common", "/d/at a")
+    if operator.remedy == (1,):
+        await assert_is_standby(a, b, "/d/common", "/d/at a")
     else:
-        await assert_follows(b, a, "/d/common", "/d/at a", "/d/at b")
+        await assert_is_standby(b, a, "/d/common", "/d/at a", "/d/at b")
 
 
-@follows(advice.failback_unfinished, (0,))
-async def test_failback_unfinished(operator, pair):
+@scenario_for(advice.failback_unfinished, (0,))
+async def test_advice_completes_an_unfinished_failback(operator, pair):
     a, b = pair
     await promote(b)
-    await go_back(b, a)
+    await start_failback(b, a)
     await operator.fails(b, a, "--change-paths", "--once", "/e", saying="finish the failback")
-    await assert_follows(b, a, "/d/common")
+    await assert_is_standby(b, a, "/d/common")
 
 
-@follows(advice.not_promoted, (0,))
-async def test_not_promoted(operator, pair):
+@scenario_for(advice.source_not_promoted, (0,))
+async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
     a, b = pair
     await operator.fails(b, a, "--back", "--once", saying="is not promoted")
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await start_failback(b, a))
 
 
 @pytest.mark.parametrize("is_promoted", [False, True])
-@follows(advice.never_followed, (0,))
-async def test_never_followed(operator, pair, is_promoted):
+@scenario_for(advice.never_a_standby, (0,))
+async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standby(operator, pair, is_promoted):
     a, b = pair
     if is_promoted:
         await promote(b)
     await operator.fails(a, b, "--back", "--once", saying="a was not a standby of b")
-    await assert_follows(*((b, a) if is_promoted else (a, b)), "/d/common")
+    await assert_is_standby(*((b, a) if is_promoted else (a, b)), "/d/common")
 
 
-@follows(advice.not_the_old_source, (0,))
-async def test_not_the_old_source(operator, clusters, pair):
+@scenario_for(advice.not_the_old_source, (0,))
+async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, clusters, pair):
     b, other = pair[1], await clusters.new("c", "/d/other")
     await promote(b)
     await operator.fails(b, other, "--back", "--once", saying="neither that cluster")
-    await assert_follows(b, other, "/d/common", "/d/other")
+    await assert_is_standby(b, other, "/d/common", "/d/other")
 
 
-@follows(advice.follows_a_third, (0,))
-async def test_follows_a_third(operator, clusters, pair):
+@scenario_for(advice.standby_of_another, (0,))
+async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(operator, clusters, pair):
     (a, b), c = pair, await clusters.new("c")
     await catch_up((a, c), ["/d"])
     await promote(b)
     await operator.fails(b, c, "--back", "--once", saying="c is a standby of a")
-    await catch_up((b, c), await go_back(b, c))
-    await assert_follows(b, c, "/d/common")
+    await catch_up((b, c), await start_failback(b, c))
+    await assert_is_standby(b, c, "/d/common")
 
 
-@follows(advice.promoted_later, (0,))
-async def test_promoted_later(operator, pair):
+@scenario_for(advice.target_promoted_later, (0,))
+async def test_advice_swaps_the_clusters_if_the_target_was_promoted_later(operator, pair):
     a, b = pair
     await promote(b)
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await start_failback(b, a))
     await promote(a)
     await operator.fails(b, a, "--back", "--once", saying="a was promoted after b")
-    await assert_follows(a, b, "/d/common")
+    await assert_is_standby(a, b, "/d/common")
 
 
-async def make_space_after_deletion(clusters, site, path: str) -> None:
+async def free_space_after_deletion(clusters, site, path: str) -> None:
     """The fake disk does not count bytes, so free its space once the file is deleted and history is disabled."""
     while await site.exists(path) or (await site.cluster_settings()).history_age_s:  # noqa: ASYNC110
         await asyncio.sleep(0.01)
     clusters.set_full(site, False)
 
 
-@follows(advice.target_full, (0, 1))
-async def test_target_full(operator, clusters, pair, caplog):
+@scenario_for(advice.target_full, (0, 1))
+async def test_advice_frees_space_on_a_full_target(operator, clusters, pair, caplog):
     a, b = pair
     await a.write("/d/new", b"new")
     await a.remove("/d/common")
     clusters.set_full(b)
-    message = await warning_of(caplog, "the target is full", a, b)
+    message = await replicate_until_logged(caplog, "the target is full", a, b)
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        tasks.create_task(make_space_after_deletion(clusters, b, "/d/common"))
-        await operator.obeys(message)
-    await assert_follows(a, b, "/d/new")
+        tasks.create_task(free_space_after_deletion(clusters, b, "/d/common"))
+        await operator.run_suggested_commands(message)
+    await assert_is_standby(a, b, "/d/new")
 
 
-@follows(advice.too_full_to_promote, (0, 1, 2))
-async def test_too_full_to_promote(operator, clusters):
+@scenario_for(advice.too_full_to_promote, (0, 1, 2))
+async def test_advice_frees_space_for_a_promotion(operator, clusters):
     a, b = await clusters.new("a"), await clusters.new("b", version=4)
     await a.write("/d/large", bytes(range(256)) * 2000, parents=True)
     await catch_up((a, b), ["/d"])
     await interrupt_large_change(a, b, "/d")
     clusters.set_full(b)
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        tasks.create_task(make_space_after_deletion(clusters, b, "/d/x1"))
+        tasks.create_task(free_space_after_deletion(clusters, b, "/d/x1"))
         await operator.fails(None, b, "--promote", saying="too full")
-    assert (await files(b)).keys() == {"/d/large"}
+    assert (await read_files(b)).keys() == {"/d/large"}
     assert not (await read_status(b)).is_read_only
 
 
-@follows(advice.files_skipped, (0, 1))
-async def test_files_skipped(operator, clusters):
+@scenario_for(advice.files_skipped, (0, 1))
+async def test_advice_promotes_a_standby_despite_skipped_files(operator, clusters):
     a, b = await clusters.new("a", "/f"), await clusters.new("b")
     await write_long_path(a)
     await catch_up((a, b))
@@ -307,8 +307,8 @@ async def fill_bucket(operator, source, *words: str) -> None:
     assert code == 0, message
 
 
-@follows(advice.bucket_not_empty, (0,))
-async def test_bucket_not_empty(operator, clusters, provider):
+@scenario_for(advice.bucket_not_empty, (0,))
+async def test_advice_uses_another_prefix_if_the_bucket_is_not_empty(operator, clusters, provider):
     a = await clusters.new("a", "/f")
     with provider.connect() as bucket:
         await bucket.call("put_object", Key="own", Body=b"only copy")
@@ -316,14 +316,14 @@ async def test_bucket_not_empty(operator, clusters, provider):
     assert {"/own", "/copy/f"} <= provider.files.keys()
 
 
-@follows(advice.bucket_inside_source, ())
-async def test_bucket_inside_source(operator, clusters, provider):
+@scenario_for(advice.bucket_inside_source, ())
+async def test_bucket_stored_inside_the_source_is_rejected(operator, clusters, provider):
     await operator.fails(await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is stored inside")
 
 
 @pytest.mark.parametrize("is_legacy", [False, True])
-@follows(advice.other_source, (0,))
-async def test_other_source_of_a_bucket(operator, clusters, provider, is_legacy):
+@scenario_for(advice.source_mismatch, (0,))
+async def test_advice_reseeds_a_bucket_from_a_different_source(operator, clusters, provider, is_legacy):
     staging, production = await clusters.new("a", "/f", "/staging"), await clusters.new("a", "/f", "/invoice")
     await fill_bucket(operator, production, "--once")
     if is_legacy:
@@ -335,16 +335,16 @@ async def test_other_source_of_a_bucket(operator, clusters, provider, is_legacy)
     assert provider.files.keys() == {"/f", "/staging"}
 
 
-@follows(advice.other_paths, (0,), (1,))
-async def test_other_paths_of_a_bucket(operator, clusters, provider):
+@scenario_for(advice.paths_mismatch, (0,), (1,))
+async def test_advice_keeps_or_changes_the_paths_of_a_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/d/f", "/e/f")
     await fill_bucket(operator, a, "--once", "/d")
     await operator.fails(a, BUCKET, "--once", "/e", saying="replicates /d, not /e")
-    assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.way == (1,))}
+    assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.remedy == (1,))}
 
 
-@follows(advice.lost_changes, (0,))
-async def test_lost_changes_of_a_bucket(operator, clusters, provider):
+@scenario_for(advice.source_lost_changes, (0,))
+async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator, clusters, provider):
     original = await clusters.new("a", "/kept")
     saved = clusters.log_length(original)
     await original.write("/lost", b"")
@@ -355,8 +355,8 @@ async def test_lost_changes_of_a_bucket(operator, clusters, provider):
     assert provider.files.keys() == {"/kept", "/new"}
 
 
-@follows(advice.promoted, (0,))
-async def test_promoted_bucket(operator, clusters, provider):
+@scenario_for(advice.target_promoted, (0,))
+async def test_advice_reseeds_a_promoted_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/old")
     await fill_bucket(operator, a, "--once")
     await fill_bucket(operator, a, "--detach")

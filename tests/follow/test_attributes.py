@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from raftfs.follow import go_back, promote
-from tests.follow.standby_checker import catch_up, tree
+from raftfs.follow import promote, start_failback
+from tests.follow.standby_checker import catch_up, read_tree
 
 PRIVATE = {"mode": "0100600", "uid": "1000", "gid": "100"}
 
 
-async def test_nothing_is_inherited_at_the_standby(sites) -> None:
+async def test_replicated_files_inherit_no_attributes_on_the_standby(sites) -> None:
     source, target = sites
     for path in ("/rewritten", "/copied", "/replaced"):
         await source.write(path, b"old", metadata=PRIVATE)
@@ -20,17 +20,17 @@ async def test_nothing_is_inherited_at_the_standby(sites) -> None:
     await source.remove("/replaced")
     await source.write("/replaced", b"new")
     await catch_up(sites)
-    assert await tree(target) == await tree(source)
+    assert await read_tree(target) == await read_tree(source)
 
 
-async def test_a_failback_merges_exact_copies(sites) -> None:
+async def test_failback_merges_files_with_their_exact_attributes(sites) -> None:
     old, promoted = sites
     await old.write("/f", b"common", metadata=PRIVATE)
     await catch_up(sites)
     await promote(promoted)
     await old.set_metadata("/f", dict.fromkeys(PRIVATE))
     await old.write("/f", b"late", metadata={"ctime": "5"})
-    await catch_up((promoted, old), await go_back(promoted, old))
-    assert (await tree(promoted))["/f"][2:] == ({"ctime": "5"}, b"late")
+    await catch_up((promoted, old), await start_failback(promoted, old))
+    assert (await read_tree(promoted))["/f"][2:] == ({"ctime": "5"}, b"late")
     await catch_up((promoted, old))
-    assert await tree(promoted) == await tree(old)
+    assert await read_tree(promoted) == await read_tree(old)

@@ -6,17 +6,17 @@ import pytest
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.follow import change_sites, follow, promote, read_status
+from raftfs.follow import follow, promote, read_status, switch_over
 from raftfs.testing import LocalCluster
-from tests.follow.standby_checker import catch_up, following, tree
+from tests.follow.standby_checker import catch_up, read_tree, replicating
 
 
-async def snapshots(site: AsyncClient) -> dict:
+async def read_snapshots(site: AsyncClient) -> dict:
     found = [one for one in await site.snapshot_list() if one.name.islower() and "-" not in one.name]
-    return {one.name: (await tree(site, revision=one.revision), one.expires_ms is None) for one in found}
+    return {one.name: (await read_tree(site, revision=one.revision), one.expires_ms is None) for one in found}
 
 
-async def test_snapshots_show_the_same_files_at_both_sites(sites):
+async def test_replicated_snapshots_contain_the_same_files_as_on_the_source(sites):
     source, target = sites
 
     async def take(name: str, **options) -> int:
@@ -30,23 +30,23 @@ async def test_snapshots_show_the_same_files_at_both_sites(sites):
     await catch_up(sites)
     await take("away")
     await take("replaced")
-    async with following(sites):
+    async with replicating(sites):
         await take("live")
-    assert await snapshots(target) == await snapshots(source)
+    assert await read_snapshots(target) == await read_snapshots(source)
     await source.snapshot_create("past", revision=past)
     await source.snapshot_delete("away")
     await source.snapshot_delete("replaced")
     await take("replaced")
     await target.snapshot_create("own")
-    async with following(sites):
+    async with replicating(sites):
         pass
-    found = await snapshots(target)
+    found = await read_snapshots(target)
     assert found.pop("own")
-    assert found == await snapshots(source)
+    assert found == await read_snapshots(source)
     assert sorted(found) == ["before", "first", "live", "past", "replaced"]
 
 
-async def test_quotas_and_settings_travel_if_asked_for_and_bind_no_replicator(sites):
+async def test_quotas_and_settings_are_replicated_on_request_and_do_not_limit_the_replicator(sites):
     source, target = sites
     await source.write("/d/f", b"x", parents=True)
     await source.set_quota("/d", files_max=1)
@@ -69,7 +69,7 @@ async def test_quotas_and_settings_travel_if_asked_for_and_bind_no_replicator(si
 
 
 @pytest.mark.cluster
-async def test_tokens_travel_and_only_an_administrator_changes_the_marker(tmp_path):
+async def test_tokens_are_replicated_and_only_an_administrator_can_change_the_marker(tmp_path):
     with (
         LocalCluster(1, tmp_path / "a", tls=True, auth=True) as one,
         LocalCluster(1, tmp_path / "b", tls=True, auth=True) as other,
@@ -87,17 +87,17 @@ async def test_tokens_travel_and_only_an_administrator_changes_the_marker(tmp_pa
             async with connect(other, tokens["alice"]) as alice, connect(other, own) as both:
                 assert [(await one.whoami()).name for one in (alice, both)] == ["alice", "both"]
                 assert (await read_status(alice)).copied.tokens == []
-                for refused in (alice.write("/f", b""), alice.write("/f", bytes(2**21))):
+                for rejected in (alice.write("/f", b""), alice.write("/f", bytes(2**21))):
                     with pytest.raises(errors.Forbidden, match="read-only, because this cluster is a standby"):
-                        await refused
-                for refused in (promote(alice), follow(source, alice)):
+                        await rejected
+                for rejected in (promote(alice), follow(source, alice)):
                     with pytest.raises(errors.Forbidden, match="admin:/"):
-                        await refused
+                        await rejected
                 async with connect(other, tokens["bob"]) as bob:
                     await bob.share("/")
                 await alice.share("/")
                 await source.token_revoke("bob", shares=True)
-                await change_sites(source, target)
+                await switch_over(source, target)
                 await alice.write("/f", b"")
             assert [token.name for token in await target.token_list()] == ["alice", "both", "key"]
             assert [share.maker for share in await target.shares()] == ["alice"]

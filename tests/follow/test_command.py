@@ -8,18 +8,18 @@ import pytest
 
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 
-NOBODY = "http://127.0.0.1:1"
+UNREACHABLE_URL = "http://127.0.0.1:1"
 
 
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
         (["--promote"], "specify the target with --to"),
-        (["--to", NOBODY, "--back", "/team"], "--back cannot be combined with PATH"),
+        (["--to", UNREACHABLE_URL, "--back", "/team"], "--back cannot be combined with PATH"),
         (["--to", "s3://copy", "--with", "tokens"], "a bucket target does not support --with"),
     ],
 )
-def test_refusals(words, reason):
-    command = [*raftfs_command(), "follow", "--from", NOBODY, *words]
+def test_invalid_option_combinations_are_rejected(words, reason):
+    command = [*raftfs_command(), "follow", "--from", UNREACHABLE_URL, *words]
     done = subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
     assert (done.returncode, reason in done.stderr) == (2, True), done.stderr

@@ -12,15 +12,15 @@ import pytest
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import Rate, change_sites, follow, go_back, promote, read_status
-from tests.follow.standby_checker import catch_up, changes, tree
+from raftfs.follow import RateLimit, follow, promote, read_status, start_failback, switch_over
+from tests.follow.standby_checker import catch_up, changes_since, read_tree
 
 
-async def files(site) -> dict[str, bytes]:
-    return {path: entry[3] for path, entry in (await tree(site)).items() if entry[0] == "file"}
+async def read_files(site) -> dict[str, bytes]:
+    return {path: entry[3] for path, entry in (await read_tree(site)).items() if entry[0] == "file"}
 
 
-async def test_a_promoted_target_is_changed_no_more(sites):
+async def test_replication_stops_when_the_standby_is_promoted(sites):
     source, target = sites
     await source.write("/f", b"before")
     await catch_up(sites)
@@ -30,11 +30,11 @@ async def test_a_promoted_target_is_changed_no_more(sites):
     promoted = await promote(target)
     await source.write("/f", b"after")
     assert await running == promoted == (await read_status(target)).marker
-    assert await tree(target) == await tree(source, revision=promoted.revision)
+    assert await read_tree(target) == await read_tree(source, revision=promoted.revision)
     assert promoted.time_ms == (await source.history("/f")).versions[1].modified_ms
 
 
-async def test_going_back_keeps_what_was_written_on_both_sides(sites):
+async def test_failback_preserves_the_writes_on_both_clusters(sites):
     a, b = sites
     large = random.Random(1).randbytes(limits.CHUNK_BYTES + 9)
     for name in (
@@ -66,47 +66,47 @@ async def test_going_back_keeps_what_was_written_on_both_sides(sites):
         await site.write("/alike", b"same")
     await b.remove("/b removes")
     await b.rename("/moved", "/there")
-    had, since = await tree(a), await a.revision()
+    had, since = await read_tree(a), await a.revision()
 
     with pytest.raises(errors.Conflict, match="fail back with --back"):
         await follow(b, a)
-    await catch_up((b, a), await go_back(b, a))
-    assert await tree(a) == await tree(b)
-    assert await files(b) == {
+    await catch_up((b, a), await start_failback(b, a))
+    assert await read_tree(a) == await read_tree(b)
+    assert await read_files(b) == {
         "/by a": b"a", "/by b": b"b", "/by both.txt": b"b", "/by both (a).txt": b"a", "/alike": b"same",
         "/b removes (a)": b"a", "/a removes, b changes": b"b", "/d/2": b"b", "/new at a/f": b"a",
         "/file at b": b"b", "/file at b (a)/f": b"a", "/directory at b/f": b"b", "/directory at b (a)": b"a",
         "/large at a": large[::-1], "/there/large": large, "/log": b"b",
     }  # fmt: skip
-    assert ("renamed", "/there") in await changes(a, since), "it goes on from the last revision that both had"
-    (kept,) = await a.snapshot_list()
-    assert await tree(a, revision=kept.revision) == had
+    assert ("renamed", "/there") in await changes_since(a, since), "it goes on from the last revision that both had"
+    (snapshot,) = await a.snapshot_list()
+    assert await read_tree(a, revision=snapshot.revision) == had
     assert await b.snapshot_list() == []
     with pytest.raises(errors.Forbidden):
         await a.write("/f", b"")
 
 
-async def test_going_back_after_an_incomplete_first_copy_removes_nothing(sites):
+async def test_failback_after_an_incomplete_initial_copy_removes_nothing(sites):
     a, b = sites
     await a.write("/large", large := bytes(2 * limits.CHUNK_BYTES))
     await a.write("/f", b"a")
-    running = asyncio.create_task(follow(a, b, rates=[Rate(10)]))
+    running = asyncio.create_task(follow(a, b, rates=[RateLimit(10)]))
     while (await read_status(b)).marker is None:
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     assert (await promote(b)).revision is None
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     await b.write("/f", b"b")
-    await catch_up((b, a), await go_back(b, a))
-    assert await files(a) == await files(b) == {"/large": large, "/f": b"b", "/f (a)": b"a"}
+    await catch_up((b, a), await start_failback(b, a))
+    assert await read_files(a) == await read_files(b) == {"/large": large, "/f": b"b", "/f (a)": b"a"}
 
 
-async def test_a_planned_change_loses_nothing_there_and_back(sites):
+async def test_switchovers_in_both_directions_lose_no_writes(sites):
     a, b = sites
     await catch_up(sites)
     written, numbers = {}, itertools.count()
 
-    async def write_until_refused(site) -> None:
+    async def write_until_rejected(site) -> None:
         with suppress(errors.Forbidden):
             for number in numbers:
                 await site.write(f"/{number}", b"")
@@ -115,35 +115,35 @@ async def test_a_planned_change_loses_nothing_there_and_back(sites):
     for source, target in ((a, b), (b, a), (a, b)):
         async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
             running = tasks.create_task(follow(source, target))
-            writing = tasks.create_task(write_until_refused(source))
-            await change_sites(source, target)
+            writing = tasks.create_task(write_until_rejected(source))
+            await switch_over(source, target)
             await writing
             running.cancel()
-            assert await files(target) == written
+            assert await read_files(target) == written
         await catch_up((target, source))
     with pytest.raises(errors.Conflict, match="is not promoted"):
-        await go_back(a, b)
+        await start_failback(a, b)
 
 
-async def test_the_site_that_was_promoted_last_is_not_turned_back(sites):
+async def test_most_recently_promoted_cluster_cannot_be_demoted_by_a_failback(sites):
     a, b = sites
     with pytest.raises(errors.Conflict, match="b was not a standby of a"):
-        await go_back(b, a)
+        await start_failback(b, a)
     await catch_up(sites)
     await promote(b)
-    await go_back(b, a)
+    await start_failback(b, a)
     await promote(a)  # no replicator has run yet, so it can still fail back
     with pytest.raises(errors.Conflict, match="b was promoted after a"):
-        await go_back(a, b)
-    await catch_up((b, a), await go_back(b, a))
+        await start_failback(a, b)
+    await catch_up((b, a), await start_failback(b, a))
     await promote(a)
     with pytest.raises(errors.Conflict, match="a was promoted after b"):
-        await go_back(b, a)
-    await catch_up((a, b), await go_back(a, b))
+        await start_failback(b, a)
+    await catch_up((a, b), await start_failback(a, b))
 
 
 @pytest.mark.parametrize("goes_back", [True, False])
-async def test_an_old_source_that_was_made_anew_removes_nothing_and_can_take_over_again(sites, tmp_path, goes_back):
+async def test_rebuilt_source_causes_no_deletions_and_can_become_the_source_again(sites, tmp_path, goes_back):
     old, b = sites
     await old.write("/f", b"only at b")
     await catch_up(sites)
@@ -151,11 +151,11 @@ async def test_an_old_source_that_was_made_anew_removes_nothing_and_can_take_ove
     async with InProcessCluster(tmp_path / "new", nodes=1, cluster_id="a") as new, AsyncClient(new.urls[0]) as a:
         if goes_back:
             await a.write("/g", b"at the same revision")
-            await go_back(b, a, force=True)
+            await start_failback(b, a, force=True)
         await catch_up((b, a))
-        await change_sites(b, a)
+        await switch_over(b, a)
         assert (
-            await files(a)
-            == await files(b)
+            await read_files(a)
+            == await read_files(b)
             == {"/f": b"only at b", **({"/g": b"at the same revision"} if goes_back else {})}
         )

@@ -18,6 +18,6 @@ pytestmark = pytest.mark.deep
         ("no_failback_merge", "acknowledged writes are lost"),
     ],
 )
-def test_a_broken_replicator_is_caught(name, complaint, tmp_path):
+def test_nemesis_detects_a_broken_replicator(name, complaint, tmp_path):
     with pytest.raises(AssertionError, match=complaint):
         run(1, 20, tmp_path, Path(__file__).parent / "broken" / f"{name}.py")

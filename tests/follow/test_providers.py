@@ -14,15 +14,15 @@ from raftfs.client import Slice, Transaction
 from raftfs.follow import read_status
 from raftfs.follow.bucket import follow_to_bucket, read_record
 from raftfs.follow.bucket.object_headers import legacy_form
-from raftfs.follow.tree_comparison import Side
-from tests.follow.fake_s3_provider import MARKER, Object, Rejected, Request, etag_of, running_provider
-from tests.follow.standby_checker import tree
+from raftfs.follow.tree_comparison import RemoteTree
+from tests.follow.fake_s3_provider import MARKER, S3Object, S3Rejection, S3Request, etag_of, running_provider
+from tests.follow.standby_checker import read_tree
 from tests.follow.test_bucket import catch_up, source  # noqa: F401
 
 # ruff: noqa: F811
 
 MEDIUM, LARGE = 40_000, 2 * limits.CHUNK_BYTES + 5
-WEAK = ["ignored", "rejected"]
+WEAK_CONDITIONS = ["ignored", "rejected"]
 
 
 @pytest.fixture
@@ -38,84 +38,86 @@ def target(provider):
         yield bucket
 
 
-def data(seed: int, size: int = MEDIUM) -> bytes:
+def random_bytes(seed: int, size: int = MEDIUM) -> bytes:
     return random.Random(seed).randbytes(size)
 
 
-async def files(source) -> dict[str, bytes]:
-    return {path: entry[3] for path, entry in (await tree(source)).items() if entry[0] == "file"}
+async def read_files(source) -> dict[str, bytes]:
+    return {path: entry[3] for path, entry in (await read_tree(source)).items() if entry[0] == "file"}
 
 
 def rejecting(applies, status=400, code="InvalidArgument"):
-    def rule(request: Request) -> None:
+    def rule(request: S3Request) -> None:
         if applies(request):
-            raise Rejected(status, code)
+            raise S3Rejection(status, code)
 
     return rule
 
 
-@pytest.mark.parametrize("conditions", ["enforced", *WEAK])
-async def test_rotated_and_swapped_files_never_get_other_bytes(source, target, provider, conditions):
+@pytest.mark.parametrize("conditions", ["enforced", *WEAK_CONDITIONS])
+async def test_rotated_and_swapped_files_never_get_another_files_bytes(source, target, provider, conditions):
     provider.conditions = conditions
     for number in range(6):
-        await source.write(f"/log.{number}", data(number))
+        await source.write(f"/log.{number}", random_bytes(number))
     await catch_up(source, target)
-    asked = Transaction()
+    txn = Transaction()
     for old, new in [(3, 9), (2, 3), (1, 2), (0, 1), (4, 0), (5, 4), (0, 5)]:
-        asked.rename(f"/log.{old}", f"/log.{new}")
-    await source.commit(asked)
+        txn.rename(f"/log.{old}", f"/log.{new}")
+    await source.commit(txn)
     provider.written.clear()
     provider.requests.clear()
     await catch_up(source, target)
-    expected = await files(source)
+    expected = await read_files(source)
     assert provider.files == expected
     assert all(expected[f"/{key}"] == written for key, written in provider.written if key != MARKER)
     if conditions == "enforced":  # only the cycle may need an upload
         assert provider.uploaded_bytes <= MEDIUM
 
 
-@pytest.mark.parametrize("conditions", WEAK)
-async def test_a_copy_whose_origin_is_replaced_is_never_completed(source, target, provider, conditions):
+@pytest.mark.parametrize("conditions", WEAK_CONDITIONS)
+async def test_copy_is_not_completed_if_its_source_object_is_replaced(source, target, provider, conditions):
     provider.conditions = conditions
-    await source.write("/a", data(1, LARGE))
+    await source.write("/a", random_bytes(1, LARGE))
     await catch_up(source, target)
     await source.rename("/a", "/b")
     provider.requests.clear()
     await catch_up(source, target)
-    assert (provider.uploaded_bytes, provider.files) == (0, await files(source))
+    assert (provider.uploaded_bytes, provider.files) == (0, await read_files(source))
 
-    def late_write(request: Request) -> None:
+    def late_write(request: S3Request) -> None:
         if request.origin == "b":
-            provider.objects["b"] = Object(other := data(2, LARGE), {}, etag_of(other))
+            provider.objects["b"] = S3Object(other := random_bytes(2, LARGE), {}, etag_of(other))
 
     provider.rule = late_write
     await source.rename("/b", "/c")
     await catch_up(source, target)
-    assert [written == data(1, LARGE) for key, written in provider.written if key == "c"] == [True]
+    assert [written == random_bytes(1, LARGE) for key, written in provider.written if key == "c"] == [True]
     assert not provider.uploads
 
 
-async def test_a_wrong_object_of_an_earlier_release_is_not_copied(source, target, provider):
+async def test_corrupt_object_from_an_earlier_release_is_not_used_as_a_copy_source(source, target, provider):
     provider.conditions = "ignored"
-    written = await source.write("/a", data(1, LARGE))
+    written = await source.write("/a", random_bytes(1, LARGE))
     await catch_up(source, target)
-    form = legacy_form(await Side(source, written.revision).entry("/a"))
+    form = legacy_form(await RemoteTree(source, written.revision).entry("/a"))
     headers = {f"x-amz-meta-{name}": text for name, text in form["Metadata"].items()}
-    provider.objects["a"] = Object(other := data(2, LARGE), headers, etag_of(other))
+    provider.objects["a"] = S3Object(other := random_bytes(2, LARGE), headers, etag_of(other))
     await source.rename("/a", "/b")
     await catch_up(source, target)
-    assert provider.files == await files(source)
+    assert provider.files == await read_files(source)
 
 
-async def test_a_comparison_repairs_wrong_bytes_and_rewrites_nothing_else(source, target, provider):
+async def test_comparison_repairs_corrupt_objects_and_rewrites_nothing_else(source, target, provider):
     for name, size in {"small": 9, "medium": 2_000_000, "large": LARGE}.items():
         for state in ("good", "wrong"):
-            await source.write(f"/{state}-{name}", data(1, size))
-    await source.write("/good-encrypted", data(1, 2_000_000))
+            await source.write(f"/{state}-{name}", random_bytes(1, size))
+    await source.write("/good-encrypted", random_bytes(1, 2_000_000))
     await catch_up(source, target)
     for key, stored in provider.objects.items():
         if key.startswith("wrong"):
-            provider.objects[key] = stored._replace(data=(other := data(2, len(stored.data))), etag=etag_of(other))
+            provider.objects[key] = stored._replace(
+                data=(other := random_bytes(2, len(stored.data))), etag=etag_of(other)
+            )
     provider.objects["good-encrypted"] = provider.objects["good-encrypted"]._replace(etag='"opaque"')
     provider.written.clear()
     provider.requests.clear()
@@ -123,7 +125,7 @@ async def test_a_comparison_repairs_wrong_bytes_and_rewrites_nothing_else(source
     assert (await catch_up(source, target, compare=True)).left_out.keys() == {"/wrong-small"}
     provider.rule = lambda _: None
     assert not (await catch_up(source, target)).left_out
-    assert provider.files == await files(source)
+    assert provider.files == await read_files(source)
     assert not [key for key, _ in provider.written if key.startswith("good")]
     downloaded = {one.key for one in provider.requests if one.method == "GET" and one.key.startswith("good")}
     assert downloaded == {"good-small", "good-encrypted"}
@@ -150,7 +152,7 @@ async def test_a_rejected_key_is_skipped_reported_and_retried(source, target, pr
     assert [report.lag.failed_files for report in (await read_status(source)).lags] == [3]
     provider.rule = lambda _: None
     assert not (await catch_up(source, target)).left_out
-    assert (provider.files, "bad-directory/" in provider.objects) == (await files(source), True)
+    assert (provider.files, "bad-directory/" in provider.objects) == (await read_files(source), True)
 
 
 async def test_a_rejected_deletion_is_retried(source, target, provider):
@@ -164,12 +166,12 @@ async def test_a_rejected_deletion_is_retried(source, target, provider):
     assert ((await catch_up(source, target)).left_out, provider.files) == ({}, {})
 
 
-async def test_more_failures_than_the_list_holds_are_all_retried(source, target, provider):
-    asked, count = Transaction(), limits.FAILED_PATHS_MAX + 5
+async def test_all_failures_are_retried_even_if_the_failure_list_overflows(source, target, provider):
+    txn, count = Transaction(), limits.FAILED_PATHS_MAX + 5
     for number in range(count):
-        asked.write(f"/many/bad-{number}", b"x", parents=True)
-    asked.write("/bad", b"x")
-    await source.commit(asked)
+        txn.write(f"/many/bad-{number}", b"x", parents=True)
+    txn.write("/bad", b"x")
+    await source.commit(txn)
     provider.rule = rejecting(lambda one: "bad" in one.key, 403, "AccessDenied")
     entries = (await catch_up(source, target)).failures().entries
     assert [(one.path, one.files) for one in entries] == [("/bad", 1), ("/many", count)]
@@ -188,28 +190,28 @@ async def test_more_failures_than_the_list_holds_are_all_retried(source, target,
     ],
     ids=["copies", "broken copies", "multipart", "large requests", "conditions"],
 )
-async def test_another_method_is_used_if_one_is_rejected(source, target, provider, rule):
+async def test_another_write_method_is_used_if_the_provider_rejects_one(source, target, provider, rule):
     provider.rule = rule
-    await source.write("/d/large", data(1, LARGE), parents=True)
-    await source.write("/d/medium", data(2, 6 * 1024**2))
+    await source.write("/d/large", random_bytes(1, LARGE), parents=True)
+    await source.write("/d/medium", random_bytes(2, 6 * 1024**2))
     assert not (await catch_up(source, target)).left_out
     await source.compose("/d/large", [Slice("/d/large", 0, LARGE - 5), b"other end"])
     await source.rename("/d/medium", "/moved")
     assert not (await catch_up(source, target)).left_out
-    assert (provider.files == await files(source), provider.uploads) == (True, {})
+    assert (provider.files == await read_files(source), provider.uploads) == (True, {})
 
 
-async def test_metadata_take_the_form_that_the_provider_accepts(source, target, provider):
-    def counts_prefixes(request: Request) -> bool:
+async def test_metadata_is_encoded_in_a_form_that_the_provider_accepts(source, target, provider):
+    def exceeds_limit_with_prefixes(request: S3Request) -> bool:
         return sum(len(name + text) for name, text in request.headers.items() if name.startswith("x-amz-meta-")) > 2048
 
-    provider.rule = rejecting(lambda one: counts_prefixes(one) or one.headers["Content-Type"] == "odd/type")
+    provider.rule = rejecting(lambda one: exceeds_limit_with_prefixes(one) or one.headers["Content-Type"] == "odd/type")
     await source.write("/parts", b"x", metadata={"s3:partsums": "A" * 2040, "s3:parts": "5x43", "own": "1"})
     await source.write("/full", b"x", metadata={"own": "x" * 2030, "s3:cache-control": "no-cache", "s3:tags": "a=b"})
     await source.write("/typed", b"x", content_type="odd/type")
     await source.write("/over", b"x", metadata={"mode": "0100600"} | {f"field{n:02}": "v" * 85 for n in range(20)})
     assert (await catch_up(source, target)).left_out.keys() == {"/over"}
-    assert provider.files == await files(source)
+    assert provider.files == await read_files(source)
     headers = {key: stored.headers for key, stored in provider.objects.items()}
     assert headers["parts"]["x-amz-meta-own"] == "1"
     full = [headers["full"][name] for name in ("x-amz-meta-own", "cache-control", "x-amz-tagging")]
@@ -225,18 +227,18 @@ async def test_metadata_take_the_form_that_the_provider_accepts(source, target, 
     ("status", "code", "raised"),
     [(403, "InvalidAccessKeyId", errors.Forbidden), (404, "NoSuchBucket", errors.ConfigError), (503, "SlowDown", None)],
 )
-async def test_nothing_is_skipped_while_the_whole_provider_fails(source, target, provider, status, code, raised):
+async def test_no_file_is_skipped_during_a_provider_outage(source, target, provider, status, code, raised):
     before = await catch_up(source, target)
     await source.write("/f", b"x")
     is_down, loop, restarted = threading.Event(), asyncio.get_running_loop(), asyncio.Event()
 
-    def rule(request: Request) -> None:
+    def rule(request: S3Request) -> None:
         if request.key == "f":
             is_down.set()
         if is_down.is_set():
             if request.method == "GET":
                 loop.call_soon_threadsafe(restarted.set)
-            raise Rejected(status, code)
+            raise S3Rejection(status, code)
 
     provider.rule = rule
     running = asyncio.create_task(catch_up(source, target))
@@ -251,15 +253,15 @@ async def test_nothing_is_skipped_while_the_whole_provider_fails(source, target,
     assert provider.files == {"/f": b"x"}
 
 
-@pytest.mark.parametrize("conditions", WEAK)
+@pytest.mark.parametrize("conditions", WEAK_CONDITIONS)
 async def test_a_replicator_does_not_undo_a_promotion(source, target, provider, conditions):
     provider.conditions = conditions
     await catch_up(source, target)
 
-    def promote(request: Request) -> None:
+    def promote(request: S3Request) -> None:
         if request.key == "f":
             promoted = provider.objects[MARKER].data.replace(b'"is_promoted":false', b'"is_promoted":true')
-            provider.objects[MARKER] = Object(promoted, {}, etag_of(promoted))
+            provider.objects[MARKER] = S3Object(promoted, {}, etag_of(promoted))
 
     provider.rule = promote
     await source.write("/f", b"x")
@@ -268,11 +270,11 @@ async def test_a_replicator_does_not_undo_a_promotion(source, target, provider, 
     assert (await read_record(target)).marker.is_promoted
 
 
-async def test_files_that_an_earlier_release_left_out_without_a_record_are_found(source, target, provider):
+async def test_files_that_an_earlier_release_skipped_without_a_record_are_replicated(source, target, provider):
     await source.write("/unrecorded", b"x")
     marker = (await catch_up(source, target)).marker.model_dump(exclude={"source_identity", "timeline"})
     old = {"marker": marker, "left_out": {f"/{number}": "too large" for number in range(100)}, "uploads": {}}
-    provider.objects = {MARKER: Object(body := json.dumps(old).encode(), {}, etag_of(body))}
+    provider.objects = {MARKER: S3Object(body := json.dumps(old).encode(), {}, etag_of(body))}
     assert ((await catch_up(source, target)).left_out, provider.files) == ({}, {"/unrecorded": b"x"})
 
 
@@ -288,7 +290,7 @@ async def test_the_timeout_grows_until_a_slow_response_arrives(provider):
 
 
 @pytest.mark.deep
-async def test_a_running_replicator_retries_by_itself(source, target, provider):
+async def test_running_replicator_retries_skipped_files_automatically(source, target, provider):
     provider.rule = rejecting(lambda one: one.key == "f", 403, "AccessDenied")
     await source.write("/f", b"x")
     running = asyncio.create_task(follow_to_bucket(source, target))

@@ -9,18 +9,18 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client.http.request import Request
-from raftfs.follow import detach, follow, go_back, promote, read_status
-from raftfs.follow.retry_loop import LEASE
+from raftfs.follow import detach, follow, promote, read_status, start_failback
+from raftfs.follow.retry_loop import REPLICATOR_LEASE
 from raftfs.models import UploadList
 from raftfs.s3.notify.position import PositionFile
-from tests.follow.clusters import files, interrupt_large_change
-from tests.follow.standby_checker import catch_up, tree, wait_for_status
+from tests.follow.clusters import interrupt_large_change, read_files
+from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
 
 @asynccontextmanager
-async def service(source, target, tops=("/",)):
+async def running_replicator(source, target, roots=("/",)):
     """Run a replicator in the background, and wait until it holds the lease."""
-    running = asyncio.create_task(follow(source, target, tops))
+    running = asyncio.create_task(follow(source, target, roots))
     while not await target.lease_list():
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     try:
@@ -30,15 +30,15 @@ async def service(source, target, tops=("/",)):
         await asyncio.gather(running, return_exceptions=True)
 
 
-async def test_paths_are_added_widened_and_dropped(clusters):
+async def test_replicated_paths_can_be_added_widened_and_dropped(clusters):
     source, target = await clusters.new("a", "/d/x/1", "/d/y/2", "/e/3"), await clusters.new("b", "/own")
     await source.snapshot_create("old")
     await catch_up((source, target), ["/d/x"])
     first = await target.stat("/d/x/1")
-    for tops in (["/d/x", "/e"], ["/d", "/e"], ["/d"]):
-        await source.write("/d/x/news", repr(tops).encode())
-        await catch_up((source, target), tops, change_paths=True)
-        assert await tree(target, tops) == await tree(source, tops)
+    for roots in (["/d/x", "/e"], ["/d", "/e"], ["/d"]):
+        await source.write("/d/x/news", repr(roots).encode())
+        await catch_up((source, target), roots, change_paths=True)
+        assert await read_tree(target, roots) == await read_tree(source, roots)
     assert await target.stat("/d/x/1") == first, "files at the other paths are not sent again"
     assert [await target.read(path) for path in ("/own", "/e/3")] == [b"/own", b"/e/3"]
     await target.write("/e/3", b"writable again")
@@ -49,19 +49,19 @@ async def test_paths_are_added_widened_and_dropped(clusters):
 async def test_a_dropped_path_shows_no_part_of_an_unfinished_change(clusters):
     source, target = await clusters.new("a", "/d/0", "/d/1"), await clusters.new("b")
     await catch_up((source, target), ["/d"])
-    before = await tree(target)
+    before = await read_tree(target)
     await interrupt_large_change(source, target, "/d")
     await catch_up((source, target), ["/other"], change_paths=True)
-    assert await tree(target) == before
+    assert await read_tree(target) == before
 
 
-async def test_a_promoted_target_starts_over_only_if_it_is_empty_and_asked_for_something_else(clusters):
+async def test_promoted_standby_restarts_replication_only_if_empty_and_given_other_paths(clusters):
     source, target = await clusters.new("a", "/team/plan"), await clusters.new("b")
     await catch_up((source, target), ["/teem"])
     await promote(target)
     assert (await follow(source, target, ["/teem"])).is_promoted
     await catch_up((source, target), ["/team"])
-    assert await files(target) == await files(source)
+    assert await read_files(target) == await read_files(source)
     await promote(target)
     assert (await follow(source, target, ["/teem"])).is_promoted
     with pytest.raises(errors.Conflict, match="was promoted"):
@@ -69,59 +69,59 @@ async def test_a_promoted_target_starts_over_only_if_it_is_empty_and_asked_for_s
 
 
 @pytest.mark.parametrize("version", [4, 5])
-async def test_reseeding_keeps_the_old_files_and_snapshots(clusters, version):
+async def test_reseeding_preserves_the_old_files_and_snapshots(clusters, version):
     old, new = await clusters.new("a", "/old", version=version), await clusters.new("c", "/new", version=version)
     target = await clusters.new("b", version=version)
     await old.snapshot_create("monday")
     await catch_up((old, target))
     await catch_up((new, target), reseed=True)
-    assert await tree(target) == await tree(new)
-    kept = await target.snapshot_list()
-    assert [one.name.partition("-")[0] for one in kept] == ["monday", "replaced"]
-    assert await tree(target, revision=kept[1].revision) == await tree(old)
+    assert await read_tree(target) == await read_tree(new)
+    snapshots = await target.snapshot_list()
+    assert [one.name.partition("-")[0] for one in snapshots] == ["monday", "replaced"]
+    assert await read_tree(target, revision=snapshots[1].revision) == await read_tree(old)
     assert [one.source for one in (await read_status(target)).lags] == ["c"]
 
 
 @pytest.mark.parametrize("name", ["a", "restored"])
-async def test_failback_to_a_cluster_that_was_restored_from_a_backup(clusters, name):
+async def test_failback_to_a_cluster_restored_from_a_backup_merges_both_trees(clusters, name):
     lost, standby = await clusters.new("a", "/old", "/changed"), await clusters.new("b")
     restored = await clusters.restored(lost, name)
     await lost.write("/late", b"late")
     await catch_up((lost, standby))
     await promote(standby)
     await restored.write("/after the restore", b"new")
-    await catch_up((standby, restored), await go_back(standby, restored))
+    await catch_up((standby, restored), await start_failback(standby, restored))
     expected = {"/old": b"/old", "/changed": b"/changed", "/late": b"late", "/after the restore": b"new"}
-    assert await files(standby) == await files(restored) == expected
+    assert await read_files(standby) == await read_files(restored) == expected
 
 
 @pytest.mark.parametrize("has_service", [False, True])
-async def test_a_failback_with_once_returns_when_the_merged_files_are_back(clusters, has_service):
+async def test_failback_with_once_returns_after_the_merged_files_are_replicated_back(clusters, has_service):
     a, b = await clusters.new("a", "/common"), await clusters.new("b")
     await catch_up((a, b))
     await promote(b)
     await a.write("/late", bytes(limits.CHUNK_BYTES))
-    await go_back(b, a)
+    await start_failback(b, a)
     if has_service:
-        async with service(b, a):
+        async with running_replicator(b, a):
             await catch_up((b, a))
     else:
         await catch_up((b, a))
-    assert (await files(a)).keys() == {"/common", "/late"}
+    assert (await read_files(a)).keys() == {"/common", "/late"}
 
 
-async def test_once_does_not_rely_on_a_replicator_with_other_work(clusters):
+async def test_once_does_not_rely_on_another_replicator_for_other_paths_or_snapshots(clusters):
     source, target = await clusters.new("a", "/d/f", "/e/f"), await clusters.new("b")
     await catch_up((source, target), ["/d"])
     await source.snapshot_create("now")
-    await target.lease_acquire(LEASE, ttl_s=600)  # simulates a hung replicator
+    await target.lease_acquire(REPLICATOR_LEASE, ttl_s=600)  # simulates a hung replicator
     with pytest.raises(errors.Conflict, match="replicates /d, not /e"):
         await catch_up((source, target), ["/e"])
     await catch_up((source, target), ["/d"])
     assert [one.name for one in await target.snapshot_list()] == ["now"]
 
 
-async def test_detaching_leaves_two_writable_clusters_without_remains(clusters):
+async def test_detaching_leaves_two_writable_clusters_without_reports_or_snapshots(clusters):
     source, target = await clusters.new("a", "/f"), await clusters.new("b")
     await catch_up((source, target))
     await detach(target, source)
@@ -131,38 +131,38 @@ async def test_detaching_leaves_two_writable_clusters_without_remains(clusters):
 
 
 @pytest.mark.parametrize("was_waiting", [True, False])
-async def test_notifications_begin_at_the_promotion(clusters, was_waiting):
+async def test_notifications_on_a_standby_start_at_its_promotion(clusters, was_waiting):
     source, target = await clusters.new("a", "/bucket/old"), await clusters.new("b")
     position = PositionFile(target, "hook")
     if not was_waiting:  # the source's position then shows that the receiver is not new
-        await PositionFile(source, "hook").open()
+        await PositionFile(source, "hook").load_or_create()
     await catch_up((source, target))
     if was_waiting:
         with pytest.raises(errors.Forbidden):
-            await position.open()
+            await position.load_or_create()
         await source.write("/bucket/replicated", b"")
         await catch_up((source, target))
     await promote(target)
     promoted = await target.bookmark()
     await target.write("/bucket/first", b"")
-    assert (await position.open()).bookmark == promoted
+    assert (await position.load_or_create()).bookmark == promoted
 
 
-async def test_a_full_standby_is_promoted_in_the_middle_of_a_change(clusters):
+async def test_full_standby_can_be_promoted_during_an_unfinished_step(clusters):
     source, target = await clusters.new("a", "/d/0", "/d/sub/1"), await clusters.new("b")
     await source.write("/d/large", bytes(range(256)) * 20_000, metadata={"label": "kept"})
     await catch_up((source, target), ["/d"])
-    before, dates = await tree(target), await target.stat("/d/0")
+    before, dates = await read_tree(target), await target.stat("/d/0")
     await interrupt_large_change(source, target, "/d")
     clusters.set_full(target)
     await promote(target)
-    assert await tree(target) == before
+    assert await read_tree(target) == before
     assert (await target.stat("/d/0")).modified_ms == dates.modified_ms
     await target.remove("/d/large")
 
 
 @pytest.mark.parametrize("is_hidden", [False, True])
-async def test_a_full_standby_gives_up_files_that_the_source_has_deleted(clusters, is_hidden):
+async def test_full_standby_drops_files_that_the_source_has_deleted(clusters, is_hidden):
     source, target = await clusters.new("a", "/d/0"), await clusters.new("b")
     await catch_up((source, target), ["/d"])
     if is_hidden:
@@ -170,10 +170,10 @@ async def test_a_full_standby_gives_up_files_that_the_source_has_deleted(cluster
     else:
         await source.write("/d/large", bytes(limits.CHUNK_BYTES))
     clusters.set_full(target)
-    async with service(source, target, ["/d"]):
+    async with running_replicator(source, target, ["/d"]):
         await wait_for_status(target, lambda status: status.lags[0].lag.bytes or is_hidden)
         await source.remove("/d", recursive=True)
         last = await source.revision()
         await wait_for_status(target, lambda status: status.marker.revision == last)
-    assert await files(target) == {}
-    assert (await target._json(Request("GET", "/v1/uploads"), UploadList)).uploads == []
+    assert await read_files(target) == {}
+    assert (await target._fetch_json(Request("GET", "/v1/uploads"), UploadList)).uploads == []

@@ -12,39 +12,47 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import Slice, Transaction
-from raftfs.follow import Lag, Rate, follow, forget_target, measure_lag, promote, read_status
-from tests.follow.standby_checker import REFUSALS, add_any, catch_up, changes, following, tree, wait_for_status
+from raftfs.follow import Lag, RateLimit, follow, forget_target, measure_lag, promote, read_status
+from tests.follow.standby_checker import (
+    EXPECTED_ERRORS,
+    add_random_operation,
+    catch_up,
+    changes_since,
+    read_tree,
+    replicating,
+    wait_for_status,
+)
 
 CHUNK = limits.CHUNK_BYTES
 
 
 @pytest.mark.parametrize("tops", [("/",), ("/a/a", "/b")])
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.deep) for seed in range(2, 40))])
-async def test_random_changes(sites, tops, seed, caplog):
-    source, draw = sites[0], random.Random(seed)
+async def test_standby_matches_the_source_at_every_marker_under_random_changes(sites, tops, seed, caplog):
+    source, rng = sites[0], random.Random(seed)
     if seed % 2:  # several versions of a file then share a batch
         await sites[1].cluster_configure({"history_versions": 1})
 
     async def change(times: int, pause_s: float) -> None:
         for _ in range(times):
-            asked = Transaction()
-            for _ in range(draw.choice([1, 1, 1, 2, 4])):
-                add_any(asked, draw)
-            with suppress(*REFUSALS):
-                await (source.commit(asked) if draw.random() < 0.93 else source.undelete(draw.choice(["/a", "/b/a"])))
-            await asyncio.sleep(pause_s * draw.random())
+            txn = Transaction()
+            for _ in range(rng.choice([1, 1, 1, 2, 4])):
+                add_random_operation(txn, rng)
+            with suppress(*EXPECTED_ERRORS):
+                await (source.commit(txn) if rng.random() < 0.93 else source.undelete(rng.choice(["/a", "/b/a"])))
+            await asyncio.sleep(pause_s * rng.random())
 
     for pause_s in (0.02, 0.0):
         await change(60, 0)  # while no replicator runs
-        async with following(sites, tops):
+        async with replicating(sites, tops):
             await change(50, pause_s)
-            for top in ("/a", "/a/a"):  # ``replicating`` needs directories at these paths
+            for root in ("/a", "/a/a"):  # ``replicating`` needs directories at these paths
                 with suppress(errors.NotFound, errors.IsADirectory, errors.NotADirectory):
-                    await source.remove(top)
+                    await source.remove(root)
     assert "comparing the trees" not in caplog.text, "which would hide a change that was made wrongly"
 
 
-async def test_renames_and_copies_stay_what_they_are_and_removals_can_be_undone(sites):
+async def test_renames_and_copies_are_replicated_as_such_and_removals_can_be_undone(sites):
     source, target = sites
     await catch_up(sites)
     await source.write("/d/f", b"text", parents=True)
@@ -55,14 +63,14 @@ async def test_renames_and_copies_stay_what_they_are_and_removals_can_be_undone(
     await source.write("/brief", b"came and went")
     await source.remove("/brief")
     await catch_up(sites)
-    assert await changes(target, 0) == await changes(source, 0)
+    assert await changes_since(target, 0) == await changes_since(source, 0)
     await promote(target)
     for path in ("/e", "/brief"):
         await target.undelete(path)
     assert [await target.read(path) for path in ("/e/g", "/brief")] == [b"text", b"came and went"]
 
 
-async def test_versions_travel_with_their_dates_and_small_changes_together(sites):
+async def test_versions_keep_their_timestamps_and_small_changes_are_batched(sites):
     source, target = sites
     await target.cluster_configure({"history_versions": 3})
     await catch_up(sites)
@@ -76,54 +84,54 @@ async def test_versions_travel_with_their_dates_and_small_changes_together(sites
     assert [await target.read("/f", revision=one.at) for one in own] == [b"29", b"28", b"27", b"26"]
     assert [(one.created_ms, one.modified_ms) for one in own] == [(one.created_ms, one.modified_ms) for one in theirs]
     assert (await read_status(target)).version - before < 12, "versions that the target would not keep are left out"
-    assert await tree(target) == await tree(source)
+    assert await read_tree(target) == await read_tree(source)
     assert await target.revision() >= await source.revision(), "as the settings of buckets name revisions"
 
 
-async def test_only_missing_chunks_travel(sites):
+async def test_only_missing_chunks_are_transferred(sites):
     source, target = sites
     data = random.Random(1).randbytes(5 * CHUNK + 5)
     await source.write("/big", data)
     await catch_up(sites)
-    async with source.transaction() as asked:  # the new version is only at the new path, the old only at the old
-        asked.compose("/big", [Slice("/big", 0, CHUNK), b"new", Slice("/big", CHUNK + 3)])
-        asked.rename("/big", "/moved")
+    async with source.transaction() as txn:  # the new version is only at the new path, the old only at the old
+        txn.compose("/big", [Slice("/big", 0, CHUNK), b"new", Slice("/big", CHUNK + 3)])
+        txn.rename("/big", "/moved")
     # The first chunk is sent immediately; a second would wait for days.
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[RateLimit(10)])
     await source.append("/moved", b"more")
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[RateLimit(10)])
     assert await target.read("/moved") == data[:CHUNK] + b"new" + data[CHUNK + 3 :] + b"more"
 
 
-async def test_the_next_replicator_goes_on_with_a_large_file(sites):
+async def test_next_replicator_resumes_the_upload_of_a_large_file(sites):
     source, target = sites
     await catch_up(sites)
     await source.write("/big", data := random.Random(2).randbytes(17 * CHUNK))
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        first = tasks.create_task(follow(*sites, jobs=1, rates=[Rate(12 * CHUNK)]))
+        first = tasks.create_task(follow(*sites, jobs=1, rates=[RateLimit(12 * CHUNK)]))
         async with aiohttp.ClientSession(target.options.endpoints[0]) as session:
             while True:
-                async with session.get("/v1/uploads") as answer:
-                    if any(one["offset"] == 16 * CHUNK for one in (await answer.json())["uploads"]):
+                async with session.get("/v1/uploads") as response:
+                    if any(one["offset"] == 16 * CHUNK for one in (await response.json())["uploads"]):
                         break
         first.cancel()
-    await catch_up(sites, rates=[Rate(10)])
+    await catch_up(sites, rates=[RateLimit(10)])
     assert await target.read("/big") == data
 
 
-async def test_a_transaction_of_the_source_is_one_of_the_target(sites):
+async def test_source_transaction_is_applied_as_one_standby_transaction(sites):
     source, target = sites
     await catch_up(sites)
-    async with source.transaction() as asked:
+    async with source.transaction() as txn:
         for number in range(limits.TRANSACTION_OPERATIONS_MAX):
-            asked.write(f"/{number}", b"x")
+            txn.write(f"/{number}", b"x")
     await catch_up(sites)
     async for event in target.watch(since=0):
         assert len(event.changes) == limits.TRANSACTION_OPERATIONS_MAX
         break
 
 
-async def test_a_forgotten_version_is_left_out_and_a_rename_still_sends_no_bytes(sites, caplog):
+async def test_forgotten_version_is_skipped_and_a_rename_still_transfers_no_bytes(sites, caplog):
     source, target = sites
     await source.write("/d/big", random.Random(3).randbytes(2 * CHUNK), parents=True)
     await catch_up(sites)
@@ -131,12 +139,12 @@ async def test_a_forgotten_version_is_left_out_and_a_rename_still_sends_no_bytes
     await source.rename("/d", "/e")
     await source.write("/f", b"other")
     await source.forget("/f", gone.revision)
-    await catch_up(sites, rates=[Rate(10)])
-    assert await tree(target) == await tree(source)
+    await catch_up(sites, rates=[RateLimit(10)])
+    assert await read_tree(target) == await read_tree(source)
     assert "comparing the trees" not in caplog.text
 
 
-async def test_the_lag_counts_what_the_target_lacks_at_its_paths(sites):
+async def test_lag_counts_only_pending_changes_at_the_replicated_paths(sites):
     source, target = sites
     marker = await follow(*sites, ["/team"], once=True)
     await source.write("/other", b"not followed")
@@ -150,16 +158,16 @@ async def test_the_lag_counts_what_the_target_lacks_at_its_paths(sites):
         await measure_lag(target, marker)
 
 
-async def test_both_sites_have_the_lag_as_metrics(sites):
+async def test_both_clusters_export_the_lag_as_metrics(sites):
     source, target = sites
     await catch_up(sites)
     await source.write("/big", bytes(2 * CHUNK))
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks, aiohttp.ClientSession() as session:
-        stuck = tasks.create_task(follow(*sites, rates=[Rate(10)]))
+        stuck = tasks.create_task(follow(*sites, rates=[RateLimit(10)]))
         for site, is_read_only in ((source, 0), (target, 1)):
             await wait_for_status(site, lambda status: any(report.lag.bytes for report in status.lags))
-            async with session.get(f"{site.options.endpoints[0]}/metrics") as answer:
-                found = dict(line.rsplit(" ", 1) for line in (await answer.text()).splitlines() if line[0] != "#")
+            async with session.get(f"{site.options.endpoints[0]}/metrics") as response:
+                found = dict(line.rsplit(" ", 1) for line in (await response.text()).splitlines() if line[0] != "#")
             assert float(found['raftfs_follow_lag_bytes{source="a",target="b"}']) == 2 * CHUNK
             assert float(found['raftfs_follow_lag_revisions{source="a",target="b"}']) == 1
             assert float(found["raftfs_follow_read_only"]) == is_read_only
@@ -171,7 +179,7 @@ async def test_both_sites_have_the_lag_as_metrics(sites):
     assert [(await read_status(site)).lags for site in sites] == [[], []]
 
 
-async def test_a_target_is_not_overwritten_by_mistake(sites):
+async def test_misconfigured_replication_does_not_overwrite_the_target(sites):
     source, target = sites
     with pytest.raises(errors.NotFound, match="is not a standby"):
         await promote(target)
@@ -189,22 +197,22 @@ async def test_a_target_is_not_overwritten_by_mistake(sites):
     await source.write("/team", b"still writable")
 
 
-def test_a_rate_holds_at_its_times():
+def test_rate_limit_applies_only_during_its_hours():
     day, night, always = (
-        Rate(1, datetime.time(8), datetime.time(18)),
-        Rate(1, datetime.time(22), datetime.time(6)),
-        Rate(1),
+        RateLimit(1, datetime.time(8), datetime.time(18)),
+        RateLimit(1, datetime.time(22), datetime.time(6)),
+        RateLimit(1),
     )
-    hours = [[hour for hour in range(24) if rate.holds_at(datetime.time(hour))] for rate in (day, night, always)]
+    hours = [[hour for hour in range(24) if rate.applies_at(datetime.time(hour))] for rate in (day, night, always)]
     assert hours == [[*range(8, 18)], [*range(6), 22, 23], [*range(24)]]
 
 
 @pytest.mark.deep
 async def test_copies_of_large_directories_do_not_share_a_transaction(sites):
     source, target = sites
-    async with source.transaction() as asked:
+    async with source.transaction() as txn:
         for number in range(1000):
-            asked.write(f"/d/0/{number}", b"", parents=True)
+            txn.write(f"/d/0/{number}", b"", parents=True)
     for number in range(1, limits.COPY_ENTRIES_MAX // 2000 + 1):
         await source.copy("/d/0", f"/d/{number}")
     await catch_up(sites)

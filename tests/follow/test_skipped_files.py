@@ -14,11 +14,11 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import change_sites, follow, go_back, read_status
+from raftfs.follow import follow, read_status, start_failback, switch_over
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.follow import test_bucket
-from tests.follow.standby_checker import catch_up, tree
-from tests.follow.test_providers import data, provider, target  # noqa: F401
+from tests.follow.standby_checker import catch_up, read_tree
+from tests.follow.test_providers import provider, random_bytes, target  # noqa: F401
 
 # ruff: noqa: F811
 
@@ -34,63 +34,63 @@ async def impatient(sites) -> AsyncIterator[AsyncClient]:
         yield client
 
 
-def lose(tmp_path: Path, chunk: bytes) -> tuple[Path, Path]:
+def remove_chunk(tmp_path: Path, chunk: bytes) -> tuple[Path, Path]:
     """Move a chunk off the source's disk, and return the ``shutil.move`` arguments that restore it."""
     digest = blake3(chunk).hexdigest()
     (found,) = (path for path in (tmp_path / "a" / "n1" / "chunks").rglob(f"*{digest[-32:]}*"))
     return Path(shutil.move(found, tmp_path / digest)), found
 
 
-async def failed(standby: AsyncClient) -> dict[str, int]:
+async def skipped_counts(standby: AsyncClient) -> dict[str, int]:
     return {one.path: one.files for one in (await read_status(standby)).failures}
 
 
 async def write_long_path(source: AsyncClient) -> None:
     await source.write(f"/a/{DEEP}/small", b"small", parents=True)
-    await source.write(f"/a/{DEEP}/large", data(1))
+    await source.write(f"/a/{DEEP}/large", random_bytes(1))
     await source.rename("/a", LONG)
 
 
-async def run(*words: str) -> tuple[int, str]:
+async def run_cli(*words: str) -> tuple[int, str]:
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(*raftfs_command(), *words, env=raftfs_environment(), stdout=pipe)
     output, _ = await process.communicate()
     return await process.wait(), output.decode()
 
 
-async def test_a_path_that_is_too_long_is_listed_until_it_is_moved(sites):
+async def test_overlong_path_is_listed_as_skipped_until_it_is_moved(sites):
     source, standby = sites
     await write_long_path(source)
     await source.write("/z", b"z")
     await catch_up(sites)
-    assert (await standby.read("/z"), [*(await failed(standby)).values()]) == (b"z", [3])
+    assert (await standby.read("/z"), [*(await skipped_counts(standby)).values()]) == (b"z", [3])
     for site in sites:
         assert [report.lag.failed_files for report in (await read_status(site)).lags] == [3]
     with pytest.raises(errors.Conflict, match="would be missing files"):
-        await change_sites(source, standby)
+        await switch_over(source, standby)
     await source.copy(LONG, f"{LONG}2")
     await catch_up(sites)
-    assert [*(await failed(standby)).values()] == [3, 3]
+    assert [*(await skipped_counts(standby)).values()] == [3, 3]
     await source.rename(LONG, "/short")
     await source.remove(f"{LONG}2", recursive=True)
     await catch_up(sites)
-    assert (await failed(standby), await tree(standby)) == ({}, await tree(source))
+    assert (await skipped_counts(standby), await read_tree(standby)) == ({}, await read_tree(source))
 
 
-async def test_the_command_reports_skipped_files_and_a_failback_passes_them(sites):
+async def test_command_reports_skipped_files_and_failback_tolerates_them(sites):
     source, standby = sites
     await write_long_path(source)
     to, both = (["--to", standby.options.endpoints[0]], ["--from", source.options.endpoints[0]])
-    code, output = await run("--json", "follow", *both, *to, "--once")
+    code, output = await run_cli("--json", "follow", *both, *to, "--once")
     assert (code, json.loads(output)["failed_files"]) == (1, 3)
-    code, output = await run("follow", *to, "--promote")
+    code, output = await run_cli("follow", *to, "--promote")
     assert (code, "NOT replicated: 3 files in" in output) == (0, True)
     await source.write("/late", b"late")
-    await catch_up((standby, source), await go_back(standby, source))
+    await catch_up((standby, source), await start_failback(standby, source))
     assert await standby.read("/late") == b"late"
 
 
-async def test_a_standby_with_format_4_says_why_it_cannot_skip(sites, tmp_path):
+async def test_standby_with_format_4_explains_why_it_cannot_skip_files(sites, tmp_path):
     await write_long_path(sites[0])
     async with InProcessCluster(tmp_path / "old", nodes=1, version=4) as old, AsyncClient(old.urls[0]) as standby:
         with pytest.raises(errors.InvalidPath, match="finish the upgrade of the target"):
@@ -99,40 +99,40 @@ async def test_a_standby_with_format_4_says_why_it_cannot_skip(sites, tmp_path):
 
 async def test_later_changes_do_not_build_on_a_version_that_was_skipped(sites, impatient, tmp_path):
     source, standby = sites
-    await source.write("/f", data(1, CHUNK + 9))
+    await source.write("/f", random_bytes(1, CHUNK + 9))
     await catch_up(sites)
-    await source.write("/f", lost := data(2, CHUNK))
-    way_back = lose(tmp_path, lost)
+    await source.write("/f", lost := random_bytes(2, CHUNK))
+    restore_args = remove_chunk(tmp_path, lost)
     await source.rename("/f", "/g")
     await source.write("/later", b"later")
     await catch_up((impatient, standby))
-    assert (await failed(standby), await standby.read("/later")) == ({"/g": 1}, b"later")
-    shutil.move(*way_back)
-    await source.compose("/g", [Slice("/g"), data(3)])
+    assert (await skipped_counts(standby), await standby.read("/later")) == ({"/g": 1}, b"later")
+    shutil.move(*restore_args)
+    await source.compose("/g", [Slice("/g"), random_bytes(3)])
     await catch_up(sites)
-    assert (await failed(standby), await tree(standby) == await tree(source)) == ({}, True)
+    assert (await skipped_counts(standby), await read_tree(standby) == await read_tree(source)) == ({}, True)
 
 
 async def test_lost_chunks_are_skipped_and_retried_after_a_restart(sites, impatient, target, provider, tmp_path):
     source, standby = sites
     for number, name in enumerate(("deleted", "patched", "returns")):
-        await source.write(f"/{name}", data(number, 2_000_000))
+        await source.write(f"/{name}", random_bytes(number, 2_000_000))
     await source.compose("/patched", [Slice("/patched", 0, 5), b"patch", Slice("/patched", 10)])
     await source.write("/z", b"z")
-    ways_back = [lose(tmp_path, data(number, 2_000_000)) for number in range(3)]
+    restores = [remove_chunk(tmp_path, random_bytes(number, 2_000_000)) for number in range(3)]
     _, record = await asyncio.gather(catch_up((impatient, standby)), test_bucket.catch_up(impatient, target))
-    assert (await failed(standby)).keys() == record.left_out.keys() == {"/deleted", "/patched", "/returns"}
+    assert (await skipped_counts(standby)).keys() == record.left_out.keys() == {"/deleted", "/patched", "/returns"}
     assert (await standby.read("/z"), provider.files) == (b"z", {"/z": b"z"})
     await source.remove("/deleted")
-    for way_back in ways_back:
-        shutil.move(*way_back)
+    for restore_args in restores:
+        shutil.move(*restore_args)
     await catch_up(sites)
-    assert (await failed(standby), (await test_bucket.catch_up(source, target)).left_out) == ({}, {})
-    assert await tree(standby) == await tree(source)
+    assert (await skipped_counts(standby), (await test_bucket.catch_up(source, target)).left_out) == ({}, {})
+    assert await read_tree(standby) == await read_tree(source)
     assert provider.files.keys() == {"/patched", "/returns", "/z"}
 
 
-async def test_a_path_that_is_too_long_does_not_stop_a_bucket(sites, target, provider):
+async def test_overlong_path_does_not_stop_replication_to_a_bucket(sites, target, provider):
     source = sites[0]
     await test_bucket.catch_up(source, target)
     await write_long_path(source)
@@ -144,8 +144,8 @@ async def test_a_path_that_is_too_long_does_not_stop_a_bucket(sites, target, pro
 
 async def test_a_lost_chunk_is_recognized_although_the_last_endpoint_is_down(sites, tmp_path):
     source, standby = sites
-    await source.write("/f", data(1))
-    lose(tmp_path, data(1))
+    await source.write("/f", random_bytes(1))
+    remove_chunk(tmp_path, random_bytes(1))
     async with AsyncClient([*source.options.endpoints, "http://127.0.0.1:1"], deadline_s=2.5) as client:
         await catch_up((client, standby))
-    assert await failed(standby) == {"/f": 1}
+    assert await skipped_counts(standby) == {"/f": 1}

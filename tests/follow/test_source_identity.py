@@ -9,15 +9,15 @@ import pytest
 
 from raftfs import errors
 from raftfs.client.doctor import diagnose
-from raftfs.follow import Rate, change_sites, detach, follow, go_back, measure_lag, promote, read_status
-from tests.follow.clusters import files
-from tests.follow.standby_checker import catch_up, tree, wait_for_status
+from raftfs.follow import RateLimit, detach, follow, measure_lag, promote, read_status, start_failback, switch_over
+from tests.follow.clusters import read_files
+from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
 FORMATS = pytest.mark.parametrize("formats", [(5, 5), (4, 5), (5, 4), (4, 4)])
 
 
 @FORMATS
-async def test_another_cluster_of_the_same_name_changes_nothing(clusters, formats):
+async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clusters, formats):
     older = await clusters.new("files", "/invoice", "/s1", "/s2", version=formats[0])
     source = await clusters.new("files", "/invoice", "/letter", version=formats[0])
     target = await clusters.new("standby", version=formats[1])
@@ -30,20 +30,20 @@ async def test_another_cluster_of_the_same_name_changes_nothing(clusters, format
             with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
                 await catch_up((other, target), **options)
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
-            await change_sites(other, target)
+            await switch_over(other, target)
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
             await measure_lag(other, before.marker, target)
     after = await read_status(target)
     assert (after.version, after.newest) == (before.version, before.newest)
     await promote(target)
     with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
-        await go_back(target, older)
+        await start_failback(target, older)
     with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
-        await change_sites(newer, target)
-    await catch_up((target, source), await go_back(target, source))
+        await switch_over(newer, target)
+    await catch_up((target, source), await start_failback(target, source))
 
 
-async def test_a_source_without_files_is_told_from_its_namesake(clusters):
+async def test_empty_source_is_distinguished_from_another_cluster_with_the_same_id(clusters):
     source, other, target = [await clusters.new(name) for name in ("files", "files", "standby")]
     for site in (source, other):
         await site.cluster_configure({"history_versions": 5})  # a first log entry, like a real cluster's format switch
@@ -53,7 +53,7 @@ async def test_a_source_without_files_is_told_from_its_namesake(clusters):
             await work
 
 
-async def test_a_marker_of_format_4_is_completed_after_the_upgrade(clusters):
+async def test_format_4_marker_gets_identity_and_timeline_after_the_upgrade(clusters):
     source, target = await clusters.new("files", "/f", version=4), await clusters.new("standby", version=4)
     await catch_up((source, target))
     for site in (source, target):
@@ -66,7 +66,7 @@ async def test_a_marker_of_format_4_is_completed_after_the_upgrade(clusters):
 
 
 @FORMATS
-async def test_a_source_that_has_lost_changes_is_followed_only_on_request(clusters, formats):
+async def test_replication_from_a_source_that_lost_changes_requires_compare(clusters, formats):
     original = await clusters.new("files", "/kept", version=formats[0])
     target, saved = await clusters.new("standby", version=formats[1]), clusters.log_length(original)
     await original.write("/lost", b"only at the target")
@@ -78,19 +78,19 @@ async def test_a_source_that_has_lost_changes_is_followed_only_on_request(cluste
         with pytest.raises(errors.Diverged, match="has lost changes that the target already replicated"):
             await measure_lag(source, (await read_status(target)).marker, target)
         await source.write(path, b"")
-    assert await tree(target) == await tree(original)
+    assert await read_tree(target) == await read_tree(original)
     await catch_up((source, target), compare=True)
-    assert await tree(target) == await tree(source)
+    assert await read_tree(target) == await read_tree(source)
 
 
-async def test_lost_changes_show_in_reports_metrics_and_doctor_until_they_are_resolved(clusters):
+async def test_divergence_shows_in_reports_metrics_and_doctor_until_it_is_resolved(clusters):
     original, target = await clusters.new("a", "/kept"), await clusters.new("b")
     saved = clusters.log_length(original)
     await original.write("/lost", b"")
     await catch_up((original, target))
     source = await clusters.rolled_back(original, saved)
 
-    async def shown(site) -> tuple[bool, bool, bool]:
+    async def divergence_indicators(site) -> tuple[bool, bool, bool]:
         async with aiohttp.ClientSession() as session, session.get(f"{site.options.endpoints[0]}/metrics") as response:
             has_metric = 'raftfs_follow_diverged{source="a",target="b"} 1.0' in await response.text()
         has_finding = any(one.about == "replication" for one in (await diagnose(site)).findings)
@@ -98,12 +98,17 @@ async def test_lost_changes_show_in_reports_metrics_and_doctor_until_they_are_re
 
     with pytest.raises(errors.Diverged):
         await follow(source, target)
-    assert await asyncio.gather(shown(source), shown(target)) == [(True, True, True)] * 2
+    assert (
+        await asyncio.gather(divergence_indicators(source), divergence_indicators(target)) == [(True, True, True)] * 2
+    )
     await catch_up((source, target), compare=True)
-    assert await asyncio.gather(shown(source), shown(target)) == [(False, False, False)] * 2
+    assert (
+        await asyncio.gather(divergence_indicators(source), divergence_indicators(target))
+        == [(False, False, False)] * 2
+    )
 
 
-async def test_a_rollback_of_changes_that_were_not_replicated_is_followed(clusters):
+async def test_replication_continues_after_a_rollback_of_unreplicated_changes(clusters):
     original, target = await clusters.new("a", "/kept"), await clusters.new("b")
     await catch_up((original, target))
     saved = clusters.log_length(original)
@@ -111,14 +116,14 @@ async def test_a_rollback_of_changes_that_were_not_replicated_is_followed(cluste
     source = await clusters.rolled_back(original, saved)
     await source.write("/new", b"new")
     await catch_up((source, target))
-    assert await files(target) == {"/kept": b"/kept", "/new": b"new"}
+    assert await read_files(target) == {"/kept": b"/kept", "/new": b"new"}
 
 
-async def test_an_incomplete_first_copy_notices_a_rollback(clusters):
+async def test_rollback_is_detected_during_an_incomplete_initial_copy(clusters):
     original, target = await clusters.new("a", "/kept"), await clusters.new("b")
     saved = clusters.log_length(original)
     await original.write("/lost", bytes(9_000_000))
-    running = asyncio.create_task(follow(original, target, rates=[Rate(10)]))
+    running = asyncio.create_task(follow(original, target, rates=[RateLimit(10)]))
     await wait_for_status(target, lambda status: status.marker and status.marker.goal)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
@@ -126,7 +131,7 @@ async def test_an_incomplete_first_copy_notices_a_rollback(clusters):
     with pytest.raises(errors.Diverged):
         await catch_up((source, target))
     await catch_up((source, target), compare=True)
-    assert await tree(target) == await tree(source)
+    assert await read_tree(target) == await read_tree(source)
 
 
 async def test_sync_copies_between_two_clusters_of_the_same_name(clusters):

@@ -10,8 +10,8 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.follow import Rate, follow, promote, read_status
-from tests.follow.standby_checker import catch_up, tree, wait_for_status
+from raftfs.follow import RateLimit, follow, promote, read_status
+from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
 WRITES = (
     lambda fs: fs.write("/team/in/f", b"x"),
@@ -29,7 +29,7 @@ WRITES = (
 )
 
 
-async def test_only_replicators_write_at_the_followed_paths_until_the_promotion(sites):
+async def test_only_replicators_can_write_to_the_replicated_paths_until_promotion(sites):
     source, target = sites
     await catch_up(sites, ["/team/in"])
     for path, data in (("f", b"old"), ("f", b"new"), ("gone", b"")):
@@ -46,67 +46,67 @@ async def test_only_replicators_write_at_the_followed_paths_until_the_promotion(
     for write in (*WRITES, *(partial(forget, one.revision) for one in (new, old))):
         with pytest.raises(errors.Forbidden, match="/team/in is read-only, because this cluster is a standby of a"):
             await write(target)
-    asked = Transaction()
-    asked.write("/own", b"x")
-    asked.remove("/team/in/f")
+    txn = Transaction()
+    txn.write("/own", b"x")
+    txn.remove("/team/in/f")
     with pytest.raises(errors.Forbidden):
-        await target.commit(asked)
-    assert await tree(target, ["/team/in"]) == await tree(source, ["/team/in"])
+        await target.commit(txn)
+    assert await read_tree(target, ["/team/in"]) == await read_tree(source, ["/team/in"])
     assert (await target.forget("/team/in/f", old.revision, as_replicator=True)).versions == [old.revision]
     await promote(target)
     await target.write("/team/in/f", b"mine")
 
 
-async def stuck_in_a_large_change(sites, tasks: asyncio.TaskGroup) -> asyncio.Task:
+async def stall_in_large_change(sites, tasks: asyncio.TaskGroup) -> asyncio.Task:
     """Return the task of a replicator that has applied part of a change and is blocked by its rate limit."""
     source, target = sites
     await source.write("/team/a", b"kept", parents=True)
     await source.write("/team/b", bytes(100_000))
-    async with source.transaction() as asked:  # undoing their removal takes more bytes than fit in one log entry
+    async with source.transaction() as txn:  # undoing their removal takes more bytes than fit in one log entry
         for number in range(40):
-            asked.write(f"/team/c/{number}", bytes(limits.INLINE_BYTES_MAX), parents=True)
+            txn.write(f"/team/c/{number}", bytes(limits.INLINE_BYTES_MAX), parents=True)
     await catch_up(sites, ["/team"])
     for first in (0, 700):
-        async with source.transaction() as asked:
+        async with source.transaction() as txn:
             for number in range(first, first + 700):
-                asked.write(f"/new/f{number}", b"", parents=True)
+                txn.write(f"/new/f{number}", b"", parents=True)
     await source.write("/new/z", bytes(2 * limits.CHUNK_BYTES))
     await source.rename("/new", "/team", replace=True)
-    running = tasks.create_task(follow(*sites, ["/team"], rates=[Rate(10)]))
+    running = tasks.create_task(follow(*sites, ["/team"], rates=[RateLimit(10)]))
     await wait_for_status(target, lambda status: status.is_hidden)
     return running
 
 
-async def test_a_change_of_several_transactions_is_seen_whole_or_not_at_all(sites):
+async def test_multi_transaction_step_becomes_visible_atomically(sites):
     source, target = sites
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        (await stuck_in_a_large_change(sites, tasks)).cancel()
+        (await stall_in_large_change(sites, tasks)).cancel()
     status = await read_status(target)
-    before = await tree(source, ["/team"], status.marker.revision)
-    assert "/team/f0" in await tree(target, ["/team"], status.newest)
-    assert await tree(target, ["/team"]) == before
+    before = await read_tree(source, ["/team"], status.marker.revision)
+    assert "/team/f0" in await read_tree(target, ["/team"], status.newest)
+    assert await read_tree(target, ["/team"]) == before
     assert [entry.name async for entry in target.list("/team")] == ["a", "b", "c"]
     assert (await target.read("/team/a"), await target.exists("/team/f0")) == (b"kept", False)
     assert await target.revision() == (await target.snapshot_create("now")).revision == status.shown
     with pytest.raises((errors.Unavailable, errors.DeadlineExceeded), match="large replicated change"):
         await target.write("/own", b"it could not be read", timeout=0.3)
-    async with aclosing(target._watch_revisions("/", status.shown - 1)) as told:
-        async for revision, events in told:
+    async with aclosing(target._watch_revisions("/", status.shown - 1)) as stream:
+        async for revision, events in stream:
             if events:
                 assert revision == status.shown
                 break
     await catch_up(sites, ["/team"])
-    assert await tree(target, ["/team"]) == await tree(source, ["/team"])
+    assert await read_tree(target, ["/team"]) == await read_tree(source, ["/team"])
     await target.write("/own", b"")
 
 
-async def test_a_promotion_undoes_the_part_of_a_change_and_keeps_it_in_a_snapshot(sites):
+async def test_promotion_undoes_a_partial_step_and_preserves_it_in_a_snapshot(sites):
     source, target = sites
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
-        running = await stuck_in_a_large_change(sites, tasks)
+        running = await stall_in_large_change(sites, tasks)
         marker = await promote(target)
         running.cancel()
-    assert await tree(target, ["/team"]) == await tree(source, ["/team"], marker.revision)
-    (kept,) = (one for one in await target.snapshot_list() if one.name.startswith("unfinished"))
-    assert await target.read("/team/f0", revision=kept.revision) == b""
+    assert await read_tree(target, ["/team"]) == await read_tree(source, ["/team"], marker.revision)
+    (snapshot,) = (one for one in await target.snapshot_list() if one.name.startswith("unfinished"))
+    assert await target.read("/team/f0", revision=snapshot.revision) == b""
     await target.write("/team/a", b"mine")

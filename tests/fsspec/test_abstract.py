@@ -38,7 +38,7 @@ class TestPut(Fixtures, abstract.AbstractPutTests):
     pass
 
 
-def test_there_is_nothing_else_in_the_suite() -> None:
+def test_every_class_of_the_fsspec_conformance_suite_is_run() -> None:
     """A later fsspec release may add test classes."""
     suite = {name for name in dir(abstract) if name.endswith("Tests")}
     assert suite == {f"Abstract{name}Tests" for name in ("Copy", "Get", "Open", "Pipe", "Put")}

@@ -9,7 +9,7 @@ from raftfs.fsspec import RaftfsFileSystem
 
 
 @pytest.mark.parametrize("form", ["{}/users//", "raftfs://{}/users//", "{}/users//*", "{}/users/*//", "/{}/*"])
-def test_nothing_is_removed_or_moved(fs: RaftfsFileSystem, folder: str, form: str) -> None:
+def test_rm_and_mv_reject_paths_with_empty_components(fs: RaftfsFileSystem, folder: str, form: str) -> None:
     fs.pipe_file(f"{folder}/users/1/photo", b"kept")
     path = form.format(folder)
     for given in (path, [path]):

@@ -25,25 +25,25 @@ from tests.support.repository import ROOT
 TREE = ("a.csv", "b.txt", "x/c.csv", "x/y/d.csv", "x/y/z/e.txt", "x-1/f.csv", "one/two/three/g.csv")
 
 
-def grow(fs: fsspec.AbstractFileSystem, top: str) -> None:
+def write_sample_tree(fs: fsspec.AbstractFileSystem, top: str) -> None:
     for path in TREE:
         fs.makedirs(os.path.dirname(f"{top}/{path}"), exist_ok=True)
         fs.pipe_file(f"{top}/{path}", path.encode())
     fs.makedirs(f"{top}/empty")
 
 
-def revision(fs: RaftfsFileSystem) -> int:
+def current_revision(fs: RaftfsFileSystem) -> int:
     return int(sync(fs.loop, fs.client.list_page, "/", limit=1).revision)
 
 
 @pytest.mark.parametrize("depth", [None, 1, 2, 3])
 @pytest.mark.parametrize("withdirs", [False, True])
-def test_it_finds_what_the_local_filesystem_finds(
+def test_find_du_glob_and_walk_match_the_local_filesystem(
     fs: RaftfsFileSystem, folder: str, tmp_path: Path, depth: int | None, withdirs: bool
 ) -> None:
     local = LocalFileSystem()
-    grow(local, str(tmp_path))
-    grow(fs, folder)
+    write_sample_tree(local, str(tmp_path))
+    write_sample_tree(fs, folder)
 
     def below(top: str, found: list[str]) -> list[str]:
         return [path.removeprefix(top) for path in found]
@@ -70,7 +70,7 @@ def test_it_finds_what_the_local_filesystem_finds(
     assert steps[0] == steps[1]
 
 
-def test_a_walk_leaves_out_what_the_caller_removes(fs: RaftfsFileSystem, folder: str) -> None:
+def test_walk_skips_directories_that_the_caller_removes_from_the_list(fs: RaftfsFileSystem, folder: str) -> None:
     for name in ("a/f", "b/f", "b/c/f"):
         fs.pipe_file(f"{folder}/{name}", b"")
     seen = []
@@ -82,7 +82,7 @@ def test_a_walk_leaves_out_what_the_caller_removes(fs: RaftfsFileSystem, folder:
     assert upwards == [f"{folder}/a", f"{folder}/b/c", f"{folder}/b", folder]
 
 
-def test_ranges(fs: RaftfsFileSystem, folder: str) -> None:
+def test_byte_range_reads_behave_like_python_slices(fs: RaftfsFileSystem, folder: str) -> None:
     data, path = bytes(range(100)), f"{folder}/f"
     fs.pipe_file(path, data)
     slices = [(None, None), (10, 20), (-5, None), (None, -90), (-20, -10), (95, 500), (100, None), (200, 300), (20, 10)]
@@ -95,16 +95,18 @@ def test_ranges(fs: RaftfsFileSystem, folder: str) -> None:
         fs.cat_file(f"{folder}/none", 10, 10)
 
 
-LOOKS = ("d[1].csv", "a?b", "a*b")
-MATCHES = ("d1.csv", "a b", "a-b")
+PATTERN_LIKE_NAMES = ("d[1].csv", "a?b", "a*b")
+MATCHING_NAMES = ("d1.csv", "a b", "a-b")
 
 
-@pytest.mark.parametrize("name", LOOKS)
-def test_a_path_that_exists_is_no_pattern(fs: RaftfsFileSystem, folder: str, tmp_path: Path, name: str) -> None:
+@pytest.mark.parametrize("name", PATTERN_LIKE_NAMES)
+def test_existing_path_with_glob_characters_is_taken_literally(
+    fs: RaftfsFileSystem, folder: str, tmp_path: Path, name: str
+) -> None:
     def all_but(*gone: str) -> list[str]:
-        return sorted(f"{folder}/{one}" for one in LOOKS + MATCHES if one not in gone)
+        return sorted(f"{folder}/{one}" for one in PATTERN_LIKE_NAMES + MATCHING_NAMES if one not in gone)
 
-    for one in LOOKS + MATCHES:
+    for one in PATTERN_LIKE_NAMES + MATCHING_NAMES:
         fs.pipe_file(f"{folder}/{one}", one.encode())
     path, moved = f"{folder}/{name}", f"{folder}-moved"
     assert fs.cat(path) == name.encode()
@@ -124,7 +126,7 @@ def test_a_path_that_exists_is_no_pattern(fs: RaftfsFileSystem, folder: str, tmp
     fs.rm(moved, recursive=True)
 
 
-def test_local_names_are_no_patterns_either(
+def test_existing_local_path_with_glob_characters_is_taken_literally(
     fs: RaftfsFileSystem, folder: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     home = tmp_path / "data [1]"
@@ -144,7 +146,9 @@ def test_local_names_are_no_patterns_either(
     }  # fmt: skip
 
 
-def test_directories_above_a_pattern_have_any_names(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
+def test_glob_takes_existing_directories_before_the_wildcard_literally(
+    fs: RaftfsFileSystem, folder: str, tmp_path: Path
+) -> None:
     """dask and duckdb pass the paths that they read to ``glob``."""
     for path in ("d [1]/a.csv", "d [1]/b.txt", "d 1/a.csv", "x[1].csv", "x1.csv", "*", "y"):
         fs.pipe_file(f"{folder}/{path}", path.encode())
@@ -161,7 +165,7 @@ def test_directories_above_a_pattern_have_any_names(fs: RaftfsFileSystem, folder
     assert sorted(os.listdir(tmp_path / "d [1]")) == ["a.csv", "b.txt"]
 
 
-def test_nothing_has_a_name_that_cannot_be(fs: RaftfsFileSystem, folder: str) -> None:
+def test_invalid_path_is_reported_as_missing(fs: RaftfsFileSystem, folder: str) -> None:
     wrong = f"{folder}//b"
     assert not any(look(wrong) for look in (fs.exists, fs.isfile, fs.isdir, fs.find, fs.glob))
     assert list(fs.walk(wrong)) == [(wrong, [], [])]
@@ -170,11 +174,11 @@ def test_nothing_has_a_name_that_cannot_be(fs: RaftfsFileSystem, folder: str) ->
             look(wrong)
 
 
-def test_a_move_is_one_change(fs: RaftfsFileSystem, folder: str) -> None:
-    grow(fs, f"{folder}/old")
-    before = revision(fs)
+def test_mv_is_atomic_and_supports_files_directories_globs_and_lists(fs: RaftfsFileSystem, folder: str) -> None:
+    write_sample_tree(fs, f"{folder}/old")
+    before = current_revision(fs)
     fs.mv(f"{folder}/old", f"{folder}/new")
-    assert revision(fs) == before + 1
+    assert current_revision(fs) == before + 1
     assert fs.cat_file(f"{folder}/new/x/y/d.csv") == b"x/y/d.csv"
     assert not fs.exists(f"{folder}/old")
     fs.mv(f"{folder}/new/a.csv", f"{folder}/new/b.txt")  # over a file
@@ -187,7 +191,7 @@ def test_a_move_is_one_change(fs: RaftfsFileSystem, folder: str) -> None:
         fs.mv(f"{folder}/none", f"{folder}/new")
 
 
-def test_a_transaction_is_one_change(fs: RaftfsFileSystem, folder: str) -> None:
+def test_transaction_applies_all_changes_atomically_or_none(fs: RaftfsFileSystem, folder: str) -> None:
     big = os.urandom(3_000_000)
     fs.pipe_file(f"{folder}/log", b"one,")
     with fs.transaction:
@@ -237,7 +241,7 @@ def test_a_transaction_is_one_change(fs: RaftfsFileSystem, folder: str) -> None:
     assert fs.exists(f"{folder}/last")
 
 
-def test_a_transaction_within_another_one_is_part_of_it(fs: RaftfsFileSystem, folder: str) -> None:
+def test_nested_transaction_joins_the_outer_one(fs: RaftfsFileSystem, folder: str) -> None:
     path = f"{folder}/log"
 
     def log(line: str) -> None:
@@ -250,24 +254,24 @@ def test_a_transaction_within_another_one_is_part_of_it(fs: RaftfsFileSystem, fo
         log("two")
     assert fs.cat_file(path) == b"one,two"
 
-    def give_up() -> None:
+    def abort_nested() -> None:
         with fs.transaction:
             fs.rm_file(path)
             raise ZeroDivisionError
 
-    def go_on() -> None:
+    def continue_after_abort() -> None:
         with fs.transaction:
             log("three")
             with suppress(ZeroDivisionError):
-                give_up()
+                abort_nested()
 
     with pytest.raises(ValueError, match="was aborted"):
-        go_on()
+        continue_after_abort()
     assert fs.cat_file(path) == b"one,two"
 
 
-def test_removing(fs: RaftfsFileSystem, folder: str) -> None:
-    grow(fs, folder)
+def test_rm_and_rmdir_respect_recursive_and_maxdepth(fs: RaftfsFileSystem, folder: str) -> None:
+    write_sample_tree(fs, folder)
     with pytest.raises(IsADirectoryError):
         fs.rm(f"{folder}/x")
     with pytest.raises(OSError, match="not empty"):
@@ -282,7 +286,7 @@ def test_removing(fs: RaftfsFileSystem, folder: str) -> None:
 
 
 @pytest.mark.parametrize("size", [10, 12_000_000])
-def test_a_file_is_there_when_it_is_closed_or_not_at_all(fs: RaftfsFileSystem, folder: str, size: int) -> None:
+def test_written_data_becomes_visible_only_on_a_successful_close(fs: RaftfsFileSystem, folder: str, size: int) -> None:
     path, data = f"{folder}/deep/f", os.urandom(size)
     with fs.open(path, "wb") as file:
         file.write(data)
@@ -299,18 +303,18 @@ def test_a_file_is_there_when_it_is_closed_or_not_at_all(fs: RaftfsFileSystem, f
         with pytest.raises(ZeroDivisionError):
             fail(mode, **options)
 
-    def forget(mode: str, **options: str) -> None:
+    def write_without_closing(mode: str, **options: str) -> None:
         fs.open(path, mode, **options).write(data.hex() if mode == "w" else data)
         gc.collect()
 
     for mode, options in (("wb", {}), ("w", {}), ("wb", {"compression": "gzip"})):
         with pytest.warns(ResourceWarning, match="never closed"):
-            forget(mode, **options)
+            write_without_closing(mode, **options)
     assert fs.cat_file(path) == data
     assert fs.checksum(path) == file.entry.revision
 
 
-def test_modes(fs: RaftfsFileSystem, folder: str) -> None:
+def test_append_exclusive_and_compressed_open_modes_and_touch(fs: RaftfsFileSystem, folder: str) -> None:
     path = f"{folder}/f"
     with fs.open(path, "a", encoding="utf-8-sig") as text:
         text.write("ä\n")
@@ -344,7 +348,7 @@ def test_modes(fs: RaftfsFileSystem, folder: str) -> None:
     assert fs.size(path) == 0
 
 
-def test_a_reader_keeps_its_version_in_other_processes_too(
+def test_open_file_reads_its_original_version_even_after_pickling(
     fs: RaftfsFileSystem, folder: str, raftfs_cluster: LocalCluster
 ) -> None:
     path = f"{folder}/f"
@@ -368,12 +372,12 @@ def test_a_reader_keeps_its_version_in_other_processes_too(
     assert fs.created(path) <= fs.modified(path)
 
 
-def test_the_root_directory_is_not_from_1970(fs: RaftfsFileSystem) -> None:
+def test_root_directory_reports_a_recent_time_instead_of_1970(fs: RaftfsFileSystem) -> None:
     assert fs.created("/") == fs.modified("/")
     assert fs.modified("/").year > 1970
 
 
-def test_progress_and_local_files(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
+def test_put_file_and_get_file_report_progress(fs: RaftfsFileSystem, folder: str, tmp_path: Path) -> None:
     (tmp_path / "up").write_bytes(os.urandom(3_000_000))
     sent, fetched = Callback(), Callback()
     fs.put_file(str(tmp_path / "up"), f"{folder}/f", callback=sent)
@@ -384,7 +388,7 @@ def test_progress_and_local_files(fs: RaftfsFileSystem, folder: str, tmp_path: P
         fs.put_file(str(tmp_path / "up"), f"{folder}/f", mode="create")
 
 
-def test_what_is_no_plain_file_is_read_to_its_end(fs: RaftfsFileSystem, folder: str) -> None:
+def test_put_reads_proc_files_to_eof(fs: RaftfsFileSystem, folder: str) -> None:
     expected = Path("/proc/version").read_bytes()
     fs.put("/proc/version", f"{folder}/put")
     fs.put_file("/proc/version", f"{folder}/put_file")
@@ -393,7 +397,7 @@ def test_what_is_no_plain_file_is_read_to_its_end(fs: RaftfsFileSystem, folder: 
     assert fs.cat(f"{folder}/*") == {f"{folder}/{name}": expected for name in ("put", "put_file", "together")}
 
 
-async def test_in_a_loop_of_the_callers_own(raftfs_cluster: LocalCluster, folder: str) -> None:
+async def test_async_filesystem_works_on_the_callers_event_loop(raftfs_cluster: LocalCluster, folder: str) -> None:
     fs = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, asynchronous=True, skip_instance_cache=True)
     await fs._pipe_file(f"{folder}/f", b"hello")
     assert await fs._cat_file(f"{folder}/f") == b"hello"
@@ -406,7 +410,7 @@ async def test_in_a_loop_of_the_callers_own(raftfs_cluster: LocalCluster, folder
     await fs.client.close()
 
 
-def test_where_the_store_is(
+def test_endpoints_come_from_the_url_the_options_or_the_environment(
     raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fs.pipe_file(f"{folder}/f", b"here")
@@ -429,14 +433,14 @@ def test_where_the_store_is(
     assert fsspec.url_to_fs("raftfs://a/f", ca="/ca.crt")[0].client.options.endpoints == ("https://a:7400",)
 
 
-def test_silence_is_not_emptiness() -> None:
+def test_unreachable_server_raises_instead_of_looking_empty() -> None:
     fs = fsspec.filesystem("raftfs", endpoints="http://127.0.0.1:1", deadline_s=0.1)
     for look in (fs.exists, fs.isdir, fs.isfile, fs.find, fs.ls, fs.glob, lambda path: list(fs.walk(path))):
         with pytest.raises(OSError):
             look("/d/*" if look == fs.glob else "/d")
 
 
-FORK = """
+FORK_SCRIPT = """
 import os, sys, fsspec
 fs = fsspec.filesystem("raftfs", endpoints=sys.argv[1])
 fs.pipe_file(sys.argv[2], b"parent")
@@ -451,8 +455,8 @@ print(fs.cat_file(sys.argv[2]).decode())
 """
 
 
-def test_a_forked_child_and_a_program_that_never_closes(raftfs_cluster: LocalCluster, folder: str) -> None:
-    command = [sys.executable, "-W", "error", "-W", "ignore::DeprecationWarning", "-c", FORK]
+def test_filesystem_works_after_fork_and_exits_cleanly_without_close(raftfs_cluster: LocalCluster, folder: str) -> None:
+    command = [sys.executable, "-W", "error", "-W", "ignore::DeprecationWarning", "-c", FORK_SCRIPT]
     done = subprocess.run(
         [*command, raftfs_cluster.url, f"{folder}/f"], capture_output=True, text=True, cwd=ROOT, check=False
     )

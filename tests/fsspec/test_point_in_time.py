@@ -32,7 +32,7 @@ def past(request: pytest.FixtureRequest, fs: RaftfsFileSystem, folder: str) -> I
     sync(fs.loop, fs.client.snapshot_delete, "before")
 
 
-def test_a_filesystem_shows_a_past_state(
+def test_filesystem_with_at_or_revision_shows_a_past_state(
     raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str, past: dict[str, Any], tmp_path: Path
 ) -> None:
     old = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, **past)
@@ -53,7 +53,7 @@ def test_a_filesystem_shows_a_past_state(
     assert fs.cat(f"{folder}/a") == b"newer"
 
 
-def test_a_single_call_reads_a_past_state(
+def test_single_call_with_at_or_revision_reads_a_past_state(
     fs: RaftfsFileSystem, folder: str, past: dict[str, Any], tmp_path: Path
 ) -> None:
     assert fs.cat_file(f"{folder}/a", **past) == b"old"
@@ -67,7 +67,7 @@ def test_a_single_call_reads_a_past_state(
         assert file.read() == b"old"
 
 
-def test_a_past_state_is_read_only(raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str) -> None:
+def test_point_in_time_filesystem_is_read_only(raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str) -> None:
     path = f"{folder}/a"
     fs.pipe_file(path, b"kept")
     old = fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at="now")
@@ -83,7 +83,7 @@ def test_a_past_state_is_read_only(raftfs_cluster: LocalCluster, fs: RaftfsFileS
     assert fs.cat(f"{folder}/*") == {path: b"kept"}
 
 
-def test_a_reused_snapshot_name_applies_to_new_filesystems_only(
+def test_reused_snapshot_name_affects_only_new_filesystems(
     raftfs_cluster: LocalCluster, fs: RaftfsFileSystem, folder: str
 ) -> None:
     views = []
@@ -96,7 +96,9 @@ def test_a_reused_snapshot_name_applies_to_new_filesystems_only(
     assert pickle.loads(pickle.dumps(views[0])).cat(f"{folder}/a") == b"one"
 
 
-def test_a_mistake_in_at_is_not_reported_as_a_missing_file(raftfs_cluster: LocalCluster, fs: RaftfsFileSystem) -> None:
+def test_invalid_at_option_is_not_reported_as_a_missing_file(
+    raftfs_cluster: LocalCluster, fs: RaftfsFileSystem
+) -> None:
     with pytest.raises(errors.InvalidRequest, match="neither a time nor the name of a snapshot"):
         fsspec.filesystem("raftfs", endpoints=raftfs_cluster.url, at="yesterdy").find("/")
     with pytest.raises(errors.InvalidRequest, match="mutually exclusive"):

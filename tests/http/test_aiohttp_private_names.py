@@ -13,20 +13,20 @@ from aiohttp import web
 
 from tests.support.repository import ROOT
 
-USERS = ("web_protocol.py", "web_server.py", "web_ws.py")  # they use the private names
-KEPT = "_cache"  # propcache looks it up by name
+MODULES_TO_REWRITE = ("web_protocol.py", "web_server.py", "web_ws.py")  # they use the private names
+UNCHANGED_NAME = "_cache"  # propcache looks it up by name
 
 PROGRAM = """
 import asyncio
 from tests.server.api import test_connection_limits as tests
 
-asyncio.run(tests.test_who_comes_too_late_is_told_so_and_who_is_served_goes_on())
-asyncio.run(tests.test_half_requests_keep_nobody_out())
+asyncio.run(tests.test_connections_over_the_limit_get_503_while_accepted_ones_complete())
+asyncio.run(tests.test_incomplete_requests_do_not_lock_out_other_clients())
 """
 
 
-def test_a_server_needs_no_private_name_and_says_once_what_it_lacks(tmp_path: Path) -> None:
-    _renamed_aiohttp(tmp_path / "aiohttp")
+def test_server_works_without_aiohttp_private_names_and_warns_once(tmp_path: Path) -> None:
+    _copy_aiohttp_with_new_names(tmp_path / "aiohttp")
     done = subprocess.run(
         [sys.executable, "-c", PROGRAM], cwd=ROOT, env=os.environ | {"PYTHONPATH": f"{tmp_path}:{ROOT}"},
         capture_output=True, text=True, timeout=300, check=False,
@@ -36,14 +36,14 @@ def test_a_server_needs_no_private_name_and_says_once_what_it_lacks(tmp_path: Pa
     assert f"aiohttp {aiohttp.__version__} is newer than the versions that this raftfs" in done.stderr
 
 
-def _renamed_aiohttp(folder: Path) -> None:
+def _copy_aiohttp_with_new_names(directory: Path) -> None:
     """Copy the installed aiohttp, renaming all private attributes of its request handler."""
-    names = [name for name in web.RequestHandler.__slots__ if name.startswith("_") and name != KEPT]
+    names = [name for name in web.RequestHandler.__slots__ if name.startswith("_") and name != UNCHANGED_NAME]
     assert "_messages" in names
-    folder.mkdir()
+    directory.mkdir()
     for file in Path(aiohttp.__file__).parent.iterdir():
-        if file.name in USERS:
+        if file.name in MODULES_TO_REWRITE:
             text = re.sub(rf"\b({'|'.join(names)})\b", r"_other\1", file.read_text())
-            (folder / file.name).write_text(text)
+            (directory / file.name).write_text(text)
         elif file.name != "__pycache__":
-            (folder / file.name).symlink_to(file)
+            (directory / file.name).symlink_to(file)

@@ -11,7 +11,7 @@ import pytest
 
 from raftfs.config import FrontendConfig
 from raftfs.errors import ConfigError
-from raftfs.http.library_versions import OLDEST, numbers
+from raftfs.http.library_versions import MINIMUM_VERSIONS, parse_version
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.repository import ROOT
@@ -20,7 +20,7 @@ PROJECT = ROOT / "pyproject.toml"
 
 
 @pytest.mark.parametrize(("library", "version"), [("pydantic", "2.8.2"), ("aiohttp", "3.13.3")])
-async def test_a_library_that_is_too_old_is_named_with_the_way_out(
+async def test_outdated_library_fails_startup_with_an_upgrade_hint(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, library: str, version: str
 ) -> None:
     here, node = free_ports(2)
@@ -38,11 +38,11 @@ async def test_a_library_that_is_too_old_is_named_with_the_way_out(
             pass
 
 
-def test_the_versions_are_those_of_the_project() -> None:
+def test_minimum_versions_agree_with_pyproject_and_tox() -> None:
     """Clients need no newer versions than servers, and servers are tested with their minimum versions."""
     needed = dict(
         one.split(">=") for one in tomllib.loads(PROJECT.read_text())["project"]["dependencies"] if ">=" in one
     )
-    for name, version in OLDEST.items():
-        assert numbers(needed[name]) <= numbers(version)
-    assert f"aiohttp>={OLDEST['aiohttp']}" in PROJECT.with_name("tox.ini").read_text()
+    for name, version in MINIMUM_VERSIONS.items():
+        assert parse_version(needed[name]) <= parse_version(version)
+    assert f"aiohttp>={MINIMUM_VERSIONS['aiohttp']}" in PROJECT.with_name("tox.ini").read_text()

@@ -10,8 +10,8 @@ import pytest
 from pydantic import BaseModel, ConfigDict, Field
 
 from raftfs.errors import InvalidRequest
-from raftfs.models.validation import made, parsed
-from raftfs.wording import decoding_problem, plural
+from raftfs.models.validation import build_model, parse_json_body
+from raftfs.wording import describe_decode_error, plural
 
 
 class Sample(BaseModel):
@@ -54,13 +54,13 @@ class Stored(msgspec.Struct):
 )
 def test_an_error_names_the_field_the_allowed_values_and_the_given_one(values: dict[str, Any], message: str) -> None:
     with pytest.raises(InvalidRequest) as caught:
-        made(Sample, **values)
+        build_model(Sample, **values)
     assert caught.value.detail == message
 
 
-def test_invalid_json_is_located() -> None:
+def test_invalid_json_error_names_the_position() -> None:
     with pytest.raises(InvalidRequest, match=r"^invalid request body: not valid JSON at line 1 column 2$"):
-        parsed(Sample, b"{x")
+        parse_json_body(Sample, b"{x")
 
 
 @pytest.mark.parametrize(
@@ -73,12 +73,12 @@ def test_invalid_json_is_located() -> None:
         (b"x", "the content is not valid JSON"),
     ],
 )
-def test_decoding_errors(data: bytes, message: str) -> None:
+def test_msgspec_errors_are_described_in_plain_english(data: bytes, message: str) -> None:
     with pytest.raises(msgspec.MsgspecError) as caught:
         msgspec.json.decode(data, type=Stored)
-    assert decoding_problem(caught.value) == message
+    assert describe_decode_error(caught.value) == message
 
 
-def test_plurals() -> None:
+def test_plural_matches_the_count() -> None:
     assert [plural(count, "file") for count in (0, 1, 2)] == ["0 files", "1 file", "2 files"]
     assert [plural(count, "entry", "entries") for count in (1, 2)] == ["1 entry", "2 entries"]

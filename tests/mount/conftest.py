@@ -17,11 +17,11 @@ import pytest
 from raftfs import Client, LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
-_START_S_MAX = 60.0
+_START_TIMEOUT_S = 60.0
 _numbers = itertools.count(1)
 
 
-class Place(NamedTuple):
+class SharedDirectory(NamedTuple):
     """One new directory, as seen through two mounts (``here``, ``there``) and through a client (``fs``, ``path``)."""
 
     here: Path
@@ -30,12 +30,12 @@ class Place(NamedTuple):
     path: str
 
 
-def let_kept_end() -> None:
+def wait_for_kernel_cache_expiry() -> None:
     """Wait until the kernel's cached names and attributes have expired; docs/how-to/mount.md gives the limit."""
     time.sleep(0.1)
 
 
-def check_can_mount() -> None:
+def skip_unless_mountable() -> None:
     if os.environ.get("RAFTFS_TEST_ALL"):
         return
     if shutil.which("fusermount3") is None or not os.access("/dev/fuse", os.R_OK | os.W_OK):
@@ -43,14 +43,14 @@ def check_can_mount() -> None:
 
 
 def wait_until_mounted(directory: Path, process: subprocess.Popen[bytes]) -> None:
-    deadline = time.monotonic() + _START_S_MAX
-    while not _is_served(directory):
+    deadline = time.monotonic() + _START_TIMEOUT_S
+    while not _is_live_mount(directory):
         assert process.poll() is None, f"{process.args!r} ended with {process.returncode}"
         assert time.monotonic() < deadline, f"{directory} was not mounted"
         time.sleep(0.02)
 
 
-def _is_served(directory: Path) -> bool:
+def _is_live_mount(directory: Path) -> bool:
     """Return True if the directory is mounted by a live process."""
     try:
         return os.path.ismount(directory) and bool(os.statvfs(directory))
@@ -58,7 +58,7 @@ def _is_served(directory: Path) -> bool:
         return False
 
 
-class Mounted:
+class MountProcess:
     """A running ``raftfs mount`` process."""
 
     def __init__(self, directory: Path, source: str, *options: str, inside: Sequence[str] = ()) -> None:
@@ -67,13 +67,13 @@ class Mounted:
         directory.mkdir()
         command = ["-m", "raftfs_cli", "mount", "--foreground", source, str(directory), *options]
         self._command = [*inside, sys.executable, *command]
-        self.begin()
+        self.start()
 
-    def begin(self) -> None:
+    def start(self) -> None:
         self.process = subprocess.Popen(self._command)
         wait_until_mounted(self.directory, self.process)
 
-    def end(self) -> int:
+    def stop(self) -> int:
         self.process.terminate()
         status = self.process.wait()
         assert not os.path.ismount(self.directory)
@@ -83,7 +83,7 @@ class Mounted:
 @pytest.fixture(scope="session")
 def store() -> Iterator[Client]:
     """A cluster in a separate process: a page fault on a mapped file would block all threads of this one."""
-    check_can_mount()
+    skip_unless_mountable()
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
         while fs.cluster_status().format != FORMAT_VERSION:  # it starts with the oldest format
             pass
@@ -94,29 +94,29 @@ def store() -> Iterator[Client]:
 def mounts(store: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, Path]]:
     folder = tmp_path_factory.mktemp("mounts")
     (url,) = store.options.endpoints
-    both = [Mounted(folder / name, url) for name in ("here", "there")]
+    both = [MountProcess(folder / name, url) for name in ("here", "there")]
     yield both[0].directory, both[1].directory
-    assert [one.end() for one in both] == [0, 0]
+    assert [one.stop() for one in both] == [0, 0]
 
 
 @pytest.fixture
-def place(store: Client, mounts: tuple[Path, Path]) -> Place:
+def place(store: Client, mounts: tuple[Path, Path]) -> SharedDirectory:
     name = f"place-{next(_numbers)}"
     (mounts[0] / name).mkdir()
-    return Place(mounts[0] / name, mounts[1] / name, store, f"/{name}")
+    return SharedDirectory(mounts[0] / name, mounts[1] / name, store, f"/{name}")
 
 
 @pytest.fixture(scope="session")
 def late_mount(store: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     (url,) = store.options.endpoints
-    mounted = Mounted(tmp_path_factory.mktemp("late") / "mount", url, "-o", "writeback")
+    mounted = MountProcess(tmp_path_factory.mktemp("late") / "mount", url, "-o", "writeback")
     yield mounted.directory
-    assert mounted.end() == 0
+    assert mounted.stop() == 0
 
 
 @pytest.fixture
-def late_place(store: Client, mounts: tuple[Path, Path], late_mount: Path) -> Place:
+def late_place(store: Client, mounts: tuple[Path, Path], late_mount: Path) -> SharedDirectory:
     """A directory created by a mount with ``-o writeback`` (``here``), and seen by one without it (``there``)."""
     name = f"late-{next(_numbers)}"
     (late_mount / name).mkdir()
-    return Place(late_mount / name, mounts[1] / name, store, f"/{name}")
+    return SharedDirectory(late_mount / name, mounts[1] / name, store, f"/{name}")

@@ -22,17 +22,17 @@ import pytest
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NotFound
-from raftfs.mount.content.unsaved_files import unsaved_in
-from raftfs.mount.lock_table import Lock, Target
-from raftfs.mount.store_client import Store
+from raftfs.mount.content.unsaved_files import list_unsaved
+from raftfs.mount.lock_table import LockTarget, RangeLock
+from raftfs.mount.store_client import MountClient
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.mount.conftest import Mounted, check_can_mount
+from tests.mount.conftest import MountProcess, skip_unless_mountable
 
 pytestmark = pytest.mark.cluster
 
-_S_MAX = 120.0
+_TIMEOUT_S = 120.0
 # Writes numbered files. For each, it syncs, rereads that file and the previous one, and prints the number.
-WRITER = """
+WRITER_SCRIPT = """
 import os, sys
 folder, begin, count = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
 def text(number): return (f"{number} " * 5000).encode()
@@ -47,7 +47,7 @@ for number in range(begin, begin + count):
     print(number, flush=True)
 """
 
-HOLDER = """
+DIRTY_FILE_SCRIPT = """
 import sys
 file = open(sys.argv[1], "w")
 file.write("x")
@@ -55,7 +55,7 @@ file.flush()
 print(flush=True)
 sys.stdin.read()
 """
-LOCKER = """
+LOCKER_SCRIPT = """
 import fcntl, sys
 with open(sys.argv[1], "r+b") as file:
     print(flush=True)
@@ -68,7 +68,7 @@ QUORUM = ("n1", "n2")
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    check_can_mount()
+    skip_unless_mountable()
     with LocalCluster(nodes=3) as cluster, cluster.client() as fs:
         while fs.cluster_status().format != FORMAT_VERSION:
             time.sleep(0.05)
@@ -76,21 +76,21 @@ def cluster() -> Iterator[LocalCluster]:
 
 
 @pytest.fixture
-def mount(cluster: LocalCluster, tmp_path: Path) -> Iterator[Callable[..., Mounted]]:
-    made: list[Mounted] = []
+def mount(cluster: LocalCluster, tmp_path: Path) -> Iterator[Callable[..., MountProcess]]:
+    started: list[MountProcess] = []
 
-    def begin(*options: str) -> Mounted:
-        made.append(Mounted(tmp_path / f"mount-{len(made)}", ",".join(cluster.node_urls.values()), *options))
-        return made[-1]
+    def start_mount(*options: str) -> MountProcess:
+        started.append(MountProcess(tmp_path / f"mount-{len(started)}", ",".join(cluster.node_urls.values()), *options))
+        return started[-1]
 
-    yield begin
-    for one in made:
+    yield start_mount
+    for one in started:
         if one.process.poll() is None:
-            one.end()
+            one.stop()
 
 
 @contextmanager
-def paused(cluster: LocalCluster, *names: str) -> Iterator[None]:
+def pause_nodes(cluster: LocalCluster, *names: str) -> Iterator[None]:
     for name in names:
         cluster.pause(name)
     try:
@@ -100,20 +100,20 @@ def paused(cluster: LocalCluster, *names: str) -> Iterator[None]:
             cluster.resume(name)
 
 
-def write(folder: Path, begin: int, count: int) -> subprocess.Popen[str]:
+def start_writer(folder: Path, begin: int, count: int) -> subprocess.Popen[str]:
     return subprocess.Popen(
-        [sys.executable, "-c", WRITER, str(folder), str(begin), str(count)], stdout=subprocess.PIPE, text=True
+        [sys.executable, "-c", WRITER_SCRIPT, str(folder), str(begin), str(count)], stdout=subprocess.PIPE, text=True
     )
 
 
 def wait_for(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + _S_MAX
+    deadline = time.monotonic() + _TIMEOUT_S
     while not condition():
         assert time.monotonic() < deadline, f"{what} takes too long"
         time.sleep(0.05)
 
 
-def sync(folder: Path) -> None:
+def fsync_directory(folder: Path) -> None:
     descriptor = os.open(folder, os.O_RDONLY)
     try:
         os.fsync(descriptor)
@@ -121,47 +121,49 @@ def sync(folder: Path) -> None:
         os.close(descriptor)
 
 
-def text(number: int) -> bytes:
+def expected_contents(number: int) -> bytes:
     return f"{number} ".encode() * 5000
 
 
-def test_programs_wait_while_servers_are_gone(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_programs_block_during_server_failures_and_then_continue(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
+) -> None:
     folder = mount().directory / "waiting"
     folder.mkdir()
-    with write(folder, 0, 60) as writer:
+    with start_writer(folder, 0, 60) as writer:
 
-        def go_on(lines: int = 10) -> None:
+        def await_progress(lines: int = 10) -> None:
             assert writer.stdout is not None
             for _ in range(lines):
                 assert writer.stdout.readline(), "the writer ended"
 
-        go_on()
+        await_progress()
         leader = cluster.leader()
         cluster.kill(leader)
-        go_on()
+        await_progress()
         cluster.start(leader)
-        with paused(cluster, cluster.leader()):
-            go_on()
-        go_on()
+        with pause_nodes(cluster, cluster.leader()):
+            await_progress()
+        await_progress()
         for name in QUORUM:
             cluster.kill(name)
         time.sleep(2.0)  # no write can succeed meanwhile
         for name in QUORUM:
             cluster.start(name, wait=False)
-        go_on(20)
+        await_progress(20)
         assert writer.wait() == 0
     cluster.wait_ready()
     with cluster.client() as fs:
-        assert all(fs.read(f"/waiting/{number}") == text(number) for number in range(60))
+        assert all(fs.read(f"/waiting/{number}") == expected_contents(number) for number in range(60))
 
 
-def test_new_files_that_are_saved_together(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_writeback_batches_survive_leader_failures(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
     """Their transactions are interrupted by leader failures, and are applied exactly once."""
     folder = mount("-o", "writeback").directory / "together"
     folder.mkdir()
     names = [f"{number}" for number in range(2500)]
 
-    def fail() -> None:
+    def inject_failures() -> None:
         leader = cluster.leader()
         cluster.kill(leader)
         time.sleep(0.5)
@@ -173,11 +175,11 @@ def test_new_files_that_are_saved_together(cluster: LocalCluster, mount: Callabl
             cluster.start(one, wait=False)
 
     with ThreadPoolExecutor() as pool:
-        failing = pool.submit(fail)
+        failing = pool.submit(inject_failures)
         for name in names:
             (folder / name).write_text(name)
         failing.result()
-    sync(folder)
+    fsync_directory(folder)
     cluster.wait_ready()
     with cluster.client() as fs:
         assert {entry.name: fs.read(entry.path) for entry in fs.list("/together")} == {
@@ -185,27 +187,29 @@ def test_new_files_that_are_saved_together(cluster: LocalCluster, mount: Callabl
         }
 
 
-def test_new_files_of_a_soft_mount(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_soft_writeback_mount_saves_a_file_after_its_fsync_timed_out(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
+) -> None:
     folder = mount("-o", "writeback,soft,timeo=20").directory / "soft"
     folder.mkdir()
     with (folder / "file").open("w") as file:
         file.write("made before the quorum went")
         file.flush()
-        with paused(cluster, *QUORUM), pytest.raises(OSError) as refused:
+        with pause_nodes(cluster, *QUORUM), pytest.raises(OSError) as rejected:
             os.fsync(file.fileno())
-    assert refused.value.errno in (errno.EIO, errno.ETIMEDOUT)
+    assert rejected.value.errno in (errno.EIO, errno.ETIMEDOUT)
     with cluster.client() as fs:
         wait_for(lambda: fs.exists("/soft/file"), "the file")
         assert fs.read("/soft/file") == b"made before the quorum went"
 
 
-def test_soft_mounts_say_so(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_soft_mount_returns_errors_without_a_quorum(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
     soft = mount("-o", "soft,timeo=20").directory
     (soft / "file").write_bytes(b"before")
     with (soft / "log").open("ab", buffering=0) as log:
         log.write(b"begin\n")
         os.fsync(log.fileno())
-        with paused(cluster, *QUORUM):
+        with pause_nodes(cluster, *QUORUM):
             log.write(b"line\n")  # need not be saved yet
             for call in (
                 lambda: os.fsync(log.fileno()),
@@ -221,18 +225,20 @@ def test_soft_mounts_say_so(cluster: LocalCluster, mount: Callable[..., Mounted]
     assert (soft / "file").read_bytes() in (b"before", b"")
 
 
-def test_a_lock_that_is_asked_for_by_a_program_that_dies(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_program_killed_during_a_lock_request_leaves_no_lock(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
+) -> None:
     file = mount().directory / "locked"
     file.write_bytes(b"x")
     with file.open("r+b") as first:
         fcntl.lockf(first, fcntl.LOCK_EX)  # from now on, the mount needs one request for a lock
     with subprocess.Popen(
-        [sys.executable, "-c", LOCKER, str(file)], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        [sys.executable, "-c", LOCKER_SCRIPT, str(file)], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as victim:
         assert victim.stdin is not None
         assert victim.stdout is not None
         victim.stdout.readline()
-        with paused(cluster, *cluster.nodes):
+        with pause_nodes(cluster, *cluster.nodes):
             victim.stdin.close()
             time.sleep(1.0)  # it is now blocked on the lock request
             victim.kill()
@@ -241,15 +247,17 @@ def test_a_lock_that_is_asked_for_by_a_program_that_dies(cluster: LocalCluster, 
         wait_for(lambda: _errno_of(lambda: fcntl.lockf(last, fcntl.LOCK_EX | fcntl.LOCK_NB)) == 0, "the lock")
 
 
-def test_who_waits_can_be_killed(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_programs_blocked_on_a_hard_mount_can_be_killed(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
+) -> None:
     hard = mount().directory
     (hard / "file").write_bytes(b"x")
     with subprocess.Popen(
-        [sys.executable, "-c", HOLDER, str(hard / "dirty")], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        [sys.executable, "-c", DIRTY_FILE_SCRIPT, str(hard / "dirty")], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as holder:
         assert holder.stdout is not None
         holder.stdout.readline()
-        with paused(cluster, *QUORUM):
+        with pause_nodes(cluster, *QUORUM):
             waiting = [
                 subprocess.Popen(command)
                 for command in (["cat", str(hard / "file")], ["ls", str(hard)], ["mkdir", str(hard / "folder")])
@@ -258,17 +266,17 @@ def test_who_waits_can_be_killed(cluster: LocalCluster, mount: Callable[..., Mou
             assert [one.poll() for one in waiting] == [None] * 3
             for one in (*waiting, holder):
                 one.send_signal(signal.SIGTERM)
-                assert one.wait(_S_MAX) == -signal.SIGTERM
+                assert one.wait(_TIMEOUT_S) == -signal.SIGTERM
     cluster.wait_ready()
     wait_for(lambda: (hard / "dirty").read_bytes() == b"x", "what was written")
 
 
-def test_what_was_synced_outlives_the_mount_and_the_cluster(
-    cluster: LocalCluster, mount: Callable[..., Mounted]
+def test_synced_files_survive_a_crash_of_the_mount_and_the_cluster(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
 ) -> None:
     first = mount()
     (first.directory / "kept").mkdir()
-    with write(first.directory / "kept", 0, 10_000) as writer:
+    with start_writer(first.directory / "kept", 0, 10_000) as writer:
         assert writer.stdout is not None
         synced = [int(writer.stdout.readline()) for _ in range(10)]
         first.process.kill()
@@ -288,17 +296,17 @@ def test_what_was_synced_outlives_the_mount_and_the_cluster(
     cluster.wait_ready()
     with ThreadPoolExecutor() as pool:
         knocking = pool.submit(wait_for, lambda: _errno_of((first.directory / "knock").mkdir) == 0, "the mount")
-        first.begin()
+        first.start()
         knocking.result()
     for number in synced:
-        assert (first.directory / "kept" / f"{number}").read_bytes() == text(number)
-    assert first.end() == 0
+        assert (first.directory / "kept" / f"{number}").read_bytes() == expected_contents(number)
+    assert first.stop() == 0
     if CAN_MOUNT_BENEATH:
         assert os.listdir(first.directory) == []  # no program reached the underlying directory
 
 
-def test_a_mount_that_is_killed_while_its_top_changes_gives_errors(
-    cluster: LocalCluster, mount: Callable[..., Mounted]
+def test_mount_killed_while_its_root_changes_returns_errors(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
 ) -> None:
     """The mount process must not access its own mount: it would wait for itself, and programs would hang."""
     mounted = mount()
@@ -308,20 +316,20 @@ def test_a_mount_that_is_killed_while_its_top_changes_gives_errors(
                 time.sleep(0.01)
             client.write(f"/new.{number}", b"")  # reported to the mount while it dies
             mounted.process.kill()
-            mounted.process.wait(_S_MAX)
+            mounted.process.wait(_TIMEOUT_S)
             assert _errno_of(lambda: os.listdir(mounted.directory)) == errno.ENOTCONN
-            mounted.begin()
-    assert mounted.end() == 0
+            mounted.start()
+    assert mounted.stop() == 0
 
 
-def test_unmounting_saves_what_is_open(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_unmount_saves_open_files(cluster: LocalCluster, mount: Callable[..., MountProcess]) -> None:
     mounted = mount()
     (mounted.directory / "folder").mkdir()
     file = os.open(mounted.directory / "folder" / "file", os.O_CREAT | os.O_WRONLY)
     os.write(file, b"not closed")
     seen = (mounted.directory / "folder").stat()
     subprocess.run(["umount", "--lazy", mounted.directory], check=True)
-    assert mounted.end() == 0
+    assert mounted.stop() == 0
     for call in (os.fsync, os.close):
         with pytest.raises(OSError):
             call(file)
@@ -331,24 +339,24 @@ def test_unmounting_saves_what_is_open(cluster: LocalCluster, mount: Callable[..
     subprocess.run(["umount", again], check=True)
 
 
-def test_unmounting_without_a_cluster(
-    cluster: LocalCluster, mount: Callable[..., Mounted], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+def test_unmount_without_a_cluster_copies_unsaved_files_locally(
+    cluster: LocalCluster, mount: Callable[..., MountProcess], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Nothing is lost: unsaved files, and the latest data of rejected ones, are copied locally."""
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     mounts = {"hard": mount(), "soft": mount("-o", "soft,timeo=10"), "late": mount("-o", "writeback")}
     (mounts["late"].directory / "full").mkdir()
-    sync(mounts["late"].directory)
+    fsync_directory(mounts["late"].directory)
     with cluster.client() as fs:
         fs.set_quota("/full", bytes_max=10)
-    refused = os.open(mounts["late"].directory / "full" / "refused", os.O_CREAT | os.O_WRONLY)
-    os.write(refused, b"eleven byte")
-    assert _errno_of(lambda: os.fsync(refused)) == errno.EDQUOT
+    rejected = os.open(mounts["late"].directory / "full" / "refused", os.O_CREAT | os.O_WRONLY)
+    os.write(rejected, b"eleven byte")
+    assert _errno_of(lambda: os.fsync(rejected)) == errno.EDQUOT
     with ExitStack() as stack:
         holders = [
             stack.enter_context(
                 subprocess.Popen(
-                    [sys.executable, "-c", HOLDER, str(mounts[name].directory / f"held-{name}")],
+                    [sys.executable, "-c", DIRTY_FILE_SCRIPT, str(mounts[name].directory / f"held-{name}")],
                     stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                 )
             ) for name in ("hard", "soft")
@@ -356,34 +364,34 @@ def test_unmounting_without_a_cluster(
         for holder in holders:
             assert holder.stdout is not None
             holder.stdout.readline()
-        stack.enter_context(paused(cluster, *cluster.nodes))
-        os.write(refused, b", and more")
-        os.close(refused)
+        stack.enter_context(pause_nodes(cluster, *cluster.nodes))
+        os.write(rejected, b", and more")
+        os.close(rejected)
         for holder in holders:
             holder.kill()
             holder.wait()
         for mounted in mounts.values():
-            subprocess.run(["umount", mounted.directory], check=True, timeout=_S_MAX)
-        assert [mounted.process.wait(_S_MAX) for mounted in mounts.values()] == [0, 0, 0]
-    kept = {
-        unsaved.path: unsaved.file.read_bytes() for unsaved in unsaved_in(tmp_path / "state" / "raftfs" / "unsaved")
+            subprocess.run(["umount", mounted.directory], check=True, timeout=_TIMEOUT_S)
+        assert [mounted.process.wait(_TIMEOUT_S) for mounted in mounts.values()] == [0, 0, 0]
+    copies = {
+        unsaved.path: unsaved.file.read_bytes() for unsaved in list_unsaved(tmp_path / "state" / "raftfs" / "unsaved")
     }
-    assert kept.pop("/full/refused") == b"eleven byte, and more"
+    assert copies.pop("/full/refused") == b"eleven byte, and more"
     cluster.wait_ready()
     with cluster.client() as fs:  # a slow machine may have saved them before the nodes were paused
-        assert [kept.get(path) or fs.read(path) for path in ("/held-hard", "/held-soft")] == [b"x", b"x"]
+        assert [copies.get(path) or fs.read(path) for path in ("/held-hard", "/held-soft")] == [b"x", b"x"]
 
 
 @pytest.fixture(scope="module")
 def asking() -> Iterator[LocalCluster]:
     """A cluster with access control."""
-    check_can_mount()
+    skip_unless_mountable()
     with LocalCluster(nodes=1, auth=True) as cluster:
         yield cluster
 
 
 @pytest.mark.parametrize("options", ["", ",writeback"])
-def test_what_the_token_may_not_change(asking: LocalCluster, tmp_path: Path, options: str) -> None:
+def test_writes_outside_the_token_scope_are_rejected(asking: LocalCluster, tmp_path: Path, options: str) -> None:
     """The calls fail immediately, and the modes show that the files are read-only."""
     folder = f"part{len(options)}"
     token = tmp_path / "token"
@@ -393,7 +401,7 @@ def test_what_the_token_may_not_change(asking: LocalCluster, tmp_path: Path, opt
         fs.write(f"/{folder}/log", b"first\n")
         token.write_text(fs.token_create(folder, ["reader:/", f"writer:/{folder}"]))
         revision = fs.stat("/log").revision
-        mounted = Mounted(tmp_path / "mount", asking.url, "-o", f"token=@{token}{options}")
+        mounted = MountProcess(tmp_path / "mount", asking.url, "-o", f"token=@{token}{options}")
         top = mounted.directory
         (top / folder / "new").mkdir()
         with (top / folder / "log").open("a") as log:
@@ -422,7 +430,7 @@ def test_what_the_token_may_not_change(asking: LocalCluster, tmp_path: Path, opt
         assert fs.read(f"/{folder}/log") == b"first\nsecond\n"
         assert sorted(entry.name for entry in fs.list("/") if not entry.name.startswith("part")) == ["log"]
         fs.remove("/log")
-        mounted.end()
+        mounted.stop()
 
 
 def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path: Path) -> None:
@@ -431,29 +439,29 @@ def test_a_scoped_token_locks_only_its_own_files(asking: LocalCluster, tmp_path:
         fs.mkdir("/part-locks")
         foreign = fs.write("/part-foreign", b"").inode
         (token := tmp_path / "token").write_text(fs.token_create("locker", ["writer:/part-locks"]))
-        mounted = Mounted(tmp_path / "mount", f"{asking.url}:/part-locks", "-o", f"token=@{token}")
+        mounted = MountProcess(tmp_path / "mount", f"{asking.url}:/part-locks", "-o", f"token=@{token}")
         with (mounted.directory / "a").open("wb") as renamed, (mounted.directory / "b").open("wb") as deleted:
             fs.rename("/part-locks/a", "/part-locks/c")
             fs.remove("/part-locks/b")
             for file in (renamed, deleted):
                 fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        mounted.end()
+        mounted.stop()
 
     async def lock_foreign() -> None:
-        store = Store(asking.url, token=token.read_text())
+        store = MountClient(asking.url, token=token.read_text())
         async with store, store.lease("/part-locks/lease") as lease:
-            target = Target("/part-locks/c", foreign)
+            target = LockTarget("/part-locks/c", foreign)
             with pytest.raises(NotFound):
-                await store.lock(target, lease, Lock(1, "read", 0, 1))
+                await store.lock(target, lease, RangeLock(1, "read", 0, 1))
             with pytest.raises(NotFound):
                 await store.delegate(target, lease, 1)
             with pytest.raises(NotFound):
-                await store.locks(target)
+                await store.list_locks(target)
 
     asyncio.run(lock_foreign())
 
 
-def test_a_token_with_a_relative_name(asking: LocalCluster, tmp_path: Path) -> None:
+def test_token_file_with_a_relative_path_is_reread(asking: LocalCluster, tmp_path: Path) -> None:
     """The mount rereads the token file, and runs in a different working directory than the command did."""
     assert asking.token is not None
     (tmp_path / "token").write_bytes(asking.token.read_bytes())
@@ -462,7 +470,7 @@ def test_a_token_with_a_relative_name(asking: LocalCluster, tmp_path: Path) -> N
         [*raftfs_command(), "-e", asking.url, "mount", "files"],
         cwd=tmp_path,
         check=True,
-        timeout=_S_MAX,
+        timeout=_TIMEOUT_S,
         env=raftfs_environment() | {"RAFTFS_TOKEN": "@token"},
     )
     try:
@@ -477,12 +485,12 @@ def test_a_token_with_a_relative_name(asking: LocalCluster, tmp_path: Path) -> N
         subprocess.run(["umount", tmp_path / "files"], check=True)
 
 
-def test_rights_that_end(asking: LocalCluster, tmp_path: Path) -> None:
+def test_revoked_or_downgraded_token_makes_writes_fail(asking: LocalCluster, tmp_path: Path) -> None:
     with asking.client() as fs:
         fs.mkdir("/home")
         token = tmp_path / "token"
         token.write_text(fs.token_create("ada", ["writer:/home"]))
-        mounted = Mounted(tmp_path / "mount", f"{asking.url}:/home", "-o", f"token=@{token}")
+        mounted = MountProcess(tmp_path / "mount", f"{asking.url}:/home", "-o", f"token=@{token}")
         file = mounted.directory / "file"
         file.write_text("one")
         fs.token_revoke("ada")
@@ -493,7 +501,7 @@ def test_rights_that_end(asking: LocalCluster, tmp_path: Path) -> None:
         assert _errno_of(lambda: file.write_text("three")) == errno.EACCES
         with pytest.raises(PermissionError):
             (mounted.directory / "new").mkdir()
-        mounted.end()
+        mounted.stop()
 
 
 def _errno_of(call: Callable[[], object]) -> int:
@@ -505,7 +513,7 @@ def _errno_of(call: Callable[[], object]) -> int:
 
 
 # Increments a counter in a database, one transaction at a time, and prints each committed number.
-COUNTER = """
+COUNTER_SCRIPT = """
 import os, sqlite3, sys, time
 db = sqlite3.connect(sys.argv[1], timeout=120, isolation_level=None)
 for _ in range(int(sys.argv[2])):
@@ -518,7 +526,9 @@ for _ in range(int(sys.argv[2])):
 """
 
 
-def test_sqlite_on_two_machines_while_leaders_die(cluster: LocalCluster, mount: Callable[..., Mounted]) -> None:
+def test_sqlite_on_two_machines_survives_leader_failures(
+    cluster: LocalCluster, mount: Callable[..., MountProcess]
+) -> None:
     """The first machine holds the delegation when the second starts, and the database is large enough for patches."""
     paths = [mount().directory / "counted" for _ in range(2)]
     with closing(sqlite3.connect(paths[0])) as db:
@@ -527,7 +537,7 @@ def test_sqlite_on_two_machines_while_leaders_die(cluster: LocalCluster, mount: 
     with ExitStack() as stack:
         programs = []
         for path in paths:
-            command = [sys.executable, "-c", COUNTER, str(path), "25"]
+            command = [sys.executable, "-c", COUNTER_SCRIPT, str(path), "25"]
             programs.append(stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True)))
             numbers.append(int(programs[-1].stdout.readline()))
             cluster.kill(leader := cluster.leader())
@@ -540,8 +550,8 @@ def test_sqlite_on_two_machines_while_leaders_die(cluster: LocalCluster, mount: 
 
 
 @pytest.mark.parametrize("is_synced", [False, True])
-def test_a_machine_without_its_locks_leaves_the_journal_alone(
-    cluster: LocalCluster, mount: Callable[..., Mounted], is_synced: bool
+def test_machine_that_lost_its_locks_cannot_change_the_journal(
+    cluster: LocalCluster, mount: Callable[..., MountProcess], is_synced: bool
 ) -> None:
     folder = mount().directory / f"journaled-{is_synced}"
     folder.mkdir()

@@ -14,15 +14,15 @@ import pytest
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.nemesis.machine import CannotRun, Claim, check_machine, clean_up
-from raftfs.fault_injection.nemesis.network import HUB, Network
-from tests.mount.conftest import Mounted, check_can_mount
+from raftfs.fault_injection.nemesis.machine import CannotRun, RunReservation, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
+from tests.mount.conftest import MountProcess, skip_unless_mountable
 
 pytestmark = pytest.mark.cluster
 
 PORT = 7400
 # Forwards connections to a server that listens only on loopback.
-RELAY = """
+RELAY_SCRIPT = """
 import asyncio, sys
 async def copy(reader, writer):
     while data := await reader.read(1 << 16):
@@ -39,7 +39,7 @@ async def main():
 asyncio.run(main())
 """
 # Locks a file, reports that, writes after a line on standard input, and prints the outcome.
-LOCKER = """
+LOCKER_SCRIPT = """
 import fcntl, os, sys
 file = open(sys.argv[1], "r+b", buffering=0)
 fcntl.flock(file, fcntl.LOCK_EX)
@@ -57,7 +57,7 @@ else:
 
 # Opens a file, reports that, and appends after a line on standard input. It is a separate process, because a process
 # with unsaved data cannot start a program until the data is saved: starting one closes all files.
-APPENDER = """
+APPENDER_SCRIPT = """
 import sys
 with open(sys.argv[1], "a") as file:
     print("open", flush=True)
@@ -69,7 +69,7 @@ print("written", flush=True)
 
 # Locks a file repeatedly, so that its mount holds the delegation. After a line on standard input, writes under the
 # lock.
-BUSY = """
+BUSY_LOCKER_SCRIPT = """
 import fcntl, os, select, sys
 file = open(sys.argv[1], "r+b", buffering=0)
 fcntl.flock(file, fcntl.LOCK_EX)
@@ -87,24 +87,24 @@ sys.stdin.readline()
 """
 
 
-class Machines(NamedTuple):
-    network: Network
+class NetworkedMounts(NamedTuple):
+    network: NamespaceNetwork
     one: Path
     other: Path
 
 
 @pytest.fixture
-def machines(tmp_path: Path) -> Iterator[Machines]:
-    check_can_mount()
+def machines(tmp_path: Path) -> Iterator[NetworkedMounts]:
+    skip_unless_mountable()
     try:
-        check_machine()
+        check_prerequisites()
     except CannotRun as error:
         if os.environ.get("RAFTFS_TEST_ALL"):
             raise
         pytest.skip(str(error))
-    claim = Claim()
-    network = Network(claim.run, ["one", "other"])
-    mounted: list[Mounted] = []
+    claim = RunReservation()
+    network = NamespaceNetwork(claim.run_id, ["one", "other"])
+    mounted: list[MountProcess] = []
     try:
         network.up()
         with network.enter_hub(), LocalCluster(nodes=1) as cluster, cluster.client() as fs:
@@ -112,74 +112,74 @@ def machines(tmp_path: Path) -> Iterator[Machines]:
                 time.sleep(0.05)
             port = cluster.url.rpartition(":")[2]
             address = network.addresses[HUB]
-            with subprocess.Popen([sys.executable, "-c", RELAY, address, port, str(PORT)], stdout=-1) as relay:
+            with subprocess.Popen([sys.executable, "-c", RELAY_SCRIPT, address, port, str(PORT)], stdout=-1) as relay:
                 assert relay.stdout is not None
                 relay.stdout.readline()
                 for host in network.hosts:
-                    inside = ["nsenter", f"--net=/run/netns/{network.namespace(host)}"]
-                    mounted.append(Mounted(tmp_path / host, f"http://{address}:{PORT}", inside=inside))
-                yield Machines(network, mounted[0].directory, mounted[1].directory)
+                    inside = ["nsenter", f"--net=/run/netns/{network.namespace_name(host)}"]
+                    mounted.append(MountProcess(tmp_path / host, f"http://{address}:{PORT}", inside=inside))
+                yield NetworkedMounts(network, mounted[0].directory, mounted[1].directory)
                 network.heal()
                 for one in mounted:
-                    one.end()
+                    one.stop()
                 relay.kill()
     finally:
         claim.release()
-        clean_up(claim.run)
+        clean_up(claim.run_id)
 
 
-class Told:
+class SteppedProgram:
     """A script that prints one line, and then waits for ``resume``."""
 
     def __init__(self, script: str, path: Path, text: str) -> None:
         command = [sys.executable, "-c", script, str(path), text]
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
 
-    def hear(self) -> str:
+    def read_line(self) -> str:
         assert self._process.stdout is not None
         return self._process.stdout.readline().strip()
 
-    def tell(self) -> None:
+    def resume(self) -> None:
         assert self._process.stdin is not None
         self._process.stdin.write("\n")
         self._process.stdin.flush()
 
-    def end(self) -> None:
+    def assert_clean_exit(self) -> None:
         assert self._process.communicate()[0] == ""
         assert self._process.returncode == 0
 
 
-def test_a_machine_that_is_cut_off(machines: Machines) -> None:
+def test_partitioned_machine_is_fenced_and_its_append_is_applied_once(machines: NetworkedMounts) -> None:
     (machines.one / "file").write_text("first")
     (machines.one / "delegated").write_text("first")
     (machines.one / "log").write_text("one\n")
-    one = Told(LOCKER, machines.one / "file", "FROM ONE")
-    assert one.hear() == "locked"
-    other = Told(LOCKER, machines.other / "file", "from other")
-    log = Told(APPENDER, machines.one / "log", "one, cut off\n")
-    assert log.hear() == "open"
-    busy = Told(BUSY, machines.one / "delegated", "FROM ONE")
-    assert busy.hear() == "locked"
+    one = SteppedProgram(LOCKER_SCRIPT, machines.one / "file", "FROM ONE")
+    assert one.read_line() == "locked"
+    other = SteppedProgram(LOCKER_SCRIPT, machines.other / "file", "from other")
+    log = SteppedProgram(APPENDER_SCRIPT, machines.one / "log", "one, cut off\n")
+    assert log.read_line() == "open"
+    busy = SteppedProgram(BUSY_LOCKER_SCRIPT, machines.one / "delegated", "FROM ONE")
+    assert busy.read_line() == "locked"
     machines.network.drop([(HUB, "one")])
-    log.tell()
-    waiting = Told(LOCKER, machines.other / "delegated", "from other")
-    assert waiting.hear() == "locked"
-    waiting.tell()
-    assert waiting.hear() == "written"
-    assert other.hear() == "locked"  # after the first machine's lease has expired
-    other.tell()
-    assert other.hear() == "written"
+    log.resume()
+    waiting = SteppedProgram(LOCKER_SCRIPT, machines.other / "delegated", "from other")
+    assert waiting.read_line() == "locked"
+    waiting.resume()
+    assert waiting.read_line() == "written"
+    assert other.read_line() == "locked"  # after the first machine's lease has expired
+    other.resume()
+    assert other.read_line() == "written"
     with (machines.other / "log").open("a") as file:
         file.write("other\n")
-    one.tell()
-    busy.tell()
+    one.resume()
+    busy.resume()
     machines.network.heal()
-    assert int(one.hear()) > 0  # an error: the lock is lost
-    assert log.hear() == "written"
-    assert int(busy.hear()) > 0
+    assert int(one.read_line()) > 0  # an error: the lock is lost
+    assert log.read_line() == "written"
+    assert int(busy.read_line()) > 0
     assert (machines.other / "delegated").read_text() == "from other"
     for program in (one, other, log, busy, waiting):
-        program.end()
+        program.assert_clean_exit()
     assert (machines.one / "file").read_text() == (machines.other / "file").read_text() == "from other"
     # If the append arrived and only the response was lost, it was sent twice but must be applied once.
     assert sorted((machines.other / "log").read_text().splitlines()) == ["one", "one, cut off", "other"]

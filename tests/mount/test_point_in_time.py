@@ -10,18 +10,18 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.mount.conftest import Mounted
+from tests.mount.conftest import MountProcess
 
 
-def test_the_past_stays_as_it_was(store: Client, tmp_path: Path) -> None:
+def test_point_in_time_mount_is_read_only_and_ignores_later_changes(store: Client, tmp_path: Path) -> None:
     store.write("/past/sub/changed", b"old", parents=True)
     store.write("/past/gone", bytes(3_000_000))
     time.sleep(0.05)
     then = datetime.now().isoformat()
     time.sleep(0.05)
-    mounts = [Mounted(tmp_path / "at", f"{store.options.endpoints[0]}:/past", "--at", then)]
+    mounts = [MountProcess(tmp_path / "at", f"{store.options.endpoints[0]}:/past", "--at", then)]
     revision = str(store.revision_at(then))
-    mounts.append(Mounted(tmp_path / "revision", f"{store.options.endpoints[0]}:/past", "--revision", revision))
+    mounts.append(MountProcess(tmp_path / "revision", f"{store.options.endpoints[0]}:/past", "--revision", revision))
     assert (tmp_path / "at" / "sub" / "changed").read_bytes() == b"old"
     store.write("/past/sub/changed", b"newer")
     store.remove("/past/gone")
@@ -33,7 +33,7 @@ def test_the_past_stays_as_it_was(store: Client, tmp_path: Path) -> None:
         assert (top / "sub" / "changed").read_bytes() == b"old"
         assert (top / "gone").read_bytes() == bytes(3_000_000)
         for change in ((top / "new").touch, (top / "gone").unlink, lambda top=top: (top / "gone").write_text("")):
-            with pytest.raises(OSError) as refused:
+            with pytest.raises(OSError) as rejected:
                 change()
-            assert refused.value.errno == errno.EROFS
-        assert mounted.end() == 0
+            assert rejected.value.errno == errno.EROFS
+        assert mounted.stop() == 0

@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from tests.mount.conftest import Place
+from tests.mount.conftest import SharedDirectory
 from tests.support.repository import ROOT
 
 pytestmark = pytest.mark.cluster
 
-_S_MAX = 300
-MAIN = '#include <stdio.h>\nint number(void);\nint main(void) { printf("%d\\n", number()); return 0; }\n'
+_TIMEOUT_S = 300
+MAIN_SOURCE = '#include <stdio.h>\nint number(void);\nint main(void) { printf("%d\\n", number()); return 0; }\n'
 MAKEFILE = """\
 OBJECTS = main.o number.o
 program: $(OBJECTS)
@@ -27,19 +27,19 @@ program: $(OBJECTS)
 """
 
 
-def run(*command: str | Path, cwd: Path | None = None, text: str = "") -> str:
+def run_program(*command: str | Path, cwd: Path | None = None, text: str = "") -> str:
     """Run a command and return its output. The timeout uses SIGKILL, since the command may be blocked on a mount."""
     if shutil.which(command[0]) is None and not os.environ.get("RAFTFS_TEST_ALL"):
         pytest.skip(f"{command[0]} is missing: scripts/packages.sh installs it")
     done = subprocess.run(
-        ["timeout", "--signal=KILL", str(_S_MAX), *map(str, command)], cwd=cwd, input=text, capture_output=True,
+        ["timeout", "--signal=KILL", str(_TIMEOUT_S), *map(str, command)], cwd=cwd, input=text, capture_output=True,
         text=True, check=False, env=os.environ | {"GIT_CONFIG_GLOBAL": os.devnull, "HOME": str(cwd or "/")},
     )  # fmt: skip
     assert done.returncode == 0, f"{command}: {done.stdout}{done.stderr}"
     return done.stdout
 
 
-def make_tree(folder: Path) -> None:
+def create_sample_tree(folder: Path) -> None:
     """Create a tree with every kind of file that can be copied."""
     (folder / "deep" / "er").mkdir(parents=True)
     for number in range(20):
@@ -53,12 +53,12 @@ def make_tree(folder: Path) -> None:
     os.utime(folder / "deep" / "1", ns=(1, 1_234_567_890_123_456_789))
 
 
-def test_git(place: Place, tmp_path: Path) -> None:
+def test_git_clones_commits_and_checks_out_across_mounts(place: SharedDirectory, tmp_path: Path) -> None:
     source = tmp_path / "source"
     shutil.copytree(ROOT / "raftfs" / "mount", source, ignore=shutil.ignore_patterns("__*"))
 
     def git(folder: Path, *words: str | Path) -> str:
-        return run("git", "-c", "user.name=Ada", "-c", "user.email=ada@example.org", *words, cwd=folder)
+        return run_program("git", "-c", "user.name=Ada", "-c", "user.email=ada@example.org", *words, cwd=folder)
 
     git(source, "init", "--quiet")
     git(source, "add", ".")
@@ -78,45 +78,50 @@ def test_git(place: Place, tmp_path: Path) -> None:
     assert git(source, "log", "--format=%s", "copy") == "Two\nOne\n"
 
 
-def test_building_a_program(place: Place) -> None:
+def test_make_builds_and_rebuilds_across_mounts(place: SharedDirectory) -> None:
     for name, text in {
-        "main.c": MAIN, "number.c": "int number(void) { return 42; }\n", "Makefile": MAKEFILE
+        "main.c": MAIN_SOURCE, "number.c": "int number(void) { return 42; }\n", "Makefile": MAKEFILE
     }.items():  # fmt: skip
         (place.here / name).write_text(text)
-    run("make", cwd=place.here)
-    assert run(place.there / "program") == "42\n"
-    assert "up to date" in run("make", "program", cwd=place.there)
+    run_program("make", cwd=place.here)
+    assert run_program(place.there / "program") == "42\n"
+    assert "up to date" in run_program("make", "program", cwd=place.there)
     (place.there / "number.c").write_text("int number(void) { return 43; }\n")
-    assert "number.c" in run("make", cwd=place.here)
-    assert run(place.there / "program") == "43\n"
+    assert "number.c" in run_program("make", cwd=place.here)
+    assert run_program(place.there / "program") == "43\n"
 
 
-def test_rsync(place: Place, tmp_path: Path) -> None:
-    make_tree(tmp_path / "from")
-    run("rsync", "--archive", f"{tmp_path}/from", f"{place.here}/")
-    assert run("rsync", "--archive", "--itemize-changes", f"{tmp_path}/from", f"{place.there}/") == ""
-    run("rsync", "--archive", f"{place.there}/from/", tmp_path / "back")
-    assert run("rsync", "--archive", "--checksum", "--itemize-changes", f"{tmp_path}/from/", tmp_path / "back") == ""
+def test_rsync_round_trip_preserves_a_tree(place: SharedDirectory, tmp_path: Path) -> None:
+    create_sample_tree(tmp_path / "from")
+    run_program("rsync", "--archive", f"{tmp_path}/from", f"{place.here}/")
+    assert run_program("rsync", "--archive", "--itemize-changes", f"{tmp_path}/from", f"{place.there}/") == ""
+    run_program("rsync", "--archive", f"{place.there}/from/", tmp_path / "back")
+    assert (
+        run_program("rsync", "--archive", "--checksum", "--itemize-changes", f"{tmp_path}/from/", tmp_path / "back")
+        == ""
+    )
 
 
-def test_archives_and_copies(place: Place, tmp_path: Path) -> None:
-    make_tree(tmp_path / "from")
-    run("tar", "--create", "--file", place.here / "all.tar", "from", cwd=tmp_path)
-    run("tar", "--extract", "--file", place.there / "all.tar", cwd=place.there)
-    run("cp", "--archive", place.here / "from", place.here / "copy")
+def test_tar_and_cp_preserve_a_tree(place: SharedDirectory, tmp_path: Path) -> None:
+    create_sample_tree(tmp_path / "from")
+    run_program("tar", "--create", "--file", place.here / "all.tar", "from", cwd=tmp_path)
+    run_program("tar", "--extract", "--file", place.there / "all.tar", cwd=place.there)
+    run_program("cp", "--archive", place.here / "from", place.here / "copy")
     for name in ("from", "copy"):
-        compared = run(
+        compared = run_program(
             "rsync", "--archive", "--checksum", "--itemize-changes", f"{tmp_path}/from/", f"{place.there}/{name}"
         )
         assert compared == ""
     find = ("find", ".", "-printf", "%P %y %m\\n")
-    assert sorted(run(*find, cwd=place.there / "copy")) == sorted(run(*find, cwd=tmp_path / "from"))
-    assert int(run("du", "--bytes", "--summarize", place.there / "copy" / "deep" / "er").split()[0]) >= 9_000_000
-    run("rm", "--recursive", place.here / "from")
+    assert sorted(run_program(*find, cwd=place.there / "copy")) == sorted(run_program(*find, cwd=tmp_path / "from"))
+    assert (
+        int(run_program("du", "--bytes", "--summarize", place.there / "copy" / "deep" / "er").split()[0]) >= 9_000_000
+    )
+    run_program("rm", "--recursive", place.here / "from")
     assert sorted(os.listdir(place.there)) == ["all.tar", "copy"]
 
 
-def test_python_packages(place: Place, tmp_path: Path) -> None:
+def test_pip_installs_a_package_that_runs_on_another_mount(place: SharedDirectory, tmp_path: Path) -> None:
     wheel = tmp_path / "answer-1.0-py3-none-any.whl"
     with zipfile.ZipFile(wheel, "w") as archive:
         archive.writestr("answer/__init__.py", "VALUE = 42\n")
@@ -126,22 +131,22 @@ def test_python_packages(place: Place, tmp_path: Path) -> None:
         archive.writestr("answer-1.0.dist-info/RECORD", "")
     if subprocess.run([sys.executable, "-m", "pip", "--version"], capture_output=True, check=False).returncode:
         pytest.skip("this Python has no pip")
-    run(sys.executable, "-m", "pip", "install", "--no-index", "--target", place.here / "packages", wheel)
-    assert run(sys.executable, "-m", "answer", cwd=place.there / "packages") == "42\n"
+    run_program(sys.executable, "-m", "pip", "install", "--no-index", "--target", place.here / "packages", wheel)
+    assert run_program(sys.executable, "-m", "answer", cwd=place.there / "packages") == "42\n"
 
 
 @pytest.mark.parametrize("how", ["", ":set backupcopy=yes\n", ":set backup\n"])
-def test_editors(place: Place, how: str) -> None:
+def test_vim_saves_a_file_and_preserves_its_mode(place: SharedDirectory, how: str) -> None:
     file = place.here / "text"
     file.write_text("one\ntwo\n")
     file.chmod(0o640)
-    run("vim", "-e", "-s", "-u", "NONE", file, text=f"{how}:%s/two/three/\n:wq\n", cwd=place.here)
+    run_program("vim", "-e", "-s", "-u", "NONE", file, text=f"{how}:%s/two/three/\n:wq\n", cwd=place.here)
     assert (place.there / "text").read_text() == "one\nthree\n"
     assert (place.there / "text").stat().st_mode & 0o777 == 0o640
     assert [name for name in os.listdir(place.there) if name.endswith(".swp")] == []
 
 
-def test_a_large_file_that_comes_in_order(place: Place, tmp_path: Path) -> None:
+def test_large_preallocated_file_is_written_sequentially(place: SharedDirectory, tmp_path: Path) -> None:
     """Like a database backup: preallocate, write blocks, and sync at the end."""
     block = os.urandom(1 << 20)
     with (place.here / "segment").open("wb") as file:
@@ -151,12 +156,12 @@ def test_a_large_file_that_comes_in_order(place: Place, tmp_path: Path) -> None:
         file.flush()
         os.fsync(file.fileno())
         assert (place.there / "segment").stat().st_size == 100 << 20
-    run("cp", place.there / "segment", tmp_path / "segment")
+    run_program("cp", place.there / "segment", tmp_path / "segment")
     with (tmp_path / "segment").open("rb") as file:
         assert all(file.read(1 << 20) == block for _ in range(100))
 
 
-def test_copying_within_the_store(place: Place) -> None:
+def test_server_side_copy_includes_unsaved_changes(place: SharedDirectory) -> None:
     data = os.urandom(21_000_000)
     (place.here / "file").write_bytes(data)
     with (place.here / "file").open("r+b") as source, (place.here / "copy").open("w+b") as target:
@@ -170,11 +175,11 @@ def test_copying_within_the_store(place: Place) -> None:
     expected = bytearray(b"beginnew" + data[3:20_000_000])
     expected[10_000_000:10_000_006] = b"middle"
     assert (place.there / "copy").read_bytes() == expected
-    run("cp", place.there / "copy", place.there / "again")
-    run("cmp", place.here / "copy", place.here / "again")
+    run_program("cp", place.there / "copy", place.there / "again")
+    run_program("cmp", place.here / "copy", place.here / "again")
 
 
-def test_a_large_file_without_a_name(place: Place) -> None:
+def test_large_unlinked_file_stays_readable(place: SharedDirectory) -> None:
     """Much of the file has already been uploaded when it is unlinked."""
     with (place.here / "temporary").open("w+b") as file:
         for number in range(80):
@@ -186,7 +191,7 @@ def test_a_large_file_without_a_name(place: Place) -> None:
         assert file.read() == b"end"
 
 
-def test_holes(place: Place) -> None:
+def test_sparse_file_of_several_gigabytes_is_saved(place: SharedDirectory) -> None:
     """The zeros are uploaded only once, however large the holes are."""
     with (place.here / "disk").open("wb") as file:
         file.truncate(3 << 30)

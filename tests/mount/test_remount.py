@@ -10,24 +10,24 @@ import time
 from pathlib import Path
 
 from raftfs import Client
-from tests.mount.conftest import Mounted
+from tests.mount.conftest import MountProcess
 
 
-def test_an_old_mount_leaves_the_new_one_alone(store: Client, tmp_path: Path) -> None:
+def test_exiting_mount_process_does_not_unmount_its_successor(store: Client, tmp_path: Path) -> None:
     (url,) = store.options.endpoints
-    first = Mounted(tmp_path / "files", url)
+    first = MountProcess(tmp_path / "files", url)
     with (first.directory / "again").open("w"):
         subprocess.run(["umount", "--lazy", first.directory], check=True)
         first.directory.rmdir()
-        second = Mounted(tmp_path / "files", url)
+        second = MountProcess(tmp_path / "files", url)
     assert first.process.wait(60) == 0
     time.sleep(1)
     assert os.path.ismount(second.directory)
     assert (second.directory / "again").exists()
-    assert second.end() == 0
+    assert second.stop() == 0
 
 
-def test_a_mount_in_the_background_holds_up_no_script(store: Client, tmp_path: Path) -> None:
+def test_background_mount_does_not_block_command_substitution(store: Client, tmp_path: Path) -> None:
     """``$(raftfs mount DIR)`` waits for every process that could still write to it."""
     (url,) = store.options.endpoints
     command = [sys.executable, "-m", "raftfs_cli", "mount", url, str(tmp_path)]
@@ -36,7 +36,7 @@ def test_a_mount_in_the_background_holds_up_no_script(store: Client, tmp_path: P
     subprocess.run(["umount", tmp_path], check=True)
 
 
-def test_a_missing_directory_is_named(store: Client, tmp_path: Path) -> None:
+def test_missing_mount_point_is_named_in_the_error(store: Client, tmp_path: Path) -> None:
     (url,) = store.options.endpoints
     command = [sys.executable, "-m", "raftfs_cli", "mount", url, str(tmp_path / "none")]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)

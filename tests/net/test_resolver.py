@@ -13,8 +13,8 @@ from raftfs.net.resolver import Resolver
 from tests.server.consensus.transport.test_peer_port import until
 from tests.support.ports import free_address, peer_transport
 
-TEMPORARY = socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
-UNKNOWN = socket.gaierror(socket.EAI_NONAME, "Name or service not known")
+TEMPORARY_FAILURE = socket.gaierror(socket.EAI_AGAIN, "Temporary failure in name resolution")
+UNKNOWN_NAME = socket.gaierror(socket.EAI_NONAME, "Name or service not known")
 
 
 class NameServer:
@@ -35,7 +35,7 @@ class NameServer:
 def server() -> Iterator[NameServer]:
     yield (server := NameServer())
     for _ in range(server.lookups):
-        server.responses.put(UNKNOWN)
+        server.responses.put(UNKNOWN_NAME)
 
 
 async def resolve_until_lookup(resolver: Resolver, server: NameServer, number: int) -> list[str]:
@@ -45,7 +45,7 @@ async def resolve_until_lookup(resolver: Resolver, server: NameServer, number: i
     return await resolver.resolve("db.test")
 
 
-async def test_callers_share_a_lookup_that_outlives_them(server: NameServer) -> None:
+async def test_callers_share_one_lookup_that_survives_their_cancellation(server: NameServer) -> None:
     resolver = Resolver(server)
     for _ in range(50):
         with pytest.raises(TimeoutError):
@@ -55,12 +55,12 @@ async def test_callers_share_a_lookup_that_outlives_them(server: NameServer) -> 
     assert server.lookups == 1
 
 
-async def test_a_known_address_is_used_while_the_name_server_hangs_or_fails(server: NameServer) -> None:
+async def test_cached_address_is_used_while_the_name_server_hangs_or_fails(server: NameServer) -> None:
     resolver = Resolver(server, fresh_s=0.0)
     server.responses.put(["127.0.0.7"])
     await resolver.resolve("db.test")
     assert await resolve_until_lookup(resolver, server, 2) == ["127.0.0.7"]
-    server.responses.put(TEMPORARY)
+    server.responses.put(TEMPORARY_FAILURE)
     assert await resolve_until_lookup(resolver, server, 3) == ["127.0.0.7"]
     server.responses.put(["127.0.0.8"])
     assert await resolve_until_lookup(resolver, server, 4) == ["127.0.0.8"]
@@ -68,7 +68,7 @@ async def test_a_known_address_is_used_while_the_name_server_hangs_or_fails(serv
 
 async def test_the_address_of_a_deleted_name_is_dropped(server: NameServer) -> None:
     resolver = Resolver(server, fresh_s=0.0)
-    for response in (["127.0.0.7"], UNKNOWN, UNKNOWN):
+    for response in (["127.0.0.7"], UNKNOWN_NAME, UNKNOWN_NAME):
         server.responses.put(response)
     await resolver.resolve("db.test")
     with pytest.raises(socket.gaierror, match="not known"):
@@ -85,13 +85,13 @@ async def test_resolution_is_not_charged_to_the_connect_timeout(server: NameServ
     assert await Resolver(server).connect("db.test", attempt, 0.01) == "127.0.0.8"
 
 
-async def test_a_server_starts_after_a_temporary_failure(server: NameServer) -> None:
-    server.responses.put(TEMPORARY)
+async def test_listen_address_lookup_retries_a_temporary_failure(server: NameServer) -> None:
+    server.responses.put(TEMPORARY_FAILURE)
     server.responses.put(["127.0.0.1"])
-    assert await Resolver(server).resolve_to_listen("db.test") == ["127.0.0.1"]
+    assert await Resolver(server).resolve_listen_address("db.test") == ["127.0.0.1"]
 
 
-async def test_a_member_reports_the_failure_and_connects_later(server: NameServer) -> None:
+async def test_member_reports_a_dns_failure_and_connects_later(server: NameServer) -> None:
     members = {"a": free_address(), "b": free_address()}
     host, port = members["b"].split(":")
     a = peer_transport("a", members | {"b": f"b.test:{port}"}, resolver=Resolver(server))
@@ -99,10 +99,10 @@ async def test_a_member_reports_the_failure_and_connects_later(server: NameServe
     await a.start()
     await b.start()
     try:
-        server.responses.put(TEMPORARY)
-        await until(lambda: "the name b.test cannot be resolved (Temporary failure" in (a.outage("b") or ""))
+        server.responses.put(TEMPORARY_FAILURE)
+        await until(lambda: "the name b.test cannot be resolved (Temporary failure" in (a.outage_reason("b") or ""))
         server.responses.put([host])
-        await until(lambda: a.outage("b") is None)
+        await until(lambda: a.outage_reason("b") is None)
     finally:
         await a.stop()
         await b.stop()

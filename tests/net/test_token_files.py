@@ -12,20 +12,20 @@ from raftfs.net.tokens import make_token, read_token
 
 
 @pytest.mark.parametrize("encoding", ["ascii", "utf-8-sig"])
-def test_a_token_is_read_whatever_the_editor_put_around_it(tmp_path: Path, encoding: str) -> None:
+def test_token_file_may_have_a_bom_and_crlf(tmp_path: Path, encoding: str) -> None:
     token = make_token()
     (tmp_path / "token").write_text(f"{token}\r\n", encoding=encoding)
     assert read_token(f"@{tmp_path}/token") == token
 
 
-def test_a_file_without_one_is_named(tmp_path: Path) -> None:
+def test_error_names_the_file_that_contains_no_token(tmp_path: Path) -> None:
     (tmp_path / "token").write_text("secret")
     with pytest.raises(ConfigError, match=f"{tmp_path}/token does not contain a raftfs access token"):
         read_token(f"@{tmp_path}/token")
 
 
 @pytest.mark.parametrize("is_given", [True, False])
-def test_a_client_reads_its_token_wherever_its_process_goes(
+def test_relative_token_file_is_found_after_a_change_of_directory(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_given: bool
 ) -> None:
     token = make_token()

@@ -10,125 +10,133 @@ import pytest
 
 from raftfs import errors
 from raftfs.outgoing.retry_rule import (
-    REPEATED_BY_CLIENTS,
-    REPEATED_BY_FRONTENDS,
-    REPEATED_FOR_UPLOADS,
-    REPEATED_WITH_ACK_ALL,
-    Attempt,
-    Next,
-    answered,
-    decide,
-    lost,
+    RETRIED_BY_CLIENTS,
+    RETRIED_BY_FRONTENDS,
+    RETRIED_FOR_UPLOADS,
+    RETRIED_WITH_ACK_ALL,
+    AttemptResult,
+    RetryDecision,
+    classify_no_response,
+    classify_response,
+    decide_retry,
 )
 
-FINAL, RETRY, UNKNOWN = Next.FINAL, Next.RETRY, Next.UNKNOWN
-Follows = tuple[Next, Next, Next]
+FINAL, RETRY, UNKNOWN = RetryDecision.FINAL, RetryDecision.RETRY, RetryDecision.UNKNOWN
+Decisions = tuple[RetryDecision, RetryDecision, RetryDecision]
 
 
-def client(code: str, outcome: str | None = "not_applied", *, upload: bool = False) -> Attempt:
-    repeated = REPEATED_FOR_UPLOADS if upload else REPEATED_BY_CLIENTS
-    return answered(errors.BY_CODE[code].status, code, outcome, repeated=repeated)
+def client_attempt(code: str, outcome: str | None = "not_applied", *, upload: bool = False) -> AttemptResult:
+    retried = RETRIED_FOR_UPLOADS if upload else RETRIED_BY_CLIENTS
+    return classify_response(errors.BY_CODE[code].status, code, outcome, retried=retried)
 
 
-def frontend(
+def frontend_attempt(
     code: str, outcome: str | None = "not_applied", *, all_members: bool = False, part: bool = False
-) -> Attempt:
-    repeated = REPEATED_WITH_ACK_ALL if all_members else REPEATED_BY_FRONTENDS
-    return answered(errors.BY_CODE[code].status, code, outcome, repeated=repeated, has_key=not part)
+) -> AttemptResult:
+    retried = RETRIED_WITH_ACK_ALL if all_members else RETRIED_BY_FRONTENDS
+    return classify_response(errors.BY_CODE[code].status, code, outcome, retried=retried, has_key=not part)
 
 
-PASSING = (RETRY, FINAL, RETRY), (RETRY, UNKNOWN, UNKNOWN)
+RETRYABLE = (RETRY, FINAL, RETRY), (RETRY, UNKNOWN, UNKNOWN)
 """The attempt had no effect, and a retry may succeed."""
-DOUBTFUL = (RETRY, UNKNOWN, UNKNOWN), (RETRY, UNKNOWN, UNKNOWN)
-REFUSED = (FINAL, FINAL, FINAL), (UNKNOWN, UNKNOWN, UNKNOWN)
+MAYBE_APPLIED = (RETRY, UNKNOWN, UNKNOWN), (RETRY, UNKNOWN, UNKNOWN)
+REJECTED = (FINAL, FINAL, FINAL), (UNKNOWN, UNKNOWN, UNKNOWN)
 """The attempt had no effect, and reveals nothing about an earlier one."""
-OPEN = (UNKNOWN, UNKNOWN, UNKNOWN), (UNKNOWN, UNKNOWN, UNKNOWN)
+UNKNOWN_OUTCOME = (UNKNOWN, UNKNOWN, UNKNOWN), (UNKNOWN, UNKNOWN, UNKNOWN)
 """An error during processing. A frontend relays the first such response, which already reports an unknown outcome."""
-SETTLED = (FINAL, FINAL, FINAL), (FINAL, FINAL, FINAL)
+DEFINITIVE = (FINAL, FINAL, FINAL), (FINAL, FINAL, FINAL)
 
-CASES: dict[str, tuple[Attempt, tuple[Follows, Follows]]] = {
+CASES: dict[str, tuple[AttemptResult, tuple[Decisions, Decisions]]] = {
     # No response.
-    "no connection": (lost(connected=False, sent=False), PASSING),
-    "no connection for a small body, which needs no sending": (lost(connected=False, sent=True), PASSING),
-    "lost within the body": (lost(connected=True, sent=False), PASSING),
-    "lost after the body": (lost(connected=True, sent=True), DOUBTFUL),
+    "no connection": (classify_no_response(connected=False, sent=False), RETRYABLE),
+    "no connection for a small body, which needs no sending": (
+        classify_no_response(connected=False, sent=True),
+        RETRYABLE,
+    ),
+    "lost within the body": (classify_no_response(connected=True, sent=False), RETRYABLE),
+    "lost after the body": (classify_no_response(connected=True, sent=True), MAYBE_APPLIED),
     # The write was applied.
-    "done": (answered(201, None, None, repeated=REPEATED_BY_FRONTENDS), SETTLED),
+    "done": (classify_response(201, None, None, retried=RETRIED_BY_FRONTENDS), DEFINITIVE),
     "client: done, a member did not confirm": (
-        client("unavailable", "applied"),
+        client_attempt("unavailable", "applied"),
         ((RETRY, FINAL, FINAL), (RETRY, FINAL, FINAL)),
     ),
-    "frontend: done, a member did not confirm": (frontend("unavailable", "applied", all_members=True), SETTLED),
+    "frontend: done, a member did not confirm": (
+        frontend_attempt("unavailable", "applied", all_members=True),
+        DEFINITIVE,
+    ),
     # This node cannot serve the write, but another one may.
-    "client: not the leader": (client("not_leader"), PASSING),
-    "frontend: not the leader": (frontend("not_leader"), PASSING),
-    "client: unavailable": (client("unavailable"), PASSING),
-    "frontend: unavailable": (frontend("unavailable"), PASSING),
-    "client: a member is missing": (client("unavailable"), PASSING),
-    "frontend: a member is missing": (frontend("unavailable", all_members=True), REFUSED),
-    "client: a proxy answers 503": (client("unavailable", None), DOUBTFUL),
+    "client: not the leader": (client_attempt("not_leader"), RETRYABLE),
+    "frontend: not the leader": (frontend_attempt("not_leader"), RETRYABLE),
+    "client: unavailable": (client_attempt("unavailable"), RETRYABLE),
+    "frontend: unavailable": (frontend_attempt("unavailable"), RETRYABLE),
+    "client: a member is missing": (client_attempt("unavailable"), RETRYABLE),
+    "frontend: a member is missing": (frontend_attempt("unavailable", all_members=True), REJECTED),
+    "client: a proxy answers 503": (client_attempt("unavailable", None), MAYBE_APPLIED),
     # Overload or timeout.
-    "client: overloaded": (client("overloaded"), PASSING),
-    "frontend: overloaded": (frontend("overloaded"), REFUSED),
-    "client: too many requests": (client("too_many_requests"), PASSING),
-    "frontend: too many requests": (frontend("too_many_requests"), REFUSED),
-    "client: deadline passed": (client("deadline_exceeded", "unknown"), DOUBTFUL),
-    "frontend: deadline passed": (frontend("deadline_exceeded", "unknown"), OPEN),
+    "client: overloaded": (client_attempt("overloaded"), RETRYABLE),
+    "frontend: overloaded": (frontend_attempt("overloaded"), REJECTED),
+    "client: too many requests": (client_attempt("too_many_requests"), RETRYABLE),
+    "frontend: too many requests": (frontend_attempt("too_many_requests"), REJECTED),
+    "client: deadline passed": (client_attempt("deadline_exceeded", "unknown"), MAYBE_APPLIED),
+    "frontend: deadline passed": (frontend_attempt("deadline_exceeded", "unknown"), UNKNOWN_OUTCOME),
     # The outcome is unknown.
-    "client: unknown outcome": (client("unknown_outcome", "unknown"), DOUBTFUL),
-    "frontend: unknown outcome": (frontend("unknown_outcome", "unknown"), DOUBTFUL),
-    "client: a bug": (client("internal", "unknown"), OPEN),
-    "frontend: a bug": (frontend("internal", "unknown"), OPEN),
-    "client: not an answer of raftfs": (client("bad_answer", "unknown"), OPEN),
+    "client: unknown outcome": (client_attempt("unknown_outcome", "unknown"), MAYBE_APPLIED),
+    "frontend: unknown outcome": (frontend_attempt("unknown_outcome", "unknown"), MAYBE_APPLIED),
+    "client: a bug": (client_attempt("internal", "unknown"), UNKNOWN_OUTCOME),
+    "frontend: a bug": (frontend_attempt("internal", "unknown"), UNKNOWN_OUTCOME),
+    "client: not an answer of raftfs": (client_attempt("bad_answer", "unknown"), UNKNOWN_OUTCOME),
     # Rejected before the idempotency key was looked up.
-    "client: disk full": (client("storage_full"), REFUSED),
-    "frontend: disk full": (frontend("storage_full"), REFUSED),
-    "client: not known": (client("unauthorized"), REFUSED),
-    "frontend: not known": (frontend("unauthorized"), REFUSED),
-    "client: not allowed": (client("forbidden"), REFUSED),
-    "frontend: not allowed": (frontend("forbidden"), REFUSED),
+    "client: disk full": (client_attempt("storage_full"), REJECTED),
+    "frontend: disk full": (frontend_attempt("storage_full"), REJECTED),
+    "client: not known": (client_attempt("unauthorized"), REJECTED),
+    "frontend: not known": (frontend_attempt("unauthorized"), REJECTED),
+    "client: not allowed": (client_attempt("forbidden"), REJECTED),
+    "frontend: not allowed": (frontend_attempt("forbidden"), REJECTED),
     # Rejected after the idempotency key was looked up.
-    "client: malformed": (client("invalid_request"), SETTLED),
-    "frontend: malformed": (frontend("invalid_request"), SETTLED),
-    "client: not found": (client("not_found"), SETTLED),
-    "frontend: not found": (frontend("not_found"), SETTLED),
-    "client: conflict": (client("conflict"), SETTLED),
-    "frontend: conflict": (frontend("conflict"), SETTLED),
-    "client: precondition failed": (client("precondition_failed"), SETTLED),
-    "frontend: precondition failed": (frontend("precondition_failed"), SETTLED),
+    "client: malformed": (client_attempt("invalid_request"), DEFINITIVE),
+    "frontend: malformed": (frontend_attempt("invalid_request"), DEFINITIVE),
+    "client: not found": (client_attempt("not_found"), DEFINITIVE),
+    "frontend: not found": (frontend_attempt("not_found"), DEFINITIVE),
+    "client: conflict": (client_attempt("conflict"), DEFINITIVE),
+    "frontend: conflict": (frontend_attempt("conflict"), DEFINITIVE),
+    "client: precondition failed": (client_attempt("precondition_failed"), DEFINITIVE),
+    "frontend: precondition failed": (frontend_attempt("precondition_failed"), DEFINITIVE),
     # Uploads: a client resumes its own upload; a part that is sent through a frontend has no key.
-    "client: its upload holds more": (client("conflict", upload=True), PASSING),
-    "client: its upload was cut off": (client("incomplete_body", upload=True), PASSING),
-    "frontend: the upload holds more": (frontend("conflict", part=True), REFUSED),
-    "frontend: the upload is gone": (frontend("upload_not_found", part=True), REFUSED),
-    "frontend: a part that does not fit": (frontend("precondition_failed", part=True), SETTLED),
+    "client: its upload holds more": (client_attempt("conflict", upload=True), RETRYABLE),
+    "client: its upload was cut off": (client_attempt("incomplete_body", upload=True), RETRYABLE),
+    "frontend: the upload holds more": (frontend_attempt("conflict", part=True), REJECTED),
+    "frontend: the upload is gone": (frontend_attempt("upload_not_found", part=True), REJECTED),
+    "frontend: a part that does not fit": (frontend_attempt("precondition_failed", part=True), DEFINITIVE),
 }
 
 
 @pytest.mark.parametrize("case", CASES)
-def test_what_follows_from_an_attempt_at_a_write(case: str) -> None:
+def test_retry_decision_for_each_result_of_a_write_attempt(case: str) -> None:
     attempt, expected = CASES[case]
-    found = tuple(
+    decisions = tuple(
         (
-            decide(attempt, doubt=doubt),
-            decide(attempt, doubt=doubt, repeatable=False),
-            decide(attempt, doubt=doubt, keyed=False),
+            decide_retry(attempt, maybe_applied=doubt),
+            decide_retry(attempt, maybe_applied=doubt, repeatable=False),
+            decide_retry(attempt, maybe_applied=doubt, keyed=False),
         )
         for doubt in (False, True)
     )
-    assert found == expected
+    assert decisions == expected
 
 
-@pytest.mark.parametrize("attempt", [lost(connected=True, sent=True, write=False), client("unavailable")])
-def test_a_read_is_repeated_without_a_key_and_never_in_doubt(attempt: Attempt) -> None:
-    assert decide(attempt, keyed=False) is RETRY
-    assert decide(attempt, repeatable=False) is FINAL
+@pytest.mark.parametrize(
+    "attempt", [classify_no_response(connected=True, sent=True, write=False), client_attempt("unavailable")]
+)
+def test_read_is_retried_without_a_key_and_never_has_an_unknown_outcome(attempt: AttemptResult) -> None:
+    assert decide_retry(attempt, keyed=False) is RETRY
+    assert decide_retry(attempt, repeatable=False) is FINAL
 
 
-def test_a_write_that_may_have_been_applied_is_never_repeated_without_a_key() -> None:
+def test_write_that_may_have_been_applied_is_never_retried_without_a_key() -> None:
     for code, error in errors.BY_CODE.items():
         for outcome in ("applied", "not_applied", "unknown", None):
-            for repeated in (REPEATED_BY_CLIENTS, REPEATED_FOR_UPLOADS, REPEATED_BY_FRONTENDS, REPEATED_WITH_ACK_ALL):
-                attempt = answered(error.status, code, outcome, repeated=repeated)
-                assert decide(attempt, doubt=True, keyed=False) is not RETRY
-                assert outcome == "not_applied" or decide(attempt, keyed=False) is not RETRY
+            for repeated in (RETRIED_BY_CLIENTS, RETRIED_FOR_UPLOADS, RETRIED_BY_FRONTENDS, RETRIED_WITH_ACK_ALL):
+                attempt = classify_response(error.status, code, outcome, retried=repeated)
+                assert decide_retry(attempt, maybe_applied=True, keyed=False) is not RETRY
+                assert outcome == "not_applied" or decide_retry(attempt, keyed=False) is not RETRY

@@ -21,7 +21,7 @@ def bench(monkeypatch: pytest.MonkeyPatch) -> Any:
     return SimpleNamespace(bounds=bounds, figures=figures, plots=plots, report=report)
 
 
-def test_a_set_replaces_its_own_figures_and_leaves_those_of_others(bench: Any, tmp_path: Path) -> None:
+def test_saving_a_benchmark_set_replaces_only_its_own_results(bench: Any, tmp_path: Path) -> None:
     def save(name: str, day: str, *found: object) -> None:
         machine = {"date": day, "cores": "2", "Python": "3.11", "Linux": "6.1"}
         result = bench.report.Result(name, f"About {name}.\n\nMore.", f"measure {name}", machine, 3.0, found)
@@ -32,9 +32,9 @@ def test_a_set_replaces_its_own_figures_and_leaves_those_of_others(bench: Any, t
     save("two", "Monday", figure, plot)
     save("one", "Tuesday", figure)
     save("one", "Friday", figure)
-    kept = bench.report.load(tmp_path / "figures.json")
-    assert [(one.name, one.machine["date"]) for one in kept] == [("one", "Friday"), ("two", "Monday")]
-    assert kept[1].figures == [figure]
+    saved = bench.report.load(tmp_path / "figures.json")
+    assert [(one.name, one.machine["date"]) for one in saved] == [("one", "Friday"), ("two", "Monday")]
+    assert saved[1].figures == [figure]
     page = bench.report.page(tmp_path)
     assert page.index("### About one") < page.index("Command: `measure one`.") < page.index("### About two")
     assert page.endswith("Machine: cores 2, Python 3.11, Linux 6.1.\n")
@@ -50,19 +50,19 @@ def test_a_set_replaces_its_own_figures_and_leaves_those_of_others(bench: Any, t
         pytest.param([(1.0, 0.02), (10.0, 70_000.0)], id="far apart"),
     ],
 )
-def test_every_point_of_a_plot_lies_inside_its_picture(bench: Any, line: list[tuple[float, float]]) -> None:
-    picture = ElementTree.fromstring(
+def test_every_point_of_a_plot_lies_inside_the_image(bench: Any, line: list[tuple[float, float]]) -> None:
+    image = ElementTree.fromstring(
         bench.plots.svg([bench.plots.Plot("<Rates>", "/s", "files", {"a & b": line})], "All")
     )
-    _, _, width, height = (float(word) for word in picture.attrib["viewBox"].split())
-    dots = list(picture.iter("{http://www.w3.org/2000/svg}circle"))
+    _, _, width, height = (float(word) for word in image.attrib["viewBox"].split())
+    dots = list(image.iter("{http://www.w3.org/2000/svg}circle"))
     assert len(dots) == len(line)
     assert all(0 < float(dot.attrib["cx"]) < width and 0 < float(dot.attrib["cy"]) < height for dot in dots)
 
 
-def test_a_ratio_outside_its_bounds_is_told(bench: Any) -> None:
-    works = list(bench.bounds.ratios())
-    low, _ = bench.bounds.ratios()[works[0]]
-    said = bench.bounds.compare([bench.figures.Figure(works[0], "/s", [low / 2], "another", [1.0])])
-    assert f"OUTSIDE {low:g}" in said
-    assert f"not compared, as one of the two sides was not measured: {works[1]}" in said
+def test_ratio_outside_its_bounds_is_reported(bench: Any) -> None:
+    workloads = list(bench.bounds.ratios())
+    low, _ = bench.bounds.ratios()[workloads[0]]
+    output = bench.bounds.compare([bench.figures.Figure(workloads[0], "/s", [low / 2], "another", [1.0])])
+    assert f"OUTSIDE {low:g}" in output
+    assert f"not compared, as one of the two sides was not measured: {workloads[1]}" in output

@@ -12,7 +12,7 @@ from tests.support.repository import ROOT
 
 SCRIPT = ROOT / "scripts" / "environment.py"
 
-PRETEND = {
+UNSUITABLE_PYTHONS = {
     "old": ("sys.version_info = (3, 8, 10)", "is Python 3.8; raftfs needs 3.11 or newer"),
     "without venv": (
         "import importlib.util; importlib.util.find_spec = lambda name: None",
@@ -21,8 +21,8 @@ PRETEND = {
 }
 
 
-@pytest.mark.parametrize(("pretend", "words"), PRETEND.values(), ids=PRETEND)
-def test_unfit_python_is_told_what_to_do(pretend: str, words: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(("pretend", "words"), UNSUITABLE_PYTHONS.values(), ids=UNSUITABLE_PYTHONS)
+def test_unsuitable_python_gets_an_actionable_error(pretend: str, words: str, tmp_path: Path) -> None:
     clone = tmp_path / "clone"
     (clone / "scripts").mkdir(parents=True)
     script = clone / "scripts" / SCRIPT.name

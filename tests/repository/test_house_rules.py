@@ -15,18 +15,18 @@ from functools import cached_property
 import pytest
 
 from raftfs.http.routes import ROUTES
-from raftfs.server.api.protocol.operations import operations
+from raftfs.server.api.protocol.operations import all_operations
 from tests.support.repository import ROOT
 
 PRODUCT = ("raftfs", "cli")
 ALL_CODE = (*PRODUCT, "tests", "bench", "scripts", "docs")
 
 FUNCTION_LINES_MAX = 70
-PACKAGE_STORY_CHARACTERS_MIN = 200
+PACKAGE_DOCSTRING_CHARS_MIN = 200
 
 
 @dataclass
-class Source:
+class SourceFile:
     """One Python file. ``name`` is its path relative to the root of the work tree."""
 
     name: str
@@ -44,15 +44,15 @@ class Source:
         return self.name.split("/")[0] in folders
 
 
-Rule = Callable[[Source], Iterator[str]]
+Rule = Callable[[SourceFile], Iterator[str]]
 
 
-def one_module_owns_fsync(source: Source) -> Iterator[str]:
+def one_module_owns_fsync(source: SourceFile) -> Iterator[str]:
     """The process must exit after a failed fsync, and only raftfs/disk/fsync.py implements that."""
     if not source.is_in(*PRODUCT) or source.name == "raftfs/disk/fsync.py":
         return
     for node in source.nodes:
-        if isinstance(node, ast.Attribute) and node.attr in ("fsync", "fdatasync") and _root(node) == "os":
+        if isinstance(node, ast.Attribute) and node.attr in ("fsync", "fdatasync") and _root_name(node) == "os":
             yield f"{source.name}:{node.lineno}: os.{node.attr} outside raftfs/disk/fsync.py"
         if isinstance(node, ast.ImportFrom) and node.module == "os":
             for name in node.names:
@@ -60,7 +60,7 @@ def one_module_owns_fsync(source: Source) -> Iterator[str]:
                     yield f"{source.name}:{node.lineno}: imports {name.name} from os outside raftfs/disk/fsync.py"
 
 
-def nothing_is_pickled(source: Source) -> Iterator[str]:
+def nothing_is_pickled(source: SourceFile) -> Iterator[str]:
     """Loading a pickle executes code, so no pickle may be stored on disk or sent over the network."""
     if not source.is_in(*PRODUCT):
         return
@@ -70,14 +70,14 @@ def nothing_is_pickled(source: Source) -> Iterator[str]:
                 yield f"{source.name}:{_line(node)}: imports {module}"
 
 
-def sql_names_what_it_repeats(source: Source) -> Iterator[str]:
+def no_numbered_placeholders(source: SourceFile) -> Iterator[str]:
     """Python 3.12.0 to 3.12.3 warn about numbered SQL placeholders, which stops a node if warnings are errors."""
     for node in source.nodes if source.is_in("raftfs") else ():
         if isinstance(node, ast.Constant) and isinstance(node.value, str) and re.search(r"\?[0-9]", node.value):
             yield f"{source.name}:{node.lineno}: a numbered placeholder; take ? or :name"
 
 
-def own_code_is_not_patched(source: Source) -> Iterator[str]:
+def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
     """A test that patches our own code no longer tests that code; inject a fake instead."""
     if not source.is_in("tests", "bench"):
         return
@@ -85,15 +85,15 @@ def own_code_is_not_patched(source: Source) -> Iterator[str]:
     for node in source.nodes:
         if any(f"{module}.".startswith(("mock.", "unittest.mock.")) for module in _imported_modules(node)):
             yield f"{source.name}:{_line(node)}: imports a mocking library"
-        if isinstance(node, ast.Call) and _root(node.func) == "monkeypatch" and node.args:
+        if isinstance(node, ast.Call) and _root_name(node.func) == "monkeypatch" and node.args:
             target = node.args[0]
             is_own_text = isinstance(target, ast.Constant) and str(target.value).startswith(("raftfs.", "raftfs_cli."))
-            is_own_name = isinstance(target, ast.Name | ast.Attribute) and _root(target) in own
+            is_own_name = isinstance(target, ast.Name | ast.Attribute) and _root_name(target) in own
             if is_own_text or is_own_name:
                 yield f"{source.name}:{node.lineno}: monkeypatch changes our own code"
 
 
-def functions_fit_a_screen(source: Source) -> Iterator[str]:
+def functions_fit_a_screen(source: SourceFile) -> Iterator[str]:
     for node in source.nodes:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             lines = (node.end_lineno or node.lineno) - node.lineno + 1
@@ -101,16 +101,16 @@ def functions_fit_a_screen(source: Source) -> Iterator[str]:
                 yield f"{source.name}:{node.lineno}: {node.name} has {lines} lines, at most {FUNCTION_LINES_MAX}"
 
 
-def packages_tell_their_story(source: Source) -> Iterator[str]:
+def packages_have_a_docstring(source: SourceFile) -> Iterator[str]:
     """Each package's ``__init__`` has a paragraph on what the package owns and what must never happen in it."""
     if not source.is_in(*PRODUCT) or not source.name.endswith("/__init__.py"):
         return
-    story = ast.get_docstring(source.tree) or ""
-    if len(story) < PACKAGE_STORY_CHARACTERS_MIN:
-        yield f"{source.name}: the docstring has {len(story)} characters, at least {PACKAGE_STORY_CHARACTERS_MIN}"
+    docstring = ast.get_docstring(source.tree) or ""
+    if len(docstring) < PACKAGE_DOCSTRING_CHARS_MIN:
+        yield f"{source.name}: the docstring has {len(docstring)} characters, at least {PACKAGE_DOCSTRING_CHARS_MIN}"
 
 
-def limits_name_their_unit(source: Source) -> Iterator[str]:
+def limits_name_their_unit(source: SourceFile) -> Iterator[str]:
     """A limit's name contains a unit (BYTES, MS, S) or the plural of the things that it counts."""
     if source.name != "raftfs/limits.py":
         return
@@ -138,7 +138,7 @@ READ_ONLY = {
 READ_ONLY |= {"erasure/pack_wiping", "erasure/page_wiping", "erasure/remnants", "wiping"}
 """Modules of ``raftfs/server/state`` that are not involved in applying commands."""
 
-DECIDES_NOTHING = {
+EXEMPT_CONSTANTS = {
     "storage/defragmentation": {"DEFRAGMENT_PRUNED_PERCENTS", "DEFRAGMENT_ROWS_MAX"},
     "queries/events": {"EVENTS_PAGE_MAX", "EVENTS_PAGE_BYTES"},
     "machine": {
@@ -170,7 +170,7 @@ DECIDES_NOTHING = {
 """For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""
 
 
-def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
+def state_limits_come_from_the_format(source: SourceFile) -> Iterator[str]:
     """A number or pattern that affects the state machine's results must belong to a data format (``state/rules.py``).
     Otherwise, nodes of two releases with different values would diverge."""
     module = source.name.removesuffix(".py").removeprefix(STATE_MACHINE)
@@ -178,7 +178,7 @@ def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
         return
     found: list[tuple[int, str]] = []
     for node in ast.walk(source.tree):
-        if isinstance(node, ast.Attribute) and _root(node) == "limits":
+        if isinstance(node, ast.Attribute) and _root_name(node) == "limits":
             found.append((node.lineno, node.attr))
         if isinstance(node, ast.ImportFrom) and node.module == "raftfs.limits":
             found += [(node.lineno, name.name) for name in node.names]
@@ -188,7 +188,7 @@ def the_active_format_says_what_is_judged_by(source: Source) -> Iterator[str]:
             found.append((statement.lineno, ast.unparse(target)))
     for line, name in found:
         is_format = name.endswith("_SINCE")  # the format that introduced a feature
-        if not is_format and name not in DECIDES_NOTHING.get(module, ()):
+        if not is_format and name not in EXEMPT_CONSTANTS.get(module, ()):
             yield f"{source.name}:{line}: {name} is asked of Meta.rules, or decides nothing and is listed here"
 
 
@@ -205,16 +205,16 @@ def _is_number_or_pattern(value: ast.expr | None) -> bool:
 RULES: tuple[Rule, ...] = (
     one_module_owns_fsync,
     nothing_is_pickled,
-    sql_names_what_it_repeats,
+    no_numbered_placeholders,
     own_code_is_not_patched,
     functions_fit_a_screen,
-    packages_tell_their_story,
+    packages_have_a_docstring,
     limits_name_their_unit,
-    the_active_format_says_what_is_judged_by,
+    state_limits_come_from_the_format,
 )
 
 
-def _root(node: ast.expr) -> str | None:
+def _root_name(node: ast.expr) -> str | None:
     """Return ``a`` for the expression ``a.b.c``."""
     while isinstance(node, ast.Attribute):
         node = node.value
@@ -243,22 +243,22 @@ def _names_from_own_packages(nodes: list[ast.AST]) -> set[str]:
     return names
 
 
-def _sources() -> list[Source]:
+def _sources() -> list[SourceFile]:
     paths = [path for folder in ALL_CODE for path in sorted((ROOT / folder).rglob("*.py"))]
-    return [Source(str(path.relative_to(ROOT)), path.read_text(encoding="utf-8")) for path in paths]
+    return [SourceFile(str(path.relative_to(ROOT)), path.read_text(encoding="utf-8")) for path in paths]
 
 
-def test_work_tree_keeps_every_rule() -> None:
-    complaints = [complaint for source in _sources() for rule in RULES for complaint in rule(source)]
-    assert not complaints, "\n" + "\n".join(complaints)
+def test_work_tree_follows_every_rule() -> None:
+    violations = [violation for source in _sources() for rule in RULES for violation in rule(source)]
+    assert not violations, "\n" + "\n".join(violations)
 
 
 def test_every_exempt_module_of_the_state_machine_exists() -> None:
-    exempt = {"rules", *READ_ONLY, *DECIDES_NOTHING}
+    exempt = {"rules", *READ_ONLY, *EXEMPT_CONSTANTS}
     assert [module for module in exempt if not (ROOT / STATE_MACHINE / f"{module}.py").exists()] == []
 
 
-def _function(lines: int) -> str:
+def _function_of_length(lines: int) -> str:
     return "def f():\n" + "    pass\n" * (lines - 1)
 
 
@@ -268,7 +268,7 @@ VIOLATIONS = [
     (one_module_owns_fsync, "raftfs/server/state/machine.py", "from os import fsync as f\n"),
     (nothing_is_pickled, "raftfs/server/consensus/core/engine.py", "import pickle\n"),
     (nothing_is_pickled, "raftfs/client/core.py", "def f():\n    from pickle import loads\n"),
-    (sql_names_what_it_repeats, "raftfs/server/state/x.py", "db.execute(f'SELECT {x} FROM y WHERE z = ?1', (1,))\n"),
+    (no_numbered_placeholders, "raftfs/server/state/x.py", "db.execute(f'SELECT {x} FROM y WHERE z = ?1', (1,))\n"),
     (own_code_is_not_patched, "tests/x.py", "from unittest.mock import patch\n"),
     (own_code_is_not_patched, "tests/x.py", "from unittest import mock\n"),
     (
@@ -281,32 +281,32 @@ VIOLATIONS = [
         "tests/x.py",
         "from raftfs import paths\ndef t(monkeypatch):\n    monkeypatch.setattr(paths, 'split', None)\n",
     ),
-    (functions_fit_a_screen, "raftfs/x.py", _function(FUNCTION_LINES_MAX + 1)),
-    (packages_tell_their_story, "raftfs/server/chunks/__init__.py", '"""Chunks."""\n'),
-    (packages_tell_their_story, "raftfs/server/chunks/__init__.py", ""),
+    (functions_fit_a_screen, "raftfs/x.py", _function_of_length(FUNCTION_LINES_MAX + 1)),
+    (packages_have_a_docstring, "raftfs/server/chunks/__init__.py", '"""Chunks."""\n'),
+    (packages_have_a_docstring, "raftfs/server/chunks/__init__.py", ""),
     (limits_name_their_unit, "raftfs/limits.py", "WAIT_MAX: Final = 3\n"),
     (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX = 3\n"),
     (
-        the_active_format_says_what_is_judged_by,
+        state_limits_come_from_the_format,
         "raftfs/server/state/files/tree.py",
         "def f(n):\n    return n > limits.X_MAX\n",
     ),
     (
-        the_active_format_says_what_is_judged_by,
+        state_limits_come_from_the_format,
         "raftfs/server/state/files/tree.py",
         "from raftfs.limits import X_MAX\n",
     ),
     (
-        the_active_format_says_what_is_judged_by,
+        state_limits_come_from_the_format,
         "raftfs/server/state/files/quotas.py",
         "from raftfs.limits import CHUNK_BYTES\n",
     ),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/a/b/rules.py", "from raftfs.limits import X_MAX\n"),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/files/tree.py", "_MOST: Final = 2**53 - 1\n"),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/files/tree.py", "_NAME = re.compile('[a-z]+')\n"),
+    (state_limits_come_from_the_format, "raftfs/server/state/a/b/rules.py", "from raftfs.limits import X_MAX\n"),
+    (state_limits_come_from_the_format, "raftfs/server/state/files/tree.py", "_MOST: Final = 2**53 - 1\n"),
+    (state_limits_come_from_the_format, "raftfs/server/state/files/tree.py", "_NAME = re.compile('[a-z]+')\n"),
 ]
 
-NEIGHBOURS = [
+VALID_EXAMPLES = [
     (one_module_owns_fsync, "raftfs/disk/fsync.py", "import os\nos.fsync(3)\n"),
     (
         one_module_owns_fsync,
@@ -314,50 +314,50 @@ NEIGHBOURS = [
         "from raftfs.disk import fsync\nfsync.sync_data(3, 'x')\n",
     ),
     (nothing_is_pickled, "tests/client/test_pickle.py", "import pickle\n"),
-    (sql_names_what_it_repeats, "raftfs/server/state/x.py", "db.execute('SELECT ?, :one LIMIT 1', (1,))\n"),
+    (no_numbered_placeholders, "raftfs/server/state/x.py", "db.execute('SELECT ?, :one LIMIT 1', (1,))\n"),
     (own_code_is_not_patched, "tests/x.py", "def t(monkeypatch):\n    monkeypatch.setenv('RAFTFS_ENDPOINTS', 'x')\n"),
     (
         own_code_is_not_patched,
         "tests/x.py",
         "import os\ndef t(monkeypatch):\n    monkeypatch.setattr(os, 'fsync', None)\n",
     ),
-    (functions_fit_a_screen, "raftfs/x.py", _function(FUNCTION_LINES_MAX)),
-    (packages_tell_their_story, "raftfs/server/chunks/__init__.py", f'"""{"story " * 40}"""\n'),
-    (packages_tell_their_story, "tests/server/chunks/__init__.py", ""),
+    (functions_fit_a_screen, "raftfs/x.py", _function_of_length(FUNCTION_LINES_MAX)),
+    (packages_have_a_docstring, "raftfs/server/chunks/__init__.py", f'"""{"story " * 40}"""\n'),
+    (packages_have_a_docstring, "tests/server/chunks/__init__.py", ""),
     (limits_name_their_unit, "raftfs/limits.py", "WAIT_S_MAX: Final = 3.0\nUPLOADS_AT_ONCE_MAX: Final = 8\n"),
     (
-        the_active_format_says_what_is_judged_by,
+        state_limits_come_from_the_format,
         "raftfs/server/state/storage/pieces.py",
         "from raftfs.limits import CHUNK_BYTES\n",
     ),
     (
-        the_active_format_says_what_is_judged_by,
+        state_limits_come_from_the_format,
         "raftfs/server/state/files/tree.py",
         "_ALL = 'SELECT 1'\nPAIR = (1, 'a')\n",
     ),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/state/rules.py", "from raftfs.limits import X_MAX\n"),
-    (the_active_format_says_what_is_judged_by, "raftfs/server/service/x.py", "from raftfs.limits import X_MAX\n"),
+    (state_limits_come_from_the_format, "raftfs/server/state/rules.py", "from raftfs.limits import X_MAX\n"),
+    (state_limits_come_from_the_format, "raftfs/server/service/x.py", "from raftfs.limits import X_MAX\n"),
 ]
 
 
 @pytest.mark.parametrize(("rule", "name", "text"), VIOLATIONS)
-def test_rule_sees_a_planted_violation(rule: Rule, name: str, text: str) -> None:
-    assert list(rule(Source(name, text)))
+def test_rule_detects_a_planted_violation(rule: Rule, name: str, text: str) -> None:
+    assert list(rule(SourceFile(name, text)))
 
 
-@pytest.mark.parametrize(("rule", "name", "text"), NEIGHBOURS)
-def test_rule_lets_the_lawful_neighbour_pass(rule: Rule, name: str, text: str) -> None:
-    assert not list(rule(Source(name, text)))
+@pytest.mark.parametrize(("rule", "name", "text"), VALID_EXAMPLES)
+def test_rule_accepts_a_similar_valid_example(rule: Rule, name: str, text: str) -> None:
+    assert not list(rule(SourceFile(name, text)))
 
 
-def test_every_rule_is_proved() -> None:
-    assert {rule for rule, _, _ in VIOLATIONS} == set(RULES) == {rule for rule, _, _ in NEIGHBOURS}
+def test_every_rule_has_a_violation_and_a_valid_example() -> None:
+    assert {rule for rule, _, _ in VIOLATIONS} == set(RULES) == {rule for rule, _, _ in VALID_EXAMPLES}
 
 
-def test_every_route_says_what_it_does() -> None:
-    known = {(found.route, found.method) for found in operations()}
-    wanted = {(name, method): route.path for name, route in ROUTES.items() for method in route.methods}
-    missing = [f"{method} {path}" for (name, method), path in wanted.items() if (name, method) not in known]
+def test_every_route_has_an_openapi_operation() -> None:
+    known = {(found.route, found.method) for found in all_operations()}
+    expected = {(name, method): route.path for name, route in ROUTES.items() for method in route.methods}
+    missing = [f"{method} {path}" for (name, method), path in expected.items() if (name, method) not in known]
     assert not missing, (
         f"nobody says what {', '.join(missing)} does. Write above the handler: @operation('METHOD /v1/path', "
         "'What it does.', query=..., body=Model, answers={200: Answer('What comes back.', Model)}, refuses=(...)). "

@@ -45,7 +45,7 @@ FORBIDDEN = [
     ("raftfs/testing/x.py", "import raftfs_cli", "no-command-line"),
 ]
 
-LAWFUL = [
+ALLOWED = [
     ("raftfs/server/api/x.py", "import raftfs.server.service, raftfs.server.frontend, raftfs.server.state"),
     ("raftfs/server/node.py", "import raftfs.server.api, raftfs.server.frontend"),
     ("raftfs/server/state/x.py", "import raftfs.paths, raftfs.errors, sqlite3"),
@@ -77,7 +77,7 @@ def lint_imports(folder: Path, *arguments: str) -> tuple[int, str]:
     return done.returncode, done.stdout + done.stderr
 
 
-def plant(folder: Path, imports: list[tuple[str, str]]) -> list[str]:
+def plant_imports(folder: Path, imports: list[tuple[str, str]]) -> list[str]:
     """Write each import into its file, using a new file for each ``x.py``. Return the names of the modules."""
     modules = []
     for number, (name, line) in enumerate(imports):
@@ -89,14 +89,14 @@ def plant(folder: Path, imports: list[tuple[str, str]]) -> list[str]:
 
 @pytest.mark.parametrize("contract", sorted({contract for _, _, contract in FORBIDDEN}))
 def test_forbidden_imports_break_their_contract(skeleton: Path, contract: str) -> None:
-    modules = plant(skeleton, [(name, line) for name, line, broken in FORBIDDEN if broken == contract])
+    modules = plant_imports(skeleton, [(name, line) for name, line, broken in FORBIDDEN if broken == contract])
     code, output = lint_imports(skeleton, "--contract", contract)
     assert code == 1, output
     assert "0 kept, 1 broken" in output
     assert not [module for module in modules if f"{module} -> " not in output], output
 
 
-def test_lawful_imports_break_none(skeleton: Path) -> None:
-    plant(skeleton, LAWFUL)
+def test_allowed_imports_break_no_contract(skeleton: Path) -> None:
+    plant_imports(skeleton, ALLOWED)
     code, output = lint_imports(skeleton)
     assert code == 0, output

@@ -14,7 +14,7 @@ SCRIPT = ROOT / "scripts" / "quickest.py"
 
 
 @pytest.mark.parametrize(("turn_ns", "folder"), [(0.1, ".venv-bench"), (1e9, ".venv")])
-def test_another_python_is_taken_only_if_it_is_quicker(turn_ns: float, folder: str, tmp_path: Path) -> None:
+def test_another_python_is_used_only_if_it_is_faster(turn_ns: float, folder: str, tmp_path: Path) -> None:
     """``other`` is a fake Python that prints its speed, or the environment that it was asked to create."""
     (tmp_path / "scripts").mkdir()
     (tmp_path / "bench").mkdir()
@@ -31,5 +31,5 @@ def test_another_python_is_taken_only_if_it_is_quicker(turn_ns: float, folder: s
         capture_output=True, text=True, timeout=60, check=True,
     )  # fmt: skip
     assert done.stdout == f"{folder}\n"
-    maker = other if folder == ".venv-bench" else Path(sys.executable).resolve()
-    assert done.stderr == f"{maker} {folder}\n"
+    creator = other if folder == ".venv-bench" else Path(sys.executable).resolve()
+    assert done.stderr == f"{creator} {folder}\n"

@@ -16,7 +16,7 @@ from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
-from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports
 
@@ -58,7 +58,7 @@ def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     thread = LoopThread()
     node = Node(config)
     thread.run(node.__aenter__())
-    server = S3Server(S3Config("127.0.0.1:0"), Keys(Options((node.url,), token=root)))
+    server = S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((node.url,), token=root)))
     try:
         with Client(node.url, token=root) as fs:
             while fs.cluster_status().format != FORMAT_VERSION:  # a new cluster starts at the first format

@@ -19,88 +19,90 @@ from botocore.credentials import Credentials
 
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
-from raftfs.http.fast_path import VARIABLE, Call, Resume
-from raftfs.s3.auth.access_keys import Keys
-from raftfs.s3.gateway import Gateway
+from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPathCall
+from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.gateway import S3Gateway
 from raftfs.s3.server import S3Config, S3Server
 from tests.s3.conftest import Endpoint
-from tests.server.api.test_fast_path import Watched, open_lane
+from tests.server.api.test_fast_path import CountingFastPath, requires_fast_path
 
-pytestmark = open_lane
+pytestmark = requires_fast_path
 HOST = "s3.test"
-PASSING = re.compile(rb"(Date: |x-amz-request-id: |<RequestId>|<ServerTime>)[^\r<]*")
+VOLATILE_FIELDS = re.compile(rb"(Date: |x-amz-request-id: |<RequestId>|<ServerTime>)[^\r<]*")
 """The parts of a response that differ between requests."""
 
 
-class Answering(Watched):
+class FallbackCounter(CountingFastPath):
     """A fast path wrapper that also counts the requests that fall back to the slow path."""
 
-    left = 0
+    fallbacks = 0
 
-    def take(self, call: Call) -> Resume | None:
+    def take(self, call: FastPathCall) -> Continuation | None:
         resume = super().take(call)
 
-        async def go_on() -> Any:
-            self.left += 1
+        async def count_and_resume() -> Any:
+            self.fallbacks += 1
             assert resume is not None
             return await resume()
 
-        return None if resume is None else go_on
+        return None if resume is None else count_and_resume
 
     @property
-    def answered(self) -> int:
-        return self.taken - self.left
+    def completed(self) -> int:
+        return self.accepted - self.fallbacks
 
 
-class WatchedServer(S3Server):
-    watched: Answering
+class CountingServer(S3Server):
+    counter: FallbackCounter
 
-    def open(self, stack: AsyncExitStack) -> Gateway:
-        gateway = super().open(stack)
-        self.lane = self.watched = Answering(gateway.lane)
+    def create_app(self, stack: AsyncExitStack) -> S3Gateway:
+        gateway = super().create_app(stack)
+        self.fast_path = self.counter = FallbackCounter(gateway.fast_path)
         return gateway
 
 
-class Ways(NamedTuple):
+class GatewayPair(NamedTuple):
     """Two S3 gateways for the node of ``endpoint``: ``fast`` has the fast path enabled, and ``slow`` does not."""
 
     endpoint: Endpoint
-    lane: WatchedServer
-    general: S3Server
+    fast: CountingServer
+    slow: S3Server
     token: str
 
-    def requests(self) -> int:
+    def node_request_count(self) -> int:
         """Return the number of file requests that the node has served. Reading the metrics does not count."""
         url = f"{self.endpoint.fs.options.endpoints[0]}/metrics"
-        asked = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.token}"})
-        with urllib.request.urlopen(asked) as answer:
-            found = re.findall(r'raftfs_http_request_seconds_count\{.*route="files".*\} (\S+)', answer.read().decode())
+        request = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.token}"})
+        with urllib.request.urlopen(request) as response:
+            found = re.findall(
+                r'raftfs_http_request_seconds_count\{.*route="files".*\} (\S+)', response.read().decode()
+            )
         return sum(map(int, map(float, found)))
 
-    def in_lane(self, ask: Callable[[], bytes]) -> bytes:
+    def via_fast_path(self, make_request: Callable[[], bytes]) -> bytes:
         """Repeat a request until the fast path serves it, and return that response. The key first needs a multiplexed
         connection to the leader, and every few seconds the slow path refreshes the bucket settings."""
-        ends_s = time.monotonic() + 20
+        deadline_s = time.monotonic() + 20
         while True:
-            before = self.lane.watched.answered
-            said = exchange(self.lane.url, ask())
-            if self.lane.watched.answered > before:
-                return said
-            assert time.monotonic() < ends_s, said
+            before = self.fast.counter.completed
+            response = exchange(self.fast.url, make_request())
+            if self.fast.counter.completed > before:
+                return response
+            assert time.monotonic() < deadline_s, response
 
 
 @pytest.fixture(scope="module")
-def ways(endpoint: Endpoint) -> Iterator[Ways]:
+def ways(endpoint: Endpoint) -> Iterator[GatewayPair]:
     token = endpoint.fs.token_create("gateways", ["admin:/"])
     thread, options = LoopThread(), Options(endpoint.fs.options.endpoints, token=token)
     config = S3Config("127.0.0.1:0")
-    lane, general = WatchedServer(config, Keys(options)), S3Server(config, Keys(options))
+    fast, slow = CountingServer(config, AccessKeys(options)), S3Server(config, AccessKeys(options))
     with pytest.MonkeyPatch.context() as environment:
-        thread.run(lane.__aenter__())
-        environment.setenv(VARIABLE, "off")
-        thread.run(general.__aenter__())
-    yield Ways(endpoint, lane, general, token)
-    for server in (lane, general):
+        thread.run(fast.__aenter__())
+        environment.setenv(FAST_PATH_VARIABLE, "off")
+        thread.run(slow.__aenter__())
+    yield GatewayPair(endpoint, fast, slow, token)
+    for server in (fast, slow):
         thread.run(server.__aexit__(None, None, None))
     thread.stop()
 
@@ -110,15 +112,15 @@ def exchange(url: str, data: bytes) -> bytes:
     host, port = url.removeprefix("http://").split(":")
     with closing(socket.create_connection((host, int(port)), timeout=30)) as connection:
         connection.sendall(data)
-        said = b""
-        while (end := said.find(b"\r\n\r\n") + 4) < 4 or len(said) < end + _length(said[:end], data):
+        received = b""
+        while (end := received.find(b"\r\n\r\n") + 4) < 4 or len(received) < end + _body_length(received[:end], data):
             piece = connection.recv(1 << 20)
-            assert piece, said
-            said += piece
-    return PASSING.sub(rb"\1", said)
+            assert piece, received
+            received += piece
+    return VOLATILE_FIELDS.sub(rb"\1", received)
 
 
-def _length(head: bytes, request: bytes) -> int:
+def _body_length(head: bytes, request: bytes) -> int:
     found = re.search(rb"\r\nContent-Length: (\d+)", head)
     return 0 if found is None or request.startswith(b"HEAD") else int(found[1])
 
@@ -128,19 +130,19 @@ def signed(
     host: str = HOST, **headers: str,
 ) -> bytes:  # fmt: skip
     """Return a request signed like an AWS SDK's, presigned if ``url``. In header names, ``_`` stands for ``-``."""
-    asked = AWSRequest(
+    request = AWSRequest(
         method, f"http://{host}{target}", headers={name.replace("_", "-"): value for name, value in headers.items()}
     )
-    asked.context["payload_signing_enabled"] = True
+    request.context["payload_signing_enabled"] = True
     credentials = Credentials(key or endpoint.key, secret or endpoint.secret)
-    (S3SigV4QueryAuth if url else S3SigV4Auth)(credentials, "s3", "us-east-1").add_auth(asked)
-    lines = [f"{method} {asked.url.removeprefix(f'http://{host}')} HTTP/1.1", f"Host: {host}"]
-    lines += [f"{name}: {value}" for name, value in asked.headers.items()]
+    (S3SigV4QueryAuth if url else S3SigV4Auth)(credentials, "s3", "us-east-1").add_auth(request)
+    lines = [f"{method} {request.url.removeprefix(f'http://{host}')} HTTP/1.1", f"Host: {host}"]
+    lines += [f"{name}: {value}" for name, value in request.headers.items()]
     return "\r\n".join([*lines, "", ""]).encode()
 
 
 @pytest.fixture
-def filled(ways: Ways, s3: Any, bucket: str) -> str:
+def filled(ways: GatewayPair, s3: Any, bucket: str) -> str:
     """Return a bucket with objects of all kinds."""
     s3.put_object(Bucket=bucket, Key="plain", Body=b"x" * 4096)
     s3.put_object(Bucket=bucket, Key="empty", Body=b"")
@@ -155,39 +157,39 @@ def filled(ways: Ways, s3: Any, bucket: str) -> str:
     fs.write(f"/{bucket}/own", b"by another client", content_type="a/b", metadata={"n ö": "1", "ü": "ö"})
     s3.put_object(Bucket=bucket, Key="appended", Body=b"1")
     fs.append(f"/{bucket}/appended", b"2")
-    ways.in_lane(partial(signed, ways.endpoint, f"/{bucket}/plain"))
+    ways.via_fast_path(partial(signed, ways.endpoint, f"/{bucket}/plain"))
     return bucket
 
 
 KEYS = ("plain", "empty", "a/described", "own")
 
 
-def alike(ways: Ways, asked: bytes) -> bytes:
+def same_response(ways: GatewayPair, request: bytes) -> bytes:
     """Check that both paths give the same response, and return it."""
-    found = exchange(ways.general.url, asked)
-    assert exchange(ways.lane.url, asked) == found, asked
+    found = exchange(ways.slow.url, request)
+    assert exchange(ways.fast.url, request) == found, request
     return found
 
 
-def test_the_lane_answers_what_sdks_send(ways: Ways, filled: str) -> None:
+def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled: str) -> None:
     sdk = {"User_Agent": "Boto3/1", "amz_sdk_invocation_id": "1", "amz_sdk_request": "attempt=1"}
-    plain: list[dict[str, Any]] = [
+    variants: list[dict[str, Any]] = [
         {}, sdk, sdk | {"x_amz_checksum_mode": "ENABLED"}, {"url": True}, {"host": f"{filled}.localhost"},
         {"query": "?x-id=GetObject"}, {"x_amz_api_version": "2006-03-01"}, {"x_amz_acl": "ignored"},
     ]  # fmt: skip
     for key in KEYS:
-        for how in plain:
-            target = f"/{key}" if "host" in how else f"/{filled}/{key}{how.get('query', '')}"
-            headers = {name: value for name, value in how.items() if name != "query"}
-            asked = signed(ways.endpoint, target, **headers)
-            said = ways.in_lane(partial(bytes, asked))
-            assert said.startswith(b"HTTP/1.1 200 ")
-            assert said == exchange(ways.general.url, asked), (key, how)
+        for variant in variants:
+            target = f"/{key}" if "host" in variant else f"/{filled}/{key}{variant.get('query', '')}"
+            headers = {name: value for name, value in variant.items() if name != "query"}
+            request = signed(ways.endpoint, target, **headers)
+            response = ways.via_fast_path(partial(bytes, request))
+            assert response.startswith(b"HTTP/1.1 200 ")
+            assert response == exchange(ways.slow.url, request), (key, variant)
 
 
-def test_all_else_is_answered_alike(ways: Ways, filled: str) -> None:
+def test_other_requests_get_the_same_response_on_both_paths(ways: GatewayPair, filled: str) -> None:
     at, endpoint = f"/{filled}/plain", ways.endpoint
-    asked = [
+    requests = [
         signed(endpoint, target, method=method)
         for method in ("GET", "HEAD")
         for target in (
@@ -204,54 +206,56 @@ def test_all_else_is_answered_alike(ways: Ways, filled: str) -> None:
         {"x_amz_expected_bucket_owner": "x"}, {"x_amz_meta_a": "b"}, {"Connection": "keep-alive"}, {"Accept": "a  b"},
         {"x_amz_server_side_encryption_customer_algorithm": "AES256"},
     ):  # fmt: skip
-        asked += [signed(endpoint, at, url=url, **headers) for url in (False, True)]
+        requests += [signed(endpoint, at, url=url, **headers) for url in (False, True)]
     year, end = str(datetime.now().year).encode(), b"\r\n\r\n"
     for changed in (
         (b"/plain", b"/empty"), (b"Authorization", b"Author"), (b"Signature=", b"Signature=0"), (year, b"2001"),
         (b"Date: " + year, b"Date: 2001"), (end, b"\r\nx-amz-checksum-mode: ENABLED" + end),
         (end, b"\r\nContent-Length: 1" + end + b"x"), (b" HTTP", b"&a=b HTTP"), (b"Expires=3600", b"Expires=3601"),
     ):  # fmt: skip
-        asked += [signed(endpoint, at, url=url).replace(*changed) for url in (False, True)]
-    asked += [signed(endpoint, at, secret="wrong"), signed(endpoint, at, key="nobody")]
-    for data in asked:
-        alike(ways, data)
+        requests += [signed(endpoint, at, url=url).replace(*changed) for url in (False, True)]
+    requests += [signed(endpoint, at, secret="wrong"), signed(endpoint, at, key="nobody")]
+    for data in requests:
+        same_response(ways, data)
 
 
 @pytest.mark.parametrize("key", ["plain", "long", "missing"])
-def test_the_general_way_asks_for_nothing_again(ways: Ways, filled: str, key: str) -> None:
+def test_fallback_to_the_slow_path_sends_no_second_request_to_the_node(
+    ways: GatewayPair, filled: str, key: str
+) -> None:
     """Every request to the node counts against the key's rate limit."""
-    asked, counts = signed(ways.endpoint, f"/{filled}/{key}"), []
-    for server in (ways.general, ways.lane):
-        of_way = []
+    request, counts = signed(ways.endpoint, f"/{filled}/{key}"), []
+    for server in (ways.slow, ways.fast):
+        samples = []
         for _ in range(5):  # a gateway occasionally also reads the bucket settings
-            before = ways.requests()
-            exchange(server.url, asked)
-            of_way.append(ways.requests() - before)
-        counts.append(min(of_way))
+            before = ways.node_request_count()
+            exchange(server.url, request)
+            samples.append(ways.node_request_count() - before)
+        counts.append(min(samples))
     assert counts[0] == counts[1] > 0
 
 
-def test_objects_and_buckets_change_between_gets(ways: Ways, filled: str, s3: Any) -> None:
+def test_fast_path_sees_changes_to_objects_and_bucket_settings(ways: GatewayPair, filled: str, s3: Any) -> None:
     get = partial(signed, ways.endpoint, f"/{filled}/plain", url=True)
     s3.put_bucket_versioning(Bucket=filled, VersioningConfiguration={"Status": "Enabled"})
     time.sleep(2.1)  # longer than a gateway caches bucket settings
     version = s3.put_object(Bucket=filled, Key="plain", Body=b"new")["VersionId"]
-    said = ways.in_lane(get)
-    assert said == exchange(ways.general.url, get())
-    assert said.endswith(b"new")
-    assert f"x-amz-version-id: {version}\r\n".encode() in said
+    response = ways.via_fast_path(get)
+    assert response == exchange(ways.slow.url, get())
+    assert response.endswith(b"new")
+    assert f"x-amz-version-id: {version}\r\n".encode() in response
     s3.delete_object(Bucket=filled, Key="plain")
-    assert b"x-amz-delete-marker: true" in alike(ways, get())
+    assert b"x-amz-delete-marker: true" in same_response(ways, get())
 
 
-def test_a_key_reads_what_its_token_may_until_it_is_revoked(ways: Ways, filled: str) -> None:
+def test_fast_path_enforces_permissions_and_revocation(ways: GatewayPair, filled: str) -> None:
     fs, name = ways.endpoint.fs, f"reader-of-{filled}"
     secret = fs.token_create(name, [f"reader:/{filled}/a"], s3=True)
     for url in (False, True):
         get = partial(signed, ways.endpoint, key=name, secret=secret, url=url)
-        ways.in_lane(partial(get, f"/{filled}/a/described"))
-        assert b"<Code>AccessDenied</Code>" in alike(ways, get(f"/{filled}/plain"))
+        ways.via_fast_path(partial(get, f"/{filled}/a/described"))
+        assert b"<Code>AccessDenied</Code>" in same_response(ways, get(f"/{filled}/plain"))
     fs.token_revoke(name)
     for url in (False, True):
         get = partial(signed, ways.endpoint, key=name, secret=secret, url=url)
-        assert b"<Code>InvalidAccessKeyId</Code>" in exchange(ways.lane.url, get(f"/{filled}/a/described"))
+        assert b"<Code>InvalidAccessKeyId</Code>" in exchange(ways.fast.url, get(f"/{filled}/a/described"))

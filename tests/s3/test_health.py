@@ -9,7 +9,7 @@ import urllib3
 
 from raftfs import LocalCluster
 from tests.s3.conftest import Endpoint
-from tests.s3.test_notifications import wait_for
+from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import wait_for
 
 LIVENESS = ("/livez", "/minio/health/live")
 READINESS = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
@@ -33,7 +33,7 @@ def test_readiness_needs_a_quorum() -> None:
         wait_for(lambda: statuses(READINESS) == {200})
 
 
-def test_objects_with_the_path_of_a_health_check(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_objects_at_health_check_paths_stay_readable(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.create_bucket(Bucket="minio")
     s3.put_object(Bucket="minio", Key="health/live", Body=b"signed")
     assert s3.get_object(Bucket="minio", Key="health/live")["Body"].read() == b"signed"

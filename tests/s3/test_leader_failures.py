@@ -36,30 +36,30 @@ def connect(cluster: LocalCluster, attempts: int) -> Any:
     )  # fmt: skip
 
 
-def test_leaders_die(cluster: LocalCluster) -> None:
+def test_puts_and_multipart_uploads_survive_leader_failures(cluster: LocalCluster) -> None:
     """Small puts need no client retries, multipart uploads continue, and exactly one of two racing creates wins."""
     s3 = connect(cluster, 1)
     s3.create_bucket(Bucket="deaths")
     parts = TransferConfig(multipart_threshold=5 << 20, multipart_chunksize=5 << 20, max_concurrency=2)
 
-    def first(body: bytes) -> bytes | None:
+    def try_create(body: bytes) -> bytes | None:
         client = connect(cluster, 1)
         try:
-            client.put_object(Bucket="deaths", Key=f"race/{turn}", Body=body, IfNoneMatch="*")
+            client.put_object(Bucket="deaths", Key=f"race/{iteration}", Body=body, IfNoneMatch="*")
         except ClientError as error:
-            if error.response["Error"]["Code"] != "PreconditionFailed":
+            if error.scrape_response["Error"]["Code"] != "PreconditionFailed":
                 raise
             return None
         return body
 
     with cluster.killing_leaders(every_s=1.0) as killed, ThreadPoolExecutor(2) as pool:
-        turn = 0
+        iteration = 0
         while len(killed) < 3:
-            turn += 1
-            s3.put_object(Bucket="deaths", Key=f"small/{turn}", Body=b"%d" % turn)
-            won = [body for body in pool.map(first, (b"one", b"other")) if body is not None]
-            assert [s3.get_object(Bucket="deaths", Key=f"race/{turn}")["Body"].read()] == won
+            iteration += 1
+            s3.put_object(Bucket="deaths", Key=f"small/{iteration}", Body=b"%d" % iteration)
+            won = [body for body in pool.map(try_create, (b"one", b"other")) if body is not None]
+            assert [s3.get_object(Bucket="deaths", Key=f"race/{iteration}")["Body"].read()] == won
             connect(cluster, 5).upload_fileobj(io.BytesIO(LARGE), "deaths", "large", Config=parts)
             assert s3.get_object(Bucket="deaths", Key="large")["Body"].read() == LARGE
-    for number in range(1, turn + 1):
+    for number in range(1, iteration + 1):
         assert s3.get_object(Bucket="deaths", Key=f"small/{number}")["Body"].read() == b"%d" % number

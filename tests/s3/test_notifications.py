@@ -26,8 +26,8 @@ from minio.xml import marshal
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.auth.access_keys import Keys
-from raftfs.s3.notify.position import FOLDER
+from raftfs.s3.auth.access_keys import AccessKeys
+from raftfs.s3.notify.position import STATE_DIRECTORY
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
@@ -43,33 +43,33 @@ class Receiver:
     """A webhook receiver that responds with 503 for the key ``rejected_key`` and accepts all others."""
 
     def __init__(self) -> None:
-        self.url, self.refused = "", ""
-        self.got = queue.Queue[tuple[Any, bytes]]()
+        self.url, self.rejected_key = "", ""
+        self.posts = queue.Queue[tuple[Any, bytes]]()
 
-    def next(self) -> dict[str, Any]:
+    def next_record(self) -> dict[str, Any]:
         """Verify the next post's signature and return its record, with the ``webhook-id`` header as ``id``."""
-        headers, body = self.got.get(timeout=30)
+        headers, body = self.posts.get(timeout=30)
         signed = f"{headers['webhook-id']}.{headers['webhook-timestamp']}.".encode() + body
         assert headers["webhook-signature"] == f"v1,{base64.b64encode(hmac.digest(KEY, signed, 'sha256')).decode()}"
         S3Model.model_validate_json(body)  # AWS's own parser accepts every record
         (record,) = json.loads(body)["Records"]
         return {**record, **record["s3"]["object"], "id": headers["webhook-id"]}
 
-    def told(self, count: int, *fields: str) -> list[tuple[Any, ...]]:
-        return [tuple(map(self.next().get, ("eventName", "key", *fields))) for _ in range(count)]
+    def next_events(self, count: int, *fields: str) -> list[tuple[Any, ...]]:
+        return [tuple(map(self.next_record().get, ("eventName", "key", *fields))) for _ in range(count)]
 
 
 @pytest.fixture
 def receiver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
     monkeypatch.setenv("no_proxy", "127.0.0.1")
-    made = Receiver()
+    hook = Receiver()
 
     class Handler(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
             body = self.rfile.read(int(self.headers["Content-Length"]))
-            self.send_response(503 if f'"key":"{made.refused}"'.encode() in body else 204)
+            self.send_response(503 if f'"key":"{hook.rejected_key}"'.encode() in body else 204)
             self.end_headers()
-            made.got.put((self.headers, body))
+            hook.posts.put((self.headers, body))
 
         def log_message(self, *_: object) -> None:
             pass
@@ -77,8 +77,8 @@ def receiver(monkeypatch: pytest.MonkeyPatch) -> Iterator[Receiver]:
     with HTTPServer(("127.0.0.1", 0), Handler) as server:
         thread = threading.Thread(target=server.serve_forever, args=(0.01,))
         thread.start()
-        made.url = f"http://127.0.0.1:{server.server_port}/hook"
-        yield made
+        hook.url = f"http://127.0.0.1:{server.server_port}/hook"
+        yield hook
         server.shutdown()
         thread.join()
 
@@ -90,11 +90,13 @@ def secret(tmp_path: Path) -> Path:
 
 
 @contextmanager
-def notifying(endpoint: Endpoint, secret: Path, urls: dict[str, str], token: str | None = None) -> Iterator[Endpoint]:
+def notifying_gateway(
+    endpoint: Endpoint, secret: Path, urls: dict[str, str], token: str | None = None
+) -> Iterator[Endpoint]:
     """Run another gateway for the same cluster, with these receivers."""
     options = Options(endpoint.fs.options.endpoints, token=token or endpoint.fs.options.token)
     config = S3Config("127.0.0.1:0", receivers={name: Webhook(url, secret) for name, url in urls.items()})
-    thread, server = LoopThread(), S3Server(config, Keys(options))
+    thread, server = LoopThread(), S3Server(config, AccessKeys(options))
     thread.run(server.__aenter__())
     try:
         yield endpoint._replace(url=server.url)
@@ -108,25 +110,27 @@ def rule(name: str, events: list[str] = ALL, **more: Any) -> dict[str, Any]:
 
 
 def configure(s3: Any, bucket: str, *rules: dict[str, Any], **more: Any) -> None:
-    said = {"QueueConfigurations": list(rules), **more}
-    s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration=said)
+    config = {"QueueConfigurations": list(rules), **more}
+    s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration=config)
 
 
-def ends(*pairs: tuple[str, str]) -> dict[str, Any]:
+def key_filter(*pairs: tuple[str, str]) -> dict[str, Any]:
     return {"Key": {"FilterRules": [{"Name": name, "Value": value} for name, value in pairs]}}
 
 
-def wait_for(is_so: Callable[[], object]) -> None:
-    ends_s = time.monotonic() + 30
-    while not is_so():
-        assert time.monotonic() < ends_s
+def wait_for(predicate: Callable[[], object]) -> None:
+    deadline_s = time.monotonic() + 30
+    while not predicate():
+        assert time.monotonic() < deadline_s
         time.sleep(0.02)
 
 
-def test_rules_are_kept_or_refused_by_name(endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver) -> None:
-    with notifying(endpoint, secret, {"kept": receiver.url}) as other:
+def test_valid_rules_are_stored_and_invalid_ones_are_rejected_by_name(
+    endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
+) -> None:
+    with notifying_gateway(endpoint, secret, {"kept": receiver.url}) as other:
         s3 = other.client()
-        queued = rule("kept", Id="a", Filter=ends(("prefix", "in/ "), ("suffix", ".csv")))
+        queued = rule("kept", Id="a", Filter=key_filter(("prefix", "in/ "), ("suffix", ".csv")))
         topic = {"Id": "b", "TopicArn": "arn:raftfs:sns::kept:webhook", "Events": [f"s3:{MARKER}"]}
         configure(s3, bucket, queued, TopicConfigurations=[topic])
         function = {"LambdaFunctionArn": "arn:aws:lambda:x", "Events": ALL}
@@ -134,8 +138,8 @@ def test_rules_are_kept_or_refused_by_name(endpoint: Endpoint, bucket: str, secr
             ("::other:", [rule("other")], {}),
             ("http://127.0.0.1:1", [rule("kept", QueueArn="http://127.0.0.1:1")], {}),
             ("s3:ObjectCreated:Copy", [rule("kept", ["s3:ObjectCreated:Copy"])], {}),
-            ("infix", [rule("kept", Filter=ends(("infix", "a")))], {}),
-            ("Prefix", [rule("kept", Filter=ends(("prefix", "a"), ("Prefix", "b")))], {}),
+            ("infix", [rule("kept", Filter=key_filter(("infix", "a")))], {}),
+            ("Prefix", [rule("kept", Filter=key_filter(("prefix", "a"), ("Prefix", "b")))], {}),
             ("Id a", [queued, queued], {}),
             ("CloudFunctionConfiguration", [], {"LambdaFunctionConfigurations": [function]}),
             ("EventBridgeConfiguration", [], {"EventBridgeConfiguration": {}}),
@@ -145,7 +149,7 @@ def test_rules_are_kept_or_refused_by_name(endpoint: Endpoint, bucket: str, secr
                 configure(s3, bucket, *rules, **more)
         found = s3.get_bucket_notification_configuration(Bucket=bucket)
         assert (found["QueueConfigurations"], found["TopicConfigurations"]) == ([queued], [topic])
-        assert FOLDER[1:] not in [each["Name"] for each in s3.list_buckets()["Buckets"]]
+        assert STATE_DIRECTORY[1:] not in [each["Name"] for each in s3.list_buckets()["Buckets"]]
 
         minio = Minio(other.url.removeprefix("http://"), access_key=other.key, secret_key=other.secret, secure=False)
         filters = {"prefix_filter_rule": PrefixFilterRule("a"), "suffix_filter_rule": SuffixFilterRule("z")}
@@ -157,63 +161,65 @@ def test_rules_are_kept_or_refused_by_name(endpoint: Endpoint, bucket: str, secr
         assert marshal(minio.get_bucket_notification(bucket)) == marshal(NotificationConfig())
 
 
-def test_every_object_is_told_through_every_door(
+def test_changes_through_any_interface_are_notified_per_object(
     endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
 ) -> None:
     fs, top, dead = endpoint.fs, f"/{bucket}", f"http://127.0.0.1:{free_ports(1)[0]}"
-    with notifying(endpoint, secret, {"dead": dead, "doors": receiver.url}) as other:
+    with notifying_gateway(endpoint, secret, {"dead": dead, "doors": receiver.url}) as other:
         s3 = other.client()
         fs.write(f"{top}/before", b"")
         configure(s3, bucket, rule("dead"), rule("doors", Id="all"))
         etag = s3.put_object(Bucket=bucket, Key="d/ä +", Body=b"abc")["ETag"].strip('"')
-        first, revision = receiver.next(), fs.stat(f"{top}/d/ä +").revision
-        about = {"key": "d/%C3%A4+%2B", "size": 3, "eTag": etag, "sequencer": f"{revision:016X}"}
-        assert (first["s3"]["object"], first["s3"]["configurationId"]) == (about, "all")
+        first, revision = receiver.next_record(), fs.stat(f"{top}/d/ä +").revision
+        fields = {"key": "d/%C3%A4+%2B", "size": 3, "eTag": etag, "sequencer": f"{revision:016X}"}
+        assert (first["s3"]["object"], first["s3"]["configurationId"]) == (fields, "all")
         assert first["s3"]["bucket"]["name"] == bucket
 
         with fs.transaction() as together:
             together.write(f"{top}/tmp", b"1")
             together.rename(f"{top}/tmp", f"{top}/d/x")
         fs.set_metadata(f"{top}/d/x", {"a": "b"})
-        assert receiver.told(1, "eTag") == [(PUT, "d/x", s3.head_object(Bucket=bucket, Key="d/x")["ETag"].strip('"'))]
+        assert receiver.next_events(1, "eTag") == [
+            (PUT, "d/x", s3.head_object(Bucket=bucket, Key="d/x")["ETag"].strip('"'))
+        ]
         fs.remove(f"{top}/d/ä +")
         s3.put_object(Bucket=bucket, Key="d/x-y/")
-        assert receiver.told(2) == [(DELETE, about["key"]), (PUT, "d/x-y/")]
+        assert receiver.next_events(2) == [(DELETE, fields["key"]), (PUT, "d/x-y/")]
 
         fs.rename(f"{top}/d", f"{top}/e")
         fs.copy(f"{top}/e", f"{top}/f")
         fs.remove(f"{top}/e", recursive=True)
         fs.undelete(f"{top}/e")
         steps = (DELETE, "d"), (PUT, "e"), (PUT, "f"), (DELETE, "e"), (PUT, "e")
-        assert receiver.told(10) == [(kind, f"{name}/{key}") for kind, name in steps for key in ("x", "x-y/")]
+        assert receiver.next_events(10) == [(kind, f"{name}/{key}") for kind, name in steps for key in ("x", "x-y/")]
         fs.write(f"{top}-outside/x/new", b"", parents=True)
         fs.rename(f"{top}-outside", f"{top}/e", replace=True)
-        assert receiver.told(3) == [(DELETE, "e/x"), (PUT, "e/x/new"), (DELETE, "e/x-y/")]
+        assert receiver.next_events(3) == [(DELETE, "e/x"), (PUT, "e/x/new"), (DELETE, "e/x-y/")]
 
-        configure(s3, bucket, rule("doors", [f"s3:{DELETE}"], Filter=ends(("prefix", "f/"), ("suffix", "/"))))
+        configure(s3, bucket, rule("doors", [f"s3:{DELETE}"], Filter=key_filter(("prefix", "f/"), ("suffix", "/"))))
         s3.put_object(Bucket=bucket, Key="f/z/")
         fs.remove(top, recursive=True)
-        assert receiver.told(2) == [(DELETE, "f/x-y/"), (DELETE, "f/z/")]
+        assert receiver.next_events(2) == [(DELETE, "f/x-y/"), (DELETE, "f/z/")]
 
 
-def test_versions_are_told_with_their_ids(endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver) -> None:
-    with notifying(endpoint, secret, {"versions": receiver.url}) as other:
+def test_notifications_include_version_ids(endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver) -> None:
+    with notifying_gateway(endpoint, secret, {"versions": receiver.url}) as other:
         s3 = other.client()
         configure(s3, bucket, rule("versions"))
         s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
         calls = (PUT, s3.put_object, "k"), (MARKER, s3.delete_object, "k"), (MARKER, s3.delete_object, "none")
-        made = [(kind, key, call(Bucket=bucket, Key=key)["VersionId"]) for kind, call, key in calls]
-        assert receiver.told(3, "versionId") == made
-        s3.delete_object(Bucket=bucket, Key="k", VersionId=made[1][2])
-        assert receiver.told(1, "versionId") == made[:1]
-        s3.delete_object(Bucket=bucket, Key="k", VersionId=made[0][2])
-        assert receiver.told(1, "versionId") == [(DELETE, "k", None)]
+        expected = [(kind, key, call(Bucket=bucket, Key=key)["VersionId"]) for kind, call, key in calls]
+        assert receiver.next_events(3, "versionId") == expected
+        s3.delete_object(Bucket=bucket, Key="k", VersionId=expected[1][2])
+        assert receiver.next_events(1, "versionId") == expected[:1]
+        s3.delete_object(Bucket=bucket, Key="k", VersionId=expected[0][2])
+        assert receiver.next_events(1, "versionId") == [(DELETE, "k", None)]
 
 
-def test_another_endpoint_goes_on_after_a_kill(
+def test_another_gateway_resumes_delivery_after_a_kill(
     endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
 ) -> None:
-    fs, lease, (port,) = endpoint.fs, f"{FOLDER}/killed", free_ports(1)
+    fs, lease, (port,) = endpoint.fs, f"{STATE_DIRECTORY}/killed", free_ports(1)
     for name in "abc":
         fs.write(f"/{bucket}/d/{name}", b"", parents=True)
     words = ["s3", "run", "--listen", f"127.0.0.1:{port}", "--notify", f"killed={receiver.url}"]
@@ -224,72 +230,74 @@ def test_another_endpoint_goes_on_after_a_kill(
         )
         stack.callback(process.kill)
         wait_for(lambda: fs.exists(f"{lease}.json"))
-        other = stack.enter_context(notifying(endpoint, secret, {"killed": receiver.url}))
+        other = stack.enter_context(notifying_gateway(endpoint, secret, {"killed": receiver.url}))
         configure(other.client(), bucket, rule("killed"))
-        receiver.refused = "e/b"
+        receiver.rejected_key = "e/b"
         fs.copy(f"/{bucket}/d", f"/{bucket}/e")
-        a, b, again = receiver.told(3, "id")
+        a, b, again = receiver.next_events(3, "id")
         assert (a[1], b[1], again) == ("e/a", "e/b", b)
         process.kill()
         process.wait()
-        receiver.refused = ""
+        receiver.rejected_key = ""
         fs.lease_release(lease)  # instead of waiting for it to expire
-        while (told := receiver.told(1, "id")[0])[1] != "e/c":
-            assert told in (a, b)
-            again = told
+        while (event := receiver.next_events(1, "id")[0])[1] != "e/c":
+            assert event in (a, b)
+            again = event
         assert again == b
-    with notifying(endpoint, secret, {"killed": receiver.url}):  # a clean stop repeats at most the last event
+    with notifying_gateway(endpoint, secret, {"killed": receiver.url}):  # a clean stop repeats at most the last event
         fs.remove(f"/{bucket}/e/a")
-        assert receiver.told(1) in ([(DELETE, "e/a")], [(PUT, "e/c")])
+        assert receiver.next_events(1) in ([(DELETE, "e/a")], [(PUT, "e/c")])
 
 
-def test_positions_do_not_feed_each_other(endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver) -> None:
-    with notifying(endpoint, secret, {"one": receiver.url, "two": receiver.url}) as other:
+def test_saving_a_position_does_not_trigger_other_saves(
+    endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
+) -> None:
+    with notifying_gateway(endpoint, secret, {"one": receiver.url, "two": receiver.url}) as other:
         configure(other.client(), bucket, rule("one"), rule("two"))
         endpoint.fs.write(f"/{bucket}/k", b"")
-        assert receiver.next()["id"] != receiver.next()["id"]
+        assert receiver.next_record()["id"] != receiver.next_record()["id"]
     revision = endpoint.fs.list_page("/").revision
-    with notifying(endpoint, secret, {"one": receiver.url, "two": receiver.url}):
+    with notifying_gateway(endpoint, secret, {"one": receiver.url, "two": receiver.url}):
         time.sleep(0.3)
     # Any due position is saved at shutdown. One is due again only if the previous shutdown interrupted a post.
-    assert endpoint.fs.list_page("/").revision <= revision + 2 * receiver.got.qsize()
+    assert endpoint.fs.list_page("/").revision <= revision + 2 * receiver.posts.qsize()
 
 
-def test_a_position_from_another_history_is_not_used(
+def test_position_from_another_timeline_is_discarded(
     endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver
 ) -> None:
     """Restoring a backup puts the position file into a store with different revisions."""
-    fs, urls, position = endpoint.fs, {"restored": receiver.url}, f"{FOLDER}/restored.json"
-    with notifying(endpoint, secret, urls) as other:
+    fs, urls, position = endpoint.fs, {"restored": receiver.url}, f"{STATE_DIRECTORY}/restored.json"
+    with notifying_gateway(endpoint, secret, urls) as other:
         configure(other.client(), bucket, rule("restored"))
     fs.write(position, json.dumps(json.loads(fs.read(position)) | {"timeline": "f" * 32}).encode())
     revision = fs.write(f"/{bucket}/restored", b"").revision
-    with notifying(endpoint, secret, urls):
+    with notifying_gateway(endpoint, secret, urls):
         wait_for(lambda: fs.stat(position).revision > revision)
         fs.write(f"/{bucket}/new", b"")
-        assert receiver.told(1) == [(PUT, "new")]
+        assert receiver.next_events(1) == [(PUT, "new")]
 
 
 @pytest.mark.parametrize("cluster", ["another", "s3-tests"])
-def test_nothing_is_told_while_the_position_cannot_be_saved(
+def test_nothing_is_delivered_while_the_position_cannot_be_saved(
     endpoint: Endpoint, bucket: str, secret: Path, receiver: Receiver, caplog: pytest.LogCaptureFixture, cluster: str
 ) -> None:
     caplog.set_level(logging.INFO, "raftfs.s3.notify")
     fs, name, urls = endpoint.fs, f"site-{cluster}", {f"site-{cluster}": receiver.url}
-    with notifying(endpoint, secret, urls) as other:
+    with notifying_gateway(endpoint, secret, urls) as other:
         configure(other.client(), bucket, rule(name))
-    position = f"{FOLDER}/{name}.json"
+    position = f"{STATE_DIRECTORY}/{name}.json"
     fs.write(position, json.dumps(json.loads(fs.read(position)) | {"cluster": cluster}).encode())
     fs.write(f"/{bucket}/mirrored", b"")
-    token = fs.token_create(name, ["reader:/", f"writer:{FOLDER}/{name}"])  # can take the lease, but not write
-    with notifying(endpoint, secret, urls, token):
+    token = fs.token_create(name, ["reader:/", f"writer:{STATE_DIRECTORY}/{name}"])  # can take the lease, but not write
+    with notifying_gateway(endpoint, secret, urls, token):
         wait_for(lambda: "until its delivery position can be saved" in caplog.text)
         revision = fs.write(f"/{bucket}/mirrored", b"").revision
         fs.token_revoke(name)
         fs.token_create(name, ["admin:/"], token=token)
         wait_for(lambda: fs.stat(position).revision > revision)
         fs.write(f"/{bucket}/own", b"")
-        assert receiver.told(1) == [(PUT, "own")]
+        assert receiver.next_events(1) == [(PUT, "own")]
 
 
 @pytest.mark.parametrize(
@@ -300,7 +308,7 @@ def test_nothing_is_told_while_the_position_cannot_be_saved(
         (["a=http://127.0.0.1:1", "--notify", "a=http://127.0.0.1:2"], "the name a more than once"),
     ],
 )
-def test_wrong_receivers_are_refused_at_the_start(
+def test_invalid_receivers_are_rejected_at_startup(
     secret: Path, capfd: pytest.CaptureFixture[str], words: list[str], said: str
 ) -> None:
     assert run(["s3", "run", "--notify-secret", str(secret), "--notify", *words])

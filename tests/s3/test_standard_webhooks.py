@@ -13,7 +13,13 @@ from standardwebhooks import Webhook as Verifier
 
 from raftfs_cli.main import run
 from tests.s3.conftest import Endpoint
-from tests.s3.test_notifications import Receiver, configure, notifying, receiver, rule
+from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import (
+    Receiver,
+    configure,
+    notifying_gateway,
+    receiver,
+    rule,
+)
 
 __all__ = ["receiver"]  # a fixture
 
@@ -37,7 +43,7 @@ def follow_advice(capfd: pytest.CaptureFixture[str], *words: str) -> Verifier:
 
 
 def verify(receiver: Receiver, verifier: Verifier) -> Any:
-    headers, body = receiver.got.get(timeout=30)
+    headers, body = receiver.posts.get(timeout=30)
     return verifier.verify(body, dict(headers))
 
 
@@ -48,7 +54,7 @@ def post_one(endpoint: Endpoint, bucket: str, receiver: Receiver) -> None:
 
 
 @pytest.mark.parametrize("more", [[], ["--secret", "short"]])
-def test_watch(
+def test_watch_posts_pass_standard_webhooks_verification(
     endpoint: Endpoint, bucket: str, receiver: Receiver, capfd: pytest.CaptureFixture[str], more: list[str]
 ) -> None:
     Path("short").write_bytes(b"x")
@@ -57,15 +63,17 @@ def test_watch(
     assert verify(receiver, verifier)["changes"][0]["path"] == f"/{bucket}/ä"
 
 
-def test_notifications(endpoint: Endpoint, bucket: str, receiver: Receiver, capfd: pytest.CaptureFixture[str]) -> None:
+def test_bucket_notifications_pass_standard_webhooks_verification(
+    endpoint: Endpoint, bucket: str, receiver: Receiver, capfd: pytest.CaptureFixture[str]
+) -> None:
     verifier = follow_advice(capfd, "s3", "run", "--notify", f"standard={URL}")
-    with notifying(endpoint, Path("FILE"), {"standard": receiver.url}) as other:
+    with notifying_gateway(endpoint, Path("FILE"), {"standard": receiver.url}) as other:
         configure(other.client(), bucket, rule("standard"))
         other.client().put_object(Bucket=bucket, Key="a", Body=b"")
         assert verify(receiver, verifier)["Records"][0]["s3"]["object"]["key"] == "a"
 
 
-def test_a_secret_without_the_prefix_is_still_the_key(
+def test_secret_without_the_whsec_prefix_is_used_as_the_raw_key(
     endpoint: Endpoint, bucket: str, receiver: Receiver, caplog: pytest.LogCaptureFixture
 ) -> None:
     text = b"0f" * 32

@@ -14,17 +14,17 @@ from raftfs.errors import ConfigError
 from raftfs.settings import FrontendSettings, MemberConfig, NodeSettings, Table
 
 MEMBER = {"id": "n1", "peer": "127.0.0.1:7501", "url": "http://127.0.0.1:7401"}
-LEAST: dict[str, Any] = {"id": "n1", "cluster_id": "c", "data_dir": "d", "members": [MEMBER]}
+MINIMAL: dict[str, Any] = {"id": "n1", "cluster_id": "c", "data_dir": "d", "members": [MEMBER]}
 FRONTEND: dict[str, Any] = {"listen": "127.0.0.1:7400", "nodes": ["http://127.0.0.1:7401"]}
 FILES = {"cert": "c", "key": "k", "ca": "a"}
-FULL = LEAST | {
+FULL = MINIMAL | {
     "members": [MEMBER | {"url": "https://127.0.0.1:7401"}], "peer_tls": FILES, "client_tls": FILES,
     "auth": {"root_tokens": [64 * "a"]}, "times": {"heartbeat_ms": 60}, "scrub_mb_per_s": 3, "verify": "once",
     "log_level": "ERROR",
 }  # fmt: skip
 
 
-def written(tmp_path: Path, values: dict[str, Any]) -> Path:
+def write_config(tmp_path: Path, values: dict[str, Any]) -> Path:
     file = tmp_path / "raftfs.toml"
     file.write_text(tomli_w.dumps(values))
     return file
@@ -33,7 +33,7 @@ def written(tmp_path: Path, values: dict[str, Any]) -> Path:
 @pytest.mark.parametrize(
     ("kind", "values"),
     [
-        (NodeSettings, LEAST), (NodeSettings, FULL), (FrontendSettings, FRONTEND),
+        (NodeSettings, MINIMAL), (NodeSettings, FULL), (FrontendSettings, FRONTEND),
         (FrontendSettings, FRONTEND | {"listen": "0.0.0.0:7400", "tls": FILES, "nodes_tls": FILES}),
     ],
 )  # fmt: skip
@@ -63,8 +63,8 @@ def test_msgspec_and_pydantic_read_the_same(kind: type[Table], values: dict[str,
         ({"scrub_mb_per_s": float("nan")}, "scrub_mb_per_s: must be greater than 0"),
     ],
 )
-def test_a_wrong_configuration_of_a_node_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
-    file = written(tmp_path, LEAST | wrong)
+def test_invalid_node_configuration_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
+    file = write_config(tmp_path, MINIMAL | wrong)
     with pytest.raises(ConfigError) as found:
         NodeSettings.load(file)
     assert found.value.detail.startswith(f"configuration {file}: {says}")
@@ -81,28 +81,28 @@ def test_a_wrong_configuration_of_a_node_is_explained(wrong: dict[str, Any], say
         ({"nodes_tls": {"ca": "a", "cert": "c"}}, "nodes_tls: cert and key must be set together"),
     ],
 )
-def test_a_wrong_configuration_of_a_frontend_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
-    file = written(tmp_path, FRONTEND | wrong)
+def test_invalid_frontend_configuration_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
+    file = write_config(tmp_path, FRONTEND | wrong)
     with pytest.raises(ConfigError) as found:
         FrontendSettings.load(file)
     assert found.value.detail.startswith(f"configuration {file}: {says}")
 
 
-def test_other_spellings_are_accepted(tmp_path: Path) -> None:
-    values = LEAST | {"log_level": "debug", "scrub_mb_per_s": "7"}
-    found = NodeSettings.load(written(tmp_path, values))
+def test_lowercase_levels_and_numeric_strings_are_accepted(tmp_path: Path) -> None:
+    values = MINIMAL | {"log_level": "debug", "scrub_mb_per_s": "7"}
+    found = NodeSettings.load(write_config(tmp_path, values))
     assert (found.log_level, found.scrub_mb_per_s) == ("DEBUG", 7.0)
 
 
-def test_a_program_may_give_texts_and_dicts() -> None:
-    config = NodeConfig(**LEAST, times={"heartbeat_ms": 60})
+def test_node_config_converts_strings_and_dicts() -> None:
+    config = NodeConfig(**MINIMAL, times={"heartbeat_ms": 60})
     assert (config.data_dir, config.members, config.times.heartbeat_ms) == (Path("d"), [MemberConfig(**MEMBER)], 60)
     assert config.client_address == "127.0.0.1:7401"
     with pytest.raises(ValueError, match="request_deadline_s: must be greater than 0"):
-        NodeConfig(**LEAST, request_deadline_s=0)
+        NodeConfig(**MINIMAL, request_deadline_s=0)
 
 
-def test_a_configuration_has_the_methods_that_it_had_as_a_model_of_pydantic() -> None:
+def test_node_config_supports_model_dump_and_model_copy() -> None:
     config = NodeConfig(**FULL)
     assert NodeConfig(**config.model_dump()) == config
     assert config.model_dump()["members"] == FULL["members"]

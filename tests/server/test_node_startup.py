@@ -29,7 +29,7 @@ async def slow(tmp_path: Path) -> tuple[NodeConfig, bytes]:
     return config, content
 
 
-async def test_the_loop_lives_while_data_are_read(slow: tuple[NodeConfig, bytes]) -> None:
+async def test_event_loop_stays_responsive_while_data_is_loaded(slow: tuple[NodeConfig, bytes]) -> None:
     config, content = slow
     node = Node(config)
     starting = asyncio.create_task(node.__aenter__())
@@ -41,7 +41,7 @@ async def test_the_loop_lives_while_data_are_read(slow: tuple[NodeConfig, bytes]
     await node.__aexit__(None, None, None)
 
 
-async def test_a_start_that_is_cancelled_leaves_nothing_open(slow: tuple[NodeConfig, bytes]) -> None:
+async def test_cancelled_start_releases_the_data_directory(slow: tuple[NodeConfig, bytes]) -> None:
     config, content = slow
     identity = config.data_dir / "node.json"
     node = Node(config)

@@ -14,8 +14,8 @@ from tests.support.ports import free_address
 def describe_all(before: list[object]) -> dict[str, str]:
     """Return class name → repr for the raftfs objects that are not in ``before`` and define ``__repr__``."""
     known = set(map(id, before))
-    made = [each for each in gc.get_objects() if id(each) not in known]
-    ours = [each for each in made if str(type(each).__module__).startswith("raftfs.")]
+    created = [each for each in gc.get_objects() if id(each) not in known]
+    ours = [each for each in created if str(type(each).__module__).startswith("raftfs.")]
     return {type(each).__name__: repr(each) for each in ours if "__repr__" in vars(type(each))}
 
 

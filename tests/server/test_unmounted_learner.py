@@ -8,24 +8,24 @@ import pytest
 
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.server.node import Node
-from raftfs.server.state import MakeDirectory, Place
+from raftfs.server.state import MakeDirectory, SetPlacement
 from tests.support.ports import free_address
 from tests.support.three_services import until
 
 
-def _bound(leader: Node) -> str:
+def _bound_uuid(leader: Node) -> str:
     """Return the UUID of the data directory to which the learner's id is bound."""
     member = leader.service.context.consensus.configuration.get("n2")
     assert member is not None
     return member.uuid
 
 
-def _refusal(leader: Node) -> str:
+def _rejection(leader: Node) -> str:
     return leader.service.context.consensus.status().peers["n2"].refused or ""
 
 
 @pytest.mark.parametrize("holds_slots", [False, True])
-async def test_an_empty_directory_takes_its_name_only_if_nothing_counts_on_its_chunks(
+async def test_empty_directory_takes_over_the_learner_id_only_if_it_owns_no_slots(
     tmp_path: Path, holds_slots: bool
 ) -> None:
     first, second = (
@@ -40,20 +40,20 @@ async def test_an_empty_directory_takes_its_name_only_if_nothing_counts_on_its_c
         await until(lambda: leader.service.cluster.is_leader)
         propose = leader.service.proposer.propose
         await leader.service.members.add("n2", second.peer, second.url)
-        await propose(Place(0, 2, [["n1", "n2"]] * 256) if holds_slots else Place(0))
+        await propose(SetPlacement(0, 2, [["n1", "n2"]] * 256) if holds_slots else SetPlacement(0))
         async with Node(joining) as learner:
-            await until(lambda: bool(_bound(leader)) and learner.service.reader.placement().number == 1)
-        bound = _bound(leader)
+            await until(lambda: bool(_bound_uuid(leader)) and learner.service.reader.placement().number == 1)
+        bound = _bound_uuid(leader)
         joining.data_dir.rename(tmp_path / "not mounted")
         async with Node(joining):
             if holds_slots:
-                await until(lambda: _bound(leader) != bound or "a different data directory" in _refusal(leader))
+                await until(lambda: _bound_uuid(leader) != bound or "a different data directory" in _rejection(leader))
                 for number in range(20):  # each one makes the leader recheck the connected members
                     await propose(MakeDirectory(f"/{number}"))
-                assert _bound(leader) == bound
+                assert _bound_uuid(leader) == bound
             else:
-                await until(lambda: _bound(leader) not in ("", bound))
+                await until(lambda: _bound_uuid(leader) not in ("", bound))
         joining.data_dir.rename(tmp_path / "empty")
         (tmp_path / "not mounted").rename(joining.data_dir)
         async with Node(joining):
-            await until(lambda: _bound(leader) == bound and leader.service.context.transport.connected("n2"))
+            await until(lambda: _bound_uuid(leader) == bound and leader.service.context.transport.connected("n2"))

@@ -21,19 +21,19 @@ _POLL_S = 0.02
 _LOG_LINES = 40
 _Value = TypeVar("_Value")
 
-QUICK: dict[str, Any] = {"backfill_period_s": 1.0, "collect_period_s": 1.0}
+FAST_HOUSEKEEPING: dict[str, Any] = {"backfill_period_s": 1.0, "collect_period_s": 1.0}
 """Background tasks that run often enough for a test to wait for them."""
 
-CALM: dict[str, Any] = {
+NO_ELECTIONS: dict[str, Any] = {
     "times": {"heartbeat_ms": 100, "election_timeout_ms_min": 1500, "election_timeout_ms_max": 2500}
 }
 """Long election timeouts, so that a busy machine causes no spontaneous election in tests that one could fail."""
 
 
 @contextmanager
-def running(dir: Path | None = None, **options: Any) -> Iterator[LocalCluster]:
+def run_cluster(dir: Path | None = None, **options: Any) -> Iterator[LocalCluster]:
     """Run three nodes and a frontend. If the test fails, print the tails of their logs."""
-    with LocalCluster(nodes=3, dir=dir, **{**QUICK, **options}) as cluster:
+    with LocalCluster(nodes=3, dir=dir, **{**FAST_HOUSEKEEPING, **options}) as cluster:
         try:
             yield cluster
         except BaseException:
@@ -51,35 +51,35 @@ def wait_until(what: str, check: Callable[[], _Value], timeout_s: float = WAIT_S
     return value
 
 
-def settle(cluster: LocalCluster) -> None:
+def verify_converged(cluster: LocalCluster) -> None:
     """Wait until all nodes have caught up, then assert that each disk holds every referenced chunk intact."""
-    level(cluster)
+    wait_caught_up(cluster)
     numbers = {node: check_chunks(cluster.data_dir(node)) for node in cluster.nodes}
     print(f"settled: equal state hash everywhere, chunks on disk {numbers}")
     assert len(set(numbers.values())) == 1
 
 
-def level(cluster: LocalCluster) -> None:
+def wait_caught_up(cluster: LocalCluster) -> None:
     """Wait until every node reports that all have applied the same log and lack no chunk. Assert equal state hashes."""
     seen: list[str] = []
 
-    def settled() -> bool:
-        views = {node: _view(url) for node, url in cluster.node_urls.items()}
-        seen[:] = [f"{node}: {_short(view)}" for node, view in views.items()]
+    def is_converged() -> bool:
+        views = {node: _status_or_none(url) for node, url in cluster.node_urls.items()}
+        seen[:] = [f"{node}: {_summarize(view)}" for node, view in views.items()]
         indices = {view["applied_index"] if view else None for view in views.values()}
-        if len(indices) > 1 or not all(view and _is_level(view) for view in views.values()):
+        if len(indices) > 1 or not all(view and _all_caught_up(view) for view in views.values()):
             return False
         hashes = {node: view["state_hash"] for node, view in views.items() if view}
         assert len(set(hashes.values())) == 1, f"the states differ at index {indices}: {hashes}"
         return True
 
     try:
-        wait_until("all nodes to be level", settled)
+        wait_until("all nodes to be level", is_converged)
     except AssertionError as error:
         raise AssertionError(f"{error}; {seen}") from None
 
 
-def _view(url: str) -> dict[str, Any] | None:
+def _status_or_none(url: str) -> dict[str, Any] | None:
     """Return one node's view of the cluster, or None while the node is still starting."""
     try:
         return status_of(url)
@@ -87,13 +87,13 @@ def _view(url: str) -> dict[str, Any] | None:
         return None
 
 
-def _is_level(view: dict[str, Any]) -> bool:
+def _all_caught_up(view: dict[str, Any]) -> bool:
     return all(
         member["reachable"] and member["lag"] == 0 and member["missing_chunks"] == 0 for member in view["members"]
     )
 
 
-def _short(view: dict[str, Any] | None) -> str:
+def _summarize(view: dict[str, Any] | None) -> str:
     keys = ("id", "reachable", "lag", "missing_chunks")
     return (
         "no answer"

@@ -13,12 +13,12 @@ from typing import Self
 from tests.support.http_requests import address_of
 
 _PIECE_BYTES = 64 * 1024
-_KERNEL_BYTES = 64 * 1024
+_RECEIVE_BUFFER_BYTES = 64 * 1024
 _PUT = re.compile(rb"PUT \S+[?&]upload=([\w-]+)&offset=(\d+) HTTP/1.1\r\n")
 
 
 @dataclass
-class Put:
+class UploadPut:
     """One PUT that continues an upload from ``offset``. ``sent_bytes`` includes the request head."""
 
     name: str
@@ -26,7 +26,7 @@ class Put:
     sent_bytes: int = 0
 
 
-class Relay:
+class CountingRelay:
     """Relays to the server at ``target``. ``sent_bytes`` counts all client bytes; ``puts`` lists the upload
     requests."""
 
@@ -34,10 +34,10 @@ class Relay:
         self._target = address_of(target)
         self._server = socket.create_server(("127.0.0.1", 0))
         # Linux grows socket buffers to tens of MB, and buffered bytes still arrive after a client is killed.
-        self._server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _KERNEL_BYTES)
+        self._server.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _RECEIVE_BUFFER_BYTES)
         self.url = f"http://127.0.0.1:{self._server.getsockname()[1]}"
         self.sent_bytes = 0
-        self.puts: list[Put] = []
+        self.puts: list[UploadPut] = []
         self._hold_at: int | None = None
         self._open = threading.Event()
         self._open.set()
@@ -49,7 +49,7 @@ class Relay:
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         self._server.close()
-        self.go_on()
+        self.resume()
 
     def hold_after(self, more_bytes: int) -> None:
         """Forward ``more_bytes`` more bytes, then set ``held`` and forward nothing until ``resume``."""
@@ -57,7 +57,7 @@ class Relay:
         self._open.clear()
         self._hold_at = self.sent_bytes + more_bytes
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         self._hold_at = None
         self._open.set()
 
@@ -69,7 +69,7 @@ class Relay:
 
     def _serve(self, client: socket.socket) -> None:
         with client, contextlib.suppress(OSError), socket.create_connection(self._target) as server:
-            back = threading.Thread(target=_pass_on, args=(server, client), daemon=True)
+            back = threading.Thread(target=_forward, args=(server, client), daemon=True)
             back.start()
             put = None
             while data := client.recv(_PIECE_BYTES):
@@ -77,7 +77,7 @@ class Relay:
                     self.held.set()
                     self._open.wait()
                 if (head := _PUT.match(data)) is not None:
-                    put = Put(head[1].decode(), int(head[2]))
+                    put = UploadPut(head[1].decode(), int(head[2]))
                     self.puts.append(put)
                 self.sent_bytes += len(data)
                 if put is not None:
@@ -85,7 +85,7 @@ class Relay:
                 server.sendall(data)
 
 
-def _pass_on(source: socket.socket, target: socket.socket) -> None:
+def _forward(source: socket.socket, target: socket.socket) -> None:
     """Copy bytes until either socket closes, then shut down both."""
     with contextlib.suppress(OSError):
         while data := source.recv(_PIECE_BYTES):

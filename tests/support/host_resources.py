@@ -33,9 +33,9 @@ def memory_bytes(pid: int, field: str) -> int:
     raise ProcessLookupError(f"process {pid} has no {field}")
 
 
-def fill_disk(folder: Path) -> Path:
+def fill_disk(directory: Path) -> Path:
     """Fill the disk that holds ``directory`` with a ballast file, and return that file."""
-    ballast = folder / "ballast"
+    ballast = directory / "ballast"
     fd = os.open(ballast, os.O_WRONLY | os.O_CREAT)
     for size in (MIB, 4096):
         with suppress(OSError):  # until a piece of this size no longer fits
@@ -45,16 +45,16 @@ def fill_disk(folder: Path) -> Path:
     return ballast
 
 
-def servers(cluster: LocalCluster) -> dict[str, int]:
+def server_pids(cluster: LocalCluster) -> dict[str, int]:
     pids = {name: cluster.pid(name) for name in [*cluster.nodes, "frontend"]}
     return {name: pid for name, pid in pids.items() if pid is not None}
 
 
-class MemoryWatch:
+class MemorySampler:
     """Samples the resident memory of all servers during a ``with`` block. ``peak`` is the kernel's high-water mark."""
 
     def __init__(self, cluster: LocalCluster) -> None:
-        self._pids = servers(cluster)
+        self._pids = server_pids(cluster)
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._sample, daemon=True)
         self.samples = 0
@@ -88,24 +88,24 @@ def chunk_files(data_dir: Path) -> dict[str, Path]:
     return {path.name: path for path in (data_dir / "chunks").glob("[0-9a-f][0-9a-f]/*")}
 
 
-def leftovers(data_dir: Path) -> list[str]:
+def temporary_files(data_dir: Path) -> list[str]:
     """Return the chunk store's temporary files, and all other files named ``*.tmp``."""
     return sorted(str(p) for p in [*(data_dir / "chunks" / "tmp").iterdir(), *data_dir.rglob("*.tmp")])
 
 
-def open_uploads(data_dir: Path) -> int:
+def count_open_uploads(data_dir: Path) -> int:
     with closing(sqlite3.connect(f"file:{data_dir / 'state.db'}?mode=ro", uri=True)) as db:
         return int(db.execute("SELECT COUNT(*) FROM upload").fetchone()[0])
 
 
-def open_files(pid: int) -> int:
+def count_open_files(pid: int) -> int:
     return len(os.listdir(f"/proc/{pid}/fd"))
 
 
-def _referenced(data_dir: Path) -> Iterator[ChunkRef]:
+def _referenced_chunks(data_dir: Path) -> Iterator[ChunkRef]:
     after = b""
     with closing(Reader(data_dir / "state.db")) as reader:
-        while page := reader.chunks(after, _PAGE_CHUNKS):
+        while page := reader.chunks_by_digest(after, _PAGE_CHUNKS):
             yield from page
             after = page[-1].digest
 
@@ -113,7 +113,7 @@ def _referenced(data_dir: Path) -> Iterator[ChunkRef]:
 def check_chunks(data_dir: Path) -> int:
     """Assert that a node's disk holds every chunk that its state references, intact. Return the number of chunks."""
     files, number = chunk_files(data_dir), 0
-    for ref in _referenced(data_dir):
+    for ref in _referenced_chunks(data_dir):
         path = files.get(ref.digest.hex())
         assert path is not None, f"{data_dir} lacks chunk {ref.digest.hex()}"
         data = path.read_bytes()
@@ -123,13 +123,13 @@ def check_chunks(data_dir: Path) -> int:
     return number
 
 
-def orphans(data_dir: Path) -> set[str]:
+def orphaned_chunks(data_dir: Path) -> set[str]:
     """Return the names of a node's unreferenced chunk files."""
-    return set(chunk_files(data_dir)) - {ref.digest.hex() for ref in _referenced(data_dir)}
+    return set(chunk_files(data_dir)) - {ref.digest.hex() for ref in _referenced_chunks(data_dir)}
 
 
 @dataclass(frozen=True)
-class Footprint:
+class ResourceUsage:
     """The resources of each server that must not leak."""
 
     chunks: dict[str, frozenset[str]]
@@ -138,13 +138,13 @@ class Footprint:
     files: dict[str, int]
 
     @classmethod
-    def of(cls, cluster: LocalCluster) -> Footprint:
+    def measure(cls, cluster: LocalCluster) -> ResourceUsage:
         dirs = {node: cluster.data_dir(node) for node in cluster.nodes}
         return cls(
             chunks={node: frozenset(chunk_files(path)) for node, path in dirs.items()},
-            temporary={node: leftovers(path) for node, path in dirs.items()},
-            uploads={node: open_uploads(path) for node, path in dirs.items()},
-            files={name: open_files(pid) for name, pid in servers(cluster).items()},
+            temporary={node: temporary_files(path) for node, path in dirs.items()},
+            uploads={node: count_open_uploads(path) for node, path in dirs.items()},
+            files={name: count_open_files(pid) for name, pid in server_pids(cluster).items()},
         )
 
     def __str__(self) -> str:
@@ -155,7 +155,7 @@ class Footprint:
         )
 
 
-def not_shown(what: str) -> NoReturn:
+def skip_unsupported(what: str) -> NoReturn:
     """Skip the test with a prominent message, or fail it if RAFTFS_TEST_ALL is 1, as in CI with root."""
     if os.environ.get("RAFTFS_TEST_ALL") == "1":
         pytest.fail(f"NOT SHOWN: {what}")
@@ -165,4 +165,4 @@ def not_shown(what: str) -> NoReturn:
 def require_aws() -> None:
     """Require this environment's ``aws`` command. An older one ignores AWS_ENDPOINT_URL and would contact Amazon."""
     if not (Path(sys.executable).parent / "aws").exists():
-        not_shown("there is no aws command in this environment (make test-cluster brings it)")
+        skip_unsupported("there is no aws command in this environment (make test-cluster brings it)")

@@ -15,12 +15,12 @@ from pathlib import Path
 from typing import Any
 
 BLOCK_BYTES = 1024 * 1024
-ANSWER_S_MAX = 60.0
+RESPONSE_S_MAX = 60.0
 """Far longer than any deadline in the product: a slower response counts as none."""
 
 
 @dataclass(frozen=True)
-class Answer:
+class HttpResponse:
     """Header names are lower case. After ``fetch``, ``body`` is empty, but ``sha256`` and ``size`` describe it."""
 
     status: int
@@ -53,22 +53,22 @@ def address_of(url: str) -> tuple[str, int]:
     return host, int(port)
 
 
-def ask(
+def send(
     url: str,
     method: str,
     target: str,
     *,
     body: bytes | Iterable[bytes] | None = None,
     headers: dict[str, str] | None = None,
-    timeout_s: float = ANSWER_S_MAX,
+    timeout_s: float = RESPONSE_S_MAX,
     keep: bool = True,
-) -> Answer:
+) -> HttpResponse:
     """Send one request on a new connection. If ``keep`` is False, the response body is hashed but not stored.
 
     An iterable body is sent chunked, unless ``headers`` give its length. Raise OSError or HTTPException if there is no
     complete response.
     """
-    begun = time.monotonic()
+    started = time.monotonic()
     connection = http.client.HTTPConnection(*address_of(url), timeout=timeout_s)
     with closing(connection):
         connection.connect()
@@ -87,34 +87,34 @@ def ask(
             if method != "HEAD" and announced is not None and int(announced) != size:
                 raise http.client.IncompleteRead(b"", int(announced) - size)
             found = {name.lower(): value for name, value in response.headers.items()}
-            seconds = time.monotonic() - begun
-            return Answer(response.status, found, b"".join(pieces), hasher.hexdigest(), size, seconds)
+            seconds = time.monotonic() - started
+            return HttpResponse(response.status, found, b"".join(pieces), hasher.hexdigest(), size, seconds)
 
 
-def put(url: str, path: str, data: bytes, **headers: str) -> Answer:
-    return ask(url, "PUT", f"/v1/files{path}", body=data, headers={k.replace("_", "-"): v for k, v in headers.items()})
+def put(url: str, path: str, data: bytes, **headers: str) -> HttpResponse:
+    return send(url, "PUT", f"/v1/files{path}", body=data, headers={k.replace("_", "-"): v for k, v in headers.items()})
 
 
-def get(url: str, path: str, query: str = "", **headers: str) -> Answer:
+def get(url: str, path: str, query: str = "", **headers: str) -> HttpResponse:
     renamed = {k.replace("_", "-"): v for k, v in headers.items()}
-    return ask(url, "GET", f"/v1/files{path}{query}", headers=renamed)
+    return send(url, "GET", f"/v1/files{path}{query}", headers=renamed)
 
 
-def fetch(url: str, path: str, query: str = "") -> Answer:
+def fetch(url: str, path: str, query: str = "") -> HttpResponse:
     """GET a file of any size, and hash its bytes without storing them."""
-    return ask(url, "GET", f"/v1/files{path}{query}", keep=False)
+    return send(url, "GET", f"/v1/files{path}{query}", keep=False)
 
 
-def put_local(url: str, path: str, source: Path) -> Answer:
+def put_local(url: str, path: str, source: Path) -> HttpResponse:
     """PUT a local file as a stream of blocks, with a Content-Length."""
     headers = {"Content-Length": str(source.stat().st_size)}
     with source.open("rb") as file:
-        return ask(url, "PUT", f"/v1/files{path}", body=iter(lambda: file.read(BLOCK_BYTES), b""), headers=headers)
+        return send(url, "PUT", f"/v1/files{path}", body=iter(lambda: file.read(BLOCK_BYTES), b""), headers=headers)
 
 
 def status_of(url: str) -> dict[str, Any]:
     """Return ``/v1/cluster`` as one node sees it."""
-    return ask(url, "GET", "/v1/cluster", timeout_s=10).json
+    return send(url, "GET", "/v1/cluster", timeout_s=10).json
 
 
 def leader_of(url: str) -> str | None:
@@ -142,7 +142,7 @@ class RawExchange:
         return int(words[1]) if self.received.startswith(b"HTTP/1.") else None
 
 
-def raw(
+def send_raw(
     address: tuple[str, int], pieces: Iterable[bytes], *, finish: bool = False, wait_s: float = 20.0
 ) -> RawExchange:
     """Send pieces until the server stops accepting them, then read until it closes or is silent for ``wait_s``.
@@ -173,13 +173,13 @@ def _read_to_end(sock: socket.socket) -> tuple[bytes, bool]:
     return received, True
 
 
-def abandon(address: tuple[str, int], pieces: Iterable[bytes]) -> None:
+def send_and_disconnect(address: tuple[str, int], pieces: Iterable[bytes]) -> None:
     with socket.create_connection(address, timeout=20) as sock:
         for piece in pieces:
             sock.sendall(piece)
 
 
-def blocks(total_bytes: int, block: bytes) -> Iterator[bytes]:
+def repeat_block(total_bytes: int, block: bytes) -> Iterator[bytes]:
     """Yield ``block`` repeatedly, ``total_bytes`` in all."""
     while total_bytes > 0:
         yield block[:total_bytes]

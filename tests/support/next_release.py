@@ -20,12 +20,12 @@ import raftfs_cli
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 
 NEXT_FORMAT = FORMAT_VERSION + 1
-COPIED_MAX = 2
+NEXT_COPY_ENTRIES_MAX = 2
 """The maximum number of entries in one copy operation under the next format's rules."""
-Edit = tuple[str, str, str]
+SourceEdit = tuple[str, str, str]
 """A file within the package ``raftfs``, text that occurs exactly once in it, and the replacement."""
 
-NEXT: Sequence[Edit] = (
+NEXT_EDITS: Sequence[SourceEdit] = (
     (
         "compatibility/version_numbers.py",
         f"FORMAT_VERSION: Final = {FORMAT_VERSION}\n",
@@ -71,7 +71,7 @@ NEXT: Sequence[Edit] = (
         "server/state/rules.py",
         f", {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION}\n",
         f", {FORMAT_VERSION}: FORMAT_{FORMAT_VERSION},"
-        f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_{FORMAT_VERSION}, copy_entries_max={COPIED_MAX})\n",
+        f" {NEXT_FORMAT}: msgspec.structs.replace(FORMAT_{FORMAT_VERSION}, copy_entries_max={NEXT_COPY_ENTRIES_MAX})\n",
     ),
     (
         "server/state/formats.py",
@@ -121,7 +121,7 @@ NEXT: Sequence[Edit] = (
     ),
 )
 
-HASTY: Edit = (
+EARLY_UPGRADE: SourceEdit = (
     "server/service/cluster/format_upgrade.py",
     "newest = min(member.format_max for member in known)",
     "newest = max(member.format_max for member in known)",
@@ -145,7 +145,7 @@ class Release:
         return ["env", f"PYTHONPATH={self.folder}", sys.executable, "-P", "-m", "raftfs_cli"]
 
 
-def make_release(folder: Path, *edits: Edit) -> Release:
+def build_release(folder: Path, *edits: SourceEdit) -> Release:
     """Copy this code to ``folder`` and apply ``edits``. Raise AssertionError if an edit no longer matches."""
     ignore = shutil.ignore_patterns("__pycache__")
     shutil.copytree(Path(raftfs.__file__).parent, folder / "raftfs", ignore=ignore)

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 
 @dataclass
-class Answer:
+class RawResponse:
     status: int
     headers: Mapping[str, str]
     body: bytes
@@ -27,7 +27,7 @@ class Answer:
         return dict(json.loads(self.body))
 
 
-async def raw(url: str, data: bytes, *, close: bool = False) -> Answer | None:
+async def send_raw(url: str, data: bytes, *, close: bool = False) -> RawResponse | None:
     """Send bytes verbatim and return one response, or None. With ``close``, shut down the sending side first."""
     parts = urlsplit(url)
     connection = socket.create_connection((parts.hostname, parts.port))
@@ -41,12 +41,12 @@ async def raw(url: str, data: bytes, *, close: bool = False) -> Answer | None:
     # Create the stream only now, because a stream discards received data when sending fails.
     reader, writer = await asyncio.open_connection(sock=connection)
     try:
-        return await read_answer(reader, head=data.startswith(b"HEAD "))
+        return await read_response(reader, head=data.startswith(b"HEAD "))
     finally:
         writer.close()
 
 
-async def read_answer(reader: asyncio.StreamReader, *, head: bool = False) -> Answer | None:
+async def read_response(reader: asyncio.StreamReader, *, head: bool = False) -> RawResponse | None:
     try:
         lines = (await reader.readuntil(b"\r\n\r\n")).decode("latin-1").split("\r\n")
         headers = {
@@ -54,9 +54,9 @@ async def read_answer(reader: asyncio.StreamReader, *, head: bool = False) -> An
         }
         status = int(lines[0].split()[1])
         if status == 100:
-            return await read_answer(reader)
+            return await read_response(reader)
         size = 0 if head else int(headers.get("content-length", "0"))
-        return Answer(status, headers, await reader.readexactly(size))
+        return RawResponse(status, headers, await reader.readexactly(size))
     except (asyncio.IncompleteReadError, ConnectionError):
         return None
 

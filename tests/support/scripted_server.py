@@ -28,21 +28,21 @@ ENTRY = {
 
 
 @dataclass
-class Seen:
+class SeenRequest:
     """A recorded request. ``body`` holds the bytes that arrived, and ``is_complete`` says whether that was all."""
 
     method: str
     target: str
     headers: dict[str, str]
     body: bytes = b""
-    whole: bool = False
+    is_complete: bool = False
 
     @property
     def key(self) -> str:
         return self.headers["Idempotency-Key"]
 
 
-SEEN: ContextVar[Seen] = ContextVar("seen")
+CURRENT_REQUEST: ContextVar[SeenRequest] = ContextVar("seen")
 """The request being handled. Requests run either in separate tasks or one after another."""
 Step = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -52,10 +52,10 @@ class ScriptedServer:
     """A fake HTTP server. Each request consumes one of ``steps``, and the last step repeats."""
 
     steps: list[Step] = field(default_factory=list)
-    seen: list[Seen] = field(default_factory=list)
+    seen: list[SeenRequest] = field(default_factory=list)
     url: str = ""
-    leads: dict[str, object] | None = None  # the response to leader queries, independent of the script
-    asked: list[Seen] = field(default_factory=list)
+    leader_info: dict[str, object] | None = None  # the response to leader queries, independent of the script
+    leader_queries: list[SeenRequest] = field(default_factory=list)
     _runner: web.ServerRunner | None = None
 
     def play(self, *steps: Step) -> Self:
@@ -82,32 +82,32 @@ class ScriptedServer:
         await self.stop()
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        seen = Seen(request.method, request.raw_path, dict(request.headers))
+        seen = SeenRequest(request.method, request.raw_path, dict(request.headers))
         if request.path == "/v1/cluster/leader":
-            self.asked.append(seen)
-            return web.json_response(self.leads) if self.leads else web.Response(status=404)
+            self.leader_queries.append(seen)
+            return web.json_response(self.leader_info) if self.leader_info else web.Response(status=404)
         if request.path == "/v1/frames":  # older nodes lack this route
             return web.Response(status=404)
         if request.path == "/readyz" and any(one.method != "GET" for one in self.seen[-1:]):
             return web.Response(text="ok\n")  # a probe during a write is not a step of the script
         self.seen.append(seen)
-        SEEN.set(seen)
+        CURRENT_REQUEST.set(seen)
         step = self.steps.pop(0) if len(self.steps) > 1 else self.steps[0]
         return await step(request)
 
 
-async def body_of(request: web.BaseRequest) -> Seen:
+async def read_body(request: web.BaseRequest) -> SeenRequest:
     """Read the body into the recorded request. A truncated body aborts the request."""
-    seen = SEEN.get()
+    seen = CURRENT_REQUEST.get()
     async for piece in request.content.iter_any():
         seen.body += piece
-    seen.whole = True
+    seen.is_complete = True
     return seen
 
 
 def entry(status: int = 200, **fields: object) -> Step:
     async def step(request: web.BaseRequest) -> web.StreamResponse:
-        await body_of(request)
+        await read_body(request)
         return web.json_response({**ENTRY, **fields}, status=status, headers={"Raftfs-Revision": "7"})
 
     return step
@@ -115,7 +115,7 @@ def entry(status: int = 200, **fields: object) -> Step:
 
 def problem(status: int, code: str, outcome: str | None = None, retry_after: str | None = "0") -> Step:
     async def step(request: web.BaseRequest) -> web.StreamResponse:
-        await body_of(request)
+        await read_body(request)
         found = {"type": "about:blank", "title": code, "status": status, "detail": f"detail of {code}", "code": code}
         headers = {} if retry_after is None else {"Retry-After": retry_after}
         content = json.dumps(found | ({} if outcome is None else {"outcome": outcome})).encode()
@@ -128,7 +128,7 @@ def raw(data: bytes) -> Step:
     """Return a step that reads the request, sends ``data``, which need not be HTTP, and closes the connection."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
-        await body_of(request)
+        await read_body(request)
         assert request.transport is not None
         request.transport.write(data)
         request.transport.close()
@@ -139,7 +139,7 @@ def raw(data: bytes) -> Step:
 
 async def drop(request: web.BaseRequest) -> web.StreamResponse:
     """Read the whole request, then abort the connection without a response."""
-    await body_of(request)
+    await read_body(request)
     return await drop_early(request)
 
 
@@ -150,14 +150,14 @@ async def drop_early(request: web.BaseRequest) -> web.StreamResponse:
     return web.Response()
 
 
-async def silence(request: web.BaseRequest) -> web.StreamResponse:
+async def never_respond(request: web.BaseRequest) -> web.StreamResponse:
     """Read the request and hang, like a frozen server."""
-    await body_of(request)
+    await read_body(request)
     await asyncio.Event().wait()
     return web.Response()
 
 
-def held(offset: int | None) -> Step:
+def upload_offset(offset: int | None) -> Step:
     """Return a step that reports ``offset`` bytes of an upload as durable, or an unknown upload if it is None."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:

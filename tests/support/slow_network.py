@@ -13,7 +13,7 @@ from typing import Self
 import msgspec
 
 from raftfs.net.addresses import split_address
-from raftfs.server.consensus.transport.peer_port import Hello
+from raftfs.server.consensus.transport.peer_port import PeerHello
 from tests.support.ports import free_address
 
 MBIT = 125_000
@@ -37,7 +37,7 @@ class SlowNetwork:
         self.cannot_dial: set[str] = set()
         self.flowing = asyncio.Event()
         self.flowing.set()
-        self._free_s = defaultdict[tuple[str, str], float](float)  # (member, direction) → when its queue is empty
+        self._drained_s = defaultdict[tuple[str, str], float](float)  # (member, direction) → when its queue is empty
         self._servers: list[asyncio.Server] = []
         self._tasks: set[asyncio.Task[None]] = set()
 
@@ -57,7 +57,7 @@ class SlowNetwork:
         """Limit the bandwidth of the given members, or of all."""
         self.bytes_per_s |= dict.fromkeys(members or self._listen, bytes_per_s)
 
-    def received(self, member: str) -> int:
+    def received_bytes(self, member: str) -> int:
         return sum(size for (_, target), size in self.carried.items() if target == member)
 
     def _accept(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -69,13 +69,13 @@ class SlowNetwork:
         with suppress(OSError, EOFError):
             length = await reader.readexactly(4)
             hello = await reader.readexactly(int.from_bytes(length))
-            source = msgspec.msgpack.decode(hello, type=Hello).sender
+            source = msgspec.msgpack.decode(hello, type=PeerHello).sender
             if source in self.cannot_dial:
                 return
             far_reader, far_writer = await asyncio.open_connection(*split_address(self._listen[target]))
             directions = [
-                asyncio.create_task(self._carry(source, target, reader, far_writer, length + hello)),
-                asyncio.create_task(self._carry(target, source, far_reader, writer, b"")),
+                asyncio.create_task(self._forward(source, target, reader, far_writer, length + hello)),
+                asyncio.create_task(self._forward(target, source, far_reader, writer, b"")),
             ]
             try:
                 await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
@@ -84,7 +84,7 @@ class SlowNetwork:
                 for direction in directions:
                     direction.cancel()
 
-    async def _carry(
+    async def _forward(
         self, source: str, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, first: bytes
     ) -> None:
         loop, packets = asyncio.get_running_loop(), asyncio.Queue[tuple[float, bytes]]()
@@ -115,5 +115,5 @@ class SlowNetwork:
         self.carried[source, target] += size
         link = (source, "out") if self.bytes_per_s[source] <= self.bytes_per_s[target] else (target, "in")
         now_s = asyncio.get_running_loop().time()
-        self._free_s[link] = max(self._free_s[link], now_s) + size / self.bytes_per_s[link[0]]
-        return self._free_s[link] + self.round_trip_s / 2
+        self._drained_s[link] = max(self._drained_s[link], now_s) + size / self.bytes_per_s[link[0]]
+        return self._drained_s[link] + self.round_trip_s / 2

@@ -22,8 +22,8 @@ from raftfs.fault_injection.in_memory.fakes import (
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import ReadOptions, Service, WriteOptions
-from raftfs.server.service.cluster.membership import bootstrap
-from raftfs.server.service.files.body import Body
+from raftfs.server.service.cluster.membership import initial_configuration
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import Code, CommitFile, Result, Stat
 
@@ -32,16 +32,16 @@ STALE = ReadOptions(consistency="stale")
 LINEAR = ReadOptions()
 
 
-class Diary(ChunkStore):
+class RecordingStore(ChunkStore):
     """A chunk store that records the digests of writes and reads, in order."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        self.came: list[bytes] = []
+        self.written: list[bytes] = []
         self.read: list[bytes] = []
         super().__init__(*args, **kwargs)
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
-        self.came.append(digest)
+        self.written.append(digest)
         return super().put(digest, data, verified=verified)
 
     def get(self, digest: bytes) -> bytes:
@@ -49,7 +49,7 @@ class Diary(ChunkStore):
         return super().get(digest)
 
 
-class Trio:
+class FakeCluster:
     """Services named n1 (the leader), n2, n3 and so on."""
 
     def __init__(
@@ -67,7 +67,7 @@ class Trio:
         for name in self.names:
             (folder / name).mkdir(exist_ok=True)
         self.machines = {name: StateMachine(folder / name / "state.db", version=version) for name in self.names}
-        self.log = FakeLog(self.network, self.machines, "n1", bootstrap(members))
+        self.log = FakeLog(self.network, self.machines, "n1", initial_configuration(members))
         self.volumes = {name: FakeVolume() for name in self.names}
         self.spaces = {name: Space(folder / name, volume=self.volumes[name]) for name in self.names}
         self.stores = {
@@ -75,9 +75,9 @@ class Trio:
             for name in self.names
         }
         self.settings = {"members": members, "chunk_grace_s": GRACE_S, "request_deadline_s": 30.0, **settings}
-        self.services = {name: self._make_service(name) for name in self.names}
+        self.services = {name: self._create_service(name) for name in self.names}
 
-    def _make_service(self, name: str) -> Service:
+    def _create_service(self, name: str) -> Service:
         data_dir = self.folder / name
         return Service(
             config=NodeConfig(id=name, cluster_id="c", data_dir=data_dir, **self.settings),
@@ -87,13 +87,13 @@ class Trio:
             open_reader=lambda: Reader(data_dir / "state.db"),
             clock=self.clock,
             space=self.spaces[name],
-            hashes=lambda: self.machines[name].hashes,
+            hashes=lambda: self.machines[name].recent_hashes,
         )
 
     async def restart(self, name: str) -> Service:
         """Restart a service, keeping its state."""
         await self.services[name].stop()
-        self.services[name] = self._make_service(name)
+        self.services[name] = self._create_service(name)
         return self.services[name]
 
     @property
@@ -124,7 +124,7 @@ class Trio:
             size = len(body)
             body = pieces(body)
         how = {name: options.pop(name) for name in ("sha256", "name") if name in options}
-        bytes_in = Body(body, size, start=options.pop("offset", 0))
+        bytes_in = UploadBody(body, size, start=options.pop("offset", 0))
         return await self.leader.uploads.put(CommitFile(path, 0, **options), bytes_in, write or WriteOptions(), **how)
 
     async def read(self, name: str, path: str, read: ReadOptions = LINEAR) -> bytes:
@@ -137,15 +137,15 @@ class Trio:
     def digests(self, name: str) -> set[bytes]:
         return set(self.stores[name].digests())
 
-    async def collect_everything(self) -> None:
+    async def collect_garbage(self) -> None:
         """Let every node find its unreferenced chunks, and collect them after the grace period."""
         for seconds in (0, GRACE_S + 1):
             self.clock.advance(seconds)
             for service in self.services.values():
-                await service.collector.round()
+                await service.collector.run_round()
 
     @asynccontextmanager
-    async def without(self, name: str) -> AsyncIterator[None]:
+    async def member_down(self, name: str) -> AsyncIterator[None]:
         """Disconnect a member during the block, and reconnect it once no chunk transfer to it is pending. A transfer
         that the write quorum did not need is retried once in the background, and would otherwise still reach the
         member."""
@@ -154,7 +154,7 @@ class Trio:
         await until(lambda: not any(task.get_name().endswith(f" to {name}") for task in asyncio.all_tasks()))
         self.network.down.discard(name)
 
-    def missing(self, name: str) -> int | None:
+    def missing_chunks(self, name: str) -> int | None:
         """Return the number of chunks that a member reports as missing."""
         missing = self.services[name].backfill.missing
         return None if missing is None else missing.chunks
@@ -162,12 +162,12 @@ class Trio:
     async def backfill(self, name: str) -> None:
         """Run two backfill rounds: the first detects missing chunks, and the second fetches them."""
         for _ in range(2):
-            await self.services[name].backfill.round()
+            await self.services[name].backfill.run_round()
 
 
 @asynccontextmanager
-async def trio(folder: Path, count: int = 3, **settings: Any) -> AsyncIterator[Trio]:
-    cluster = Trio(folder, count, **settings)
+async def fake_cluster(folder: Path, count: int = 3, **settings: Any) -> AsyncIterator[FakeCluster]:
+    cluster = FakeCluster(folder, count, **settings)
     try:
         yield cluster
     finally:

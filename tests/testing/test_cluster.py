@@ -41,12 +41,12 @@ def _processes(cluster: LocalCluster, names: list[str]) -> list[Process]:
     return found
 
 
-def _wait_gone(processes: list[Process]) -> None:
+def _wait_for_exit(processes: list[Process]) -> None:
     while any(process.alive for process in processes):
         time.sleep(0.05)
 
 
-def test_status_says_what_runs_where(cluster: LocalCluster) -> None:
+def test_status_reports_roles_urls_and_pids(cluster: LocalCluster) -> None:
     leader = cluster.leader()
     status = cluster.status()
     assert status["frontend"] == {"url": cluster.url, "pid": cluster.pid("frontend")}
@@ -59,7 +59,7 @@ def test_status_says_what_runs_where(cluster: LocalCluster) -> None:
         assert cluster.rss_bytes(node["id"]) > 10 * 1024 * 1024
 
 
-def test_a_killed_leader_is_replaced_and_comes_back(cluster: LocalCluster) -> None:
+def test_killed_leader_is_replaced_and_can_rejoin(cluster: LocalCluster) -> None:
     _put(cluster, "/before", b"1")
     former = cluster.leader()
     cluster.kill(former)
@@ -72,7 +72,7 @@ def test_a_killed_leader_is_replaced_and_comes_back(cluster: LocalCluster) -> No
         assert client.read("/before") + client.read("/after") == b"12"
 
 
-def test_a_frozen_server_answers_nothing_until_it_goes_on(cluster: LocalCluster) -> None:
+def test_paused_server_does_not_respond_until_resumed(cluster: LocalCluster) -> None:
     follower = next(node for node in cluster.nodes if node != cluster.leader())
     cluster.pause(follower)
     try:
@@ -86,7 +86,7 @@ def test_a_frozen_server_answers_nothing_until_it_goes_on(cluster: LocalCluster)
     cluster.wait_ready(follower)
 
 
-def test_the_frontend_stops_and_starts_too(cluster: LocalCluster) -> None:
+def test_frontend_can_be_stopped_and_started(cluster: LocalCluster) -> None:
     cluster.stop("frontend")
     assert cluster.pid("frontend") is None
     with pytest.raises(ClusterError, match="frontend is not running"):
@@ -96,7 +96,7 @@ def test_the_frontend_stops_and_starts_too(cluster: LocalCluster) -> None:
     _put(cluster, "/through-the-new-frontend", b"x")
 
 
-def test_another_process_operates_the_same_cluster(cluster: LocalCluster) -> None:
+def test_opened_cluster_controls_servers_it_did_not_start(cluster: LocalCluster) -> None:
     """The files in the cluster's directory are all that a second handle needs."""
     other = LocalCluster.open(cluster.dir)
     follower = next(node for node in cluster.nodes if node != cluster.leader())
@@ -106,13 +106,13 @@ def test_another_process_operates_the_same_cluster(cluster: LocalCluster) -> Non
     assert cluster.pid(follower) == other.pid(follower) is not None
 
 
-def test_unknown_names_are_refused(cluster: LocalCluster) -> None:
+def test_unknown_server_names_are_rejected(cluster: LocalCluster) -> None:
     for call in (cluster.kill, cluster.start, cluster.stop, cluster.pause, cluster.rss_bytes, cluster.pid):
         with pytest.raises(ConfigError, match="n1, n2, n3, frontend"):
             call("n9")
 
 
-def test_a_port_that_is_taken_is_named_and_nothing_is_left_running(tmp_path: Path) -> None:
+def test_port_in_use_is_reported_and_no_server_is_left_running(tmp_path: Path) -> None:
     port = free_block()
     with socket.socket() as taken:
         taken.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -124,7 +124,7 @@ def test_a_port_that_is_taken_is_named_and_nothing_is_left_running(tmp_path: Pat
     assert all(cluster.process(name) is None for name in SERVERS)
 
 
-def test_a_port_that_an_outgoing_connection_has_is_chosen_around(tmp_path: Path) -> None:
+def test_new_cluster_avoids_a_port_taken_by_an_outgoing_connection(tmp_path: Path) -> None:
     cluster = LocalCluster(nodes=1, dir=tmp_path)
     before = int(cluster.url.rpartition(":")[2])
     with socket.create_server(("127.0.0.1", 0)) as server, socket.socket() as outgoing:
@@ -135,7 +135,7 @@ def test_a_port_that_an_outgoing_connection_has_is_chosen_around(tmp_path: Path)
     assert not before <= int(cluster.url.rpartition(":")[2]) < before + 20
 
 
-def test_a_server_that_dies_while_starting_shows_the_end_of_its_log(tmp_path: Path) -> None:
+def test_startup_crash_reports_the_tail_of_the_log(tmp_path: Path) -> None:
     cluster = LocalCluster(nodes=1, dir=tmp_path)
     cluster.data_dir("n1").parent.mkdir(parents=True)
     cluster.data_dir("n1").write_text("a file where the directory should be")
@@ -144,7 +144,7 @@ def test_a_server_that_dies_while_starting_shows_the_end_of_its_log(tmp_path: Pa
     assert cluster.process("frontend") is None
 
 
-def test_data_survive_a_stop_of_everything(tmp_path: Path) -> None:
+def test_data_survives_a_full_restart(tmp_path: Path) -> None:
     with LocalCluster(nodes=3, dir=tmp_path / "c") as cluster:
         _put(cluster, "/kept", b"kept")
         processes = _processes(cluster, SERVERS)
@@ -154,13 +154,13 @@ def test_data_survive_a_stop_of_everything(tmp_path: Path) -> None:
         assert client.read("/kept") == b"kept"
 
 
-def test_a_temporary_directory_is_removed() -> None:
+def test_temporary_directory_is_removed_on_exit() -> None:
     with LocalCluster(nodes=1) as cluster:
         assert cluster.dir.is_dir()
     assert not cluster.dir.exists()
 
 
-ORPHANS = """
+KILLED_PARENT = """
 import os, signal, sys
 from raftfs.testing import LocalCluster
 cluster = LocalCluster(nodes=3, dir=sys.argv[1])
@@ -171,18 +171,18 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-def test_servers_end_with_the_program_that_started_them_however_it_dies(tmp_path: Path) -> None:
+def test_servers_exit_when_their_parent_is_killed(tmp_path: Path) -> None:
     """The parent gets SIGKILL while one of its servers is paused."""
     done = subprocess.run(
-        [sys.executable, "-c", ORPHANS, str(tmp_path)], env=raftfs_environment(), capture_output=True, check=False
+        [sys.executable, "-c", KILLED_PARENT, str(tmp_path)], env=raftfs_environment(), capture_output=True, check=False
     )
     assert done.returncode == -signal.SIGKILL
     assert done.stdout == b"up\n"
     left = [Process.load(tmp_path / name / "pid") for name in SERVERS]
-    _wait_gone([process for process in left if process])
+    _wait_for_exit([process for process in left if process])
 
 
-def test_detached_servers_go_on_without_their_program(tmp_path: Path) -> None:
+def test_detached_servers_outlive_their_parent(tmp_path: Path) -> None:
     code = "import sys; from raftfs.testing import LocalCluster; LocalCluster(1, sys.argv[1], detach=True).up()"
     subprocess.run([sys.executable, "-c", code, str(tmp_path)], env=raftfs_environment(), check=True)
     cluster = LocalCluster.open(tmp_path)

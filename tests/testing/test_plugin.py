@@ -35,7 +35,7 @@ def test_that_follows(raftfs_cluster, raftfs_client):
     raftfs_cluster.leader()
 """
 
-LOADED = """
+PRINT_IMPORTS = """
 import sys
 before = set(sys.modules)
 import raftfs.pytest_plugin
@@ -44,7 +44,7 @@ print(sorted(name for name in set(sys.modules) - before if "pytest" not in name 
 
 
 @pytest.mark.cluster
-def test_its_fixtures(tmp_path: Path) -> None:
+def test_plugin_fixtures_work_in_an_external_suite(tmp_path: Path) -> None:
     (tmp_path / "test_mine.py").write_text(SUITE, encoding="utf-8")
     without = ["-p", "no:cacheprovider", "-p", "no:asyncio"]
     command = [sys.executable, "-m", "pytest", "-q", "-W", "error", *without, "test_mine.py"]
@@ -54,8 +54,8 @@ def test_its_fixtures(tmp_path: Path) -> None:
     assert "3 passed" in done.stdout
 
 
-def test_a_suite_that_does_not_use_it_pays_next_to_nothing() -> None:
+def test_unused_plugin_imports_almost_nothing() -> None:
     """Only the errors and the import aliases of raftfs are imported, and none of its dependencies."""
-    script = f"import pytest\n{LOADED}"
+    script = f"import pytest\n{PRINT_IMPORTS}"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout == "['raftfs', 'raftfs.errors', 'raftfs.compatibility.import_aliases']\n"

@@ -6,13 +6,13 @@ import socket
 import subprocess
 import sys
 
-from raftfs.testing.ports import BLOCK_PORTS, HOST, free_block, free_ports, is_free
+from raftfs.testing.ports import HOST, PORTS_PER_BLOCK, free_block, free_ports, is_port_free
 from raftfs.testing.processes import raftfs_environment
 
 BLOCKS = 30
 """More blocks than one range holds, so that a process must reserve a second range."""
 
-HANDED_OUT = f"""
+ALLOCATE_SCRIPT = f"""
 import sys
 from raftfs.testing.ports import free_block
 print(*(free_block() for _ in range({BLOCKS})), flush=True)
@@ -28,15 +28,15 @@ def listener(port: int) -> socket.socket:
     return sock
 
 
-def test_a_free_block_is_free_and_a_taken_port_is_not() -> None:
+def test_allocated_block_is_free_and_a_bound_port_is_not() -> None:
     port = free_block()
-    assert all(is_free(port + offset) for offset in range(BLOCK_PORTS))
+    assert all(is_port_free(port + offset) for offset in range(PORTS_PER_BLOCK))
     with listener(port + 3):
-        assert not is_free(port + 3)
-    assert is_free(port + 3)
+        assert not is_port_free(port + 3)
+    assert is_port_free(port + 3)
 
 
-def test_blocks_with_a_taken_port_are_passed_over_and_another_range_is_taken() -> None:
+def test_blocks_with_a_bound_port_are_skipped() -> None:
     taken: list[socket.socket] = []
     try:
         for _ in range(BLOCKS):
@@ -46,14 +46,14 @@ def test_blocks_with_a_taken_port_are_passed_over_and_another_range_is_taken() -
         for sock in taken:
             sock.close()
     assert len(set(ports)) == BLOCKS
-    assert len(set(free_ports(BLOCK_PORTS))) == BLOCK_PORTS
+    assert len(set(free_ports(PORTS_PER_BLOCK))) == PORTS_PER_BLOCK
 
 
 def test_no_two_processes_are_given_the_same_ports() -> None:
     """All processes hold their ports at the same time, and none listens on them."""
     children = [
         subprocess.Popen(
-            [sys.executable, "-c", HANDED_OUT], env=raftfs_environment(), text=True,
+            [sys.executable, "-c", ALLOCATE_SCRIPT], env=raftfs_environment(), text=True,
             stdin=subprocess.PIPE, stdout=subprocess.PIPE,
         )
         for _ in range(4)
@@ -68,7 +68,7 @@ def test_no_two_processes_are_given_the_same_ports() -> None:
     assert len(set.union(*handed_out)) == sum(map(len, handed_out))
 
 
-FORKED = f"""
+FORK_SCRIPT = f"""
 import os
 from raftfs.testing.ports import free_block
 ours = {{free_block() for _ in range({BLOCKS})}}
@@ -79,8 +79,8 @@ print(os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
 """
 
 
-def test_a_forked_child_does_not_share_the_range_of_its_parent() -> None:
+def test_forked_child_does_not_share_the_range_of_its_parent() -> None:
     done = subprocess.run(
-        [sys.executable, "-c", FORKED], env=raftfs_environment(), capture_output=True, text=True, check=True
+        [sys.executable, "-c", FORK_SCRIPT], env=raftfs_environment(), capture_output=True, text=True, check=True
     )
     assert done.stdout == "0\n"

@@ -14,13 +14,15 @@ import pytest
 
 from raftfs.testing.processes import Process, raftfs_command, raftfs_environment, stop_all
 
-FOREVER = "import time; print('here', flush=True); time.sleep(600)"
-DEAF = "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('deaf', flush=True); time.sleep(600)"
+SLEEP_SCRIPT = "import time; print('here', flush=True); time.sleep(600)"
+IGNORE_SIGTERM = (
+    "import signal, time; signal.signal(signal.SIGTERM, signal.SIG_IGN); print('deaf', flush=True); time.sleep(600)"
+)
 
 
 @pytest.fixture
 def sleeper() -> Iterator[subprocess.Popen[bytes]]:
-    with subprocess.Popen([sys.executable, "-c", FOREVER], stdout=subprocess.PIPE) as child:
+    with subprocess.Popen([sys.executable, "-c", SLEEP_SCRIPT], stdout=subprocess.PIPE) as child:
         assert child.stdout is not None
         child.stdout.readline()  # until then, the child may still be a fork of this process that has not called exec
         yield child
@@ -33,7 +35,7 @@ def _find(child: subprocess.Popen[bytes]) -> Process:
     return process
 
 
-def test_a_process_is_found_again_through_its_file(sleeper: subprocess.Popen[bytes], tmp_path: Path) -> None:
+def test_process_is_restored_from_its_pid_file(sleeper: subprocess.Popen[bytes], tmp_path: Path) -> None:
     process = _find(sleeper)
     process.save(tmp_path / "pid")
     assert Process.load(tmp_path / "pid") == process
@@ -42,12 +44,12 @@ def test_a_process_is_found_again_through_its_file(sleeper: subprocess.Popen[byt
 
 
 @pytest.mark.parametrize("text", ["", "123", '{"pid": 1}', "[1, 2]", '{"pid": "x", "started": ""}'])
-def test_a_damaged_pid_file_is_no_process(tmp_path: Path, text: str) -> None:
+def test_corrupt_pid_file_loads_as_none(tmp_path: Path, text: str) -> None:
     (tmp_path / "pid").write_text(text)
     assert Process.load(tmp_path / "pid") is None
 
 
-def test_a_recycled_pid_is_not_the_process_and_is_not_signalled(sleeper: subprocess.Popen[bytes]) -> None:
+def test_reused_pid_is_not_signalled(sleeper: subprocess.Popen[bytes]) -> None:
     """The same pid with a different start time is a different process."""
     former = Process(sleeper.pid, "some-boot:1")
     assert not former.alive
@@ -56,7 +58,7 @@ def test_a_recycled_pid_is_not_the_process_and_is_not_signalled(sleeper: subproc
     assert _find(sleeper).alive
 
 
-def test_the_remains_of_an_ended_child_do_not_count_as_alive() -> None:
+def test_zombie_does_not_count_as_alive() -> None:
     child = subprocess.Popen([sys.executable, "-c", "pass"])
     child.returncode = 0  # nobody waits for it, so it stays a zombie
     while Process.find(child.pid) is not None:
@@ -65,7 +67,7 @@ def test_the_remains_of_an_ended_child_do_not_count_as_alive() -> None:
     os.waitpid(child.pid, 0)
 
 
-def test_a_suspended_process_is_seen_as_such_and_stopped_all_the_same(sleeper: subprocess.Popen[bytes]) -> None:
+def test_suspended_process_is_detected_and_can_be_stopped(sleeper: subprocess.Popen[bytes]) -> None:
     process = _find(sleeper)
     process.send(signal.SIGSTOP)
     while not process.stopped:
@@ -75,8 +77,8 @@ def test_a_suspended_process_is_seen_as_such_and_stopped_all_the_same(sleeper: s
     assert not process.alive
 
 
-def test_who_does_not_end_when_asked_is_killed() -> None:
-    with subprocess.Popen([sys.executable, "-c", DEAF], stdout=subprocess.PIPE) as child:
+def test_process_that_ignores_sigterm_is_killed() -> None:
+    with subprocess.Popen([sys.executable, "-c", IGNORE_SIGTERM], stdout=subprocess.PIPE) as child:
         assert child.stdout is not None
         assert child.stdout.readline() == b"deaf\n"
         process = _find(child)
@@ -84,11 +86,11 @@ def test_who_does_not_end_when_asked_is_killed() -> None:
         assert not process.alive
 
 
-def test_waiting_for_one_that_stays_ends(sleeper: subprocess.Popen[bytes]) -> None:
+def test_waiting_for_a_running_process_times_out(sleeper: subprocess.Popen[bytes]) -> None:
     assert not _find(sleeper).wait_gone(timeout_s=0.05)
 
 
-def test_memory_of_an_ended_process_is_an_error(sleeper: subprocess.Popen[bytes]) -> None:
+def test_rss_of_an_exited_process_raises(sleeper: subprocess.Popen[bytes]) -> None:
     process = _find(sleeper)
     process.send(signal.SIGKILL)
     process.wait_gone(timeout_s=10)
@@ -96,7 +98,7 @@ def test_memory_of_an_ended_process_is_an_error(sleeper: subprocess.Popen[bytes]
         process.rss_bytes()
 
 
-def test_the_command_runs_wherever_it_is_started(tmp_path: Path) -> None:
+def test_raftfs_command_runs_from_any_directory(tmp_path: Path) -> None:
     """The command needs no installation, and imports nothing from the current directory."""
     (tmp_path / "raftfs.py").write_text("raise SystemExit('imported from the current directory')")
     done = subprocess.run(
@@ -110,7 +112,7 @@ def test_the_command_runs_wherever_it_is_started(tmp_path: Path) -> None:
     assert done.stdout.startswith("raftfs ")
 
 
-def test_a_frozen_process_stands_still_with_all_its_threads(sleeper: subprocess.Popen[bytes]) -> None:
+def test_freeze_waits_until_the_process_has_stopped(sleeper: subprocess.Popen[bytes]) -> None:
     process = _find(sleeper)
     assert process.freeze(30)
     assert process.stopped
@@ -118,9 +120,7 @@ def test_a_frozen_process_stands_still_with_all_its_threads(sleeper: subprocess.
     assert process.alive
 
 
-def test_a_child_in_another_directory_finds_the_files_that_variables_name(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_child_environment_makes_token_and_ca_paths_absolute(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("RAFTFS_TOKEN", "@token")
     monkeypatch.setenv("RAFTFS_CA", "tls/ca.crt")

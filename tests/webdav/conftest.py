@@ -19,13 +19,13 @@ from raftfs.client.options import Options
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import Callers
+from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 
 _numbers = itertools.count(1)
 
 
-class Answer(NamedTuple):
+class DavResponse(NamedTuple):
     status: int
     headers: http.client.HTTPMessage
     body: bytes
@@ -45,7 +45,7 @@ class Answer(NamedTuple):
         return found
 
 
-class Drive:
+class DavClient:
     """A minimal WebDAV client that sends exactly the requests it is given."""
 
     def __init__(self, url: str, password: str | None = None, user: str = "anybody") -> None:
@@ -55,7 +55,7 @@ class Drive:
 
     def __call__(
         self, method: str, path: str, body: bytes | str | Iterable[bytes] | None = None, **headers: str
-    ) -> Answer:
+    ) -> DavResponse:
         """``path`` is URL-encoded unless it contains ``%``. In header names, ``_`` stands for ``-``."""
         sent = self.headers | {name.replace("_", "-"): value for name, value in headers.items()}
         host = urlsplit(self.url)
@@ -63,14 +63,14 @@ class Drive:
             data = body.encode() if isinstance(body, str) else body
             target = path if "%" in path else quote(path, safe="/?")
             connection.request(method, target, data, sent, encode_chunked=not isinstance(data, bytes | None))
-            answer = connection.getresponse()
-            return Answer(answer.status, answer.headers, answer.read())
+            response = connection.getresponse()
+            return DavResponse(response.status, response.headers, response.read())
 
     def lock(self, path: str, body: str = "", **headers: str) -> str:
         """Acquire an exclusive lock, and return its token."""
-        answer = self("LOCK", path, body or LOCK.format(scope="exclusive"), **headers)
-        assert answer.status in (200, 201), answer
-        return answer.headers["Lock-Token"].strip("<>")
+        response = self("LOCK", path, body or LOCK.format(scope="exclusive"), **headers)
+        assert response.status in (200, 201), response
+        return response.headers["Lock-Token"].strip("<>")
 
 
 LOCK = (
@@ -79,7 +79,7 @@ LOCK = (
 )
 
 
-class Cluster(NamedTuple):
+class DavCluster(NamedTuple):
     """``fs`` is a client with the root ``token``. ``urls`` belong to two independent WebDAV servers."""
 
     fs: Client
@@ -88,7 +88,7 @@ class Cluster(NamedTuple):
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DavCluster]:
     http_port, peer = free_ports(2)
     root = make_token()
     digest = digest_of(root)
@@ -110,28 +110,28 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         stack.callback(lambda: thread.run(node.__aexit__(None, None, None)))
         urls = []
         for _ in range(2):
-            server = WebdavServer(WebdavConfig("127.0.0.1:0"), Callers(Options((node.url,), token=root)))
+            server = WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuth(Options((node.url,), token=root)))
             thread.run(server.__aenter__())
             stack.callback(lambda server=server: thread.run(server.__aexit__(None, None, None)))
             urls.append(server.url)
         fs = stack.enter_context(Client(node.url, token=root))
         fs.cluster_wait()
-        yield Cluster(fs, root, (urls[0], urls[1]))
+        yield DavCluster(fs, root, (urls[0], urls[1]))
 
 
 @pytest.fixture
-def drive(cluster: Cluster) -> Drive:
-    return Drive(cluster.urls[0], cluster.token)
+def drive(cluster: DavCluster) -> DavClient:
+    return DavClient(cluster.urls[0], cluster.token)
 
 
 @pytest.fixture
-def other(cluster: Cluster) -> Drive:
+def other(cluster: DavCluster) -> DavClient:
     """The same user on the second server."""
-    return Drive(cluster.urls[1], cluster.token)
+    return DavClient(cluster.urls[1], cluster.token)
 
 
 @pytest.fixture
-def folder(cluster: Cluster) -> str:
+def folder(cluster: DavCluster) -> str:
     """A new directory."""
     path = f"/folder-{next(_numbers)}"
     cluster.fs.mkdir(path)

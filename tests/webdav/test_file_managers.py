@@ -5,22 +5,22 @@ The sequences follow the source of Apple's webdavfs, Microsoft's [MS-WDV] and [M
 
 from __future__ import annotations
 
-from tests.webdav.conftest import Cluster, Drive
+from tests.webdav.conftest import DavClient, DavCluster
 
 XML = '<?xml version="1.0" encoding="utf-8"?>\n'
-FINDER_LOOKS = (
+FINDER_PROPFIND = (
     f'{XML}<D:propfind xmlns:D="DAV:">\n<D:prop>\n<D:getlastmodified/>\n<D:getcontentlength/>\n<D:creationdate/>\n'
     "<D:resourcetype/>\n</D:prop>\n</D:propfind>\n"
 )
-FINDER_ASKS_FOR_ROOM = (
+FINDER_QUOTA_PROPFIND = (
     f'{XML}<D:propfind xmlns:D="DAV:">\n<D:prop>\n<D:quota-available-bytes/>\n<D:quota-used-bytes/>\n<D:quota/>\n'
     "<D:quotaused/>\n</D:prop>\n</D:propfind>\n"
 )
-FINDER_LOCKS = (
+FINDER_LOCK = (
     f'{XML}<D:lockinfo xmlns:D="DAV:">\n<D:lockscope><D:exclusive/></D:lockscope>\n'
     "<D:locktype><D:write/></D:locktype>\n<D:owner>\n<D:href>http://www.apple.com/webdav_fs/</D:href>\n</D:owner>\n</D:lockinfo>\n"
 )
-EXPLORER_LOCKS = (
+EXPLORER_LOCK = (
     '<?xml version="1.0" encoding="utf-8" ?><D:lockinfo xmlns:D="DAV:"><D:lockscope><D:exclusive/></D:lockscope>'
     "<D:locktype><D:write/></D:locktype><D:owner><D:href>OFFICE-PC\\ada</D:href></D:owner></D:lockinfo>"
 )
@@ -28,24 +28,24 @@ TIMES = {
     "Win32CreationTime": "Fri, 18 Dec 2026 09:40:11 GMT", "Win32LastAccessTime": "Sun, 20 Dec 2026 09:40:11 GMT",
     "Win32LastModifiedTime": "Sat, 19 Dec 2026 09:40:11 GMT", "Win32FileAttributes": "00000020",
 }  # fmt: skip
-EXPLORER_SETS_TIMES = (
+EXPLORER_PROPPATCH = (
     '<?xml version="1.0" encoding="utf-8" ?><D:propertyupdate xmlns:D="DAV:" xmlns:Z="urn:schemas-microsoft-com:">'
     f"<D:set><D:prop>{''.join(f'<Z:{name}>{value}</Z:{name}>' for name, value in TIMES.items())}</D:prop></D:set>"
     "</D:propertyupdate>"
 )
 
 
-def test_finder(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_finder_request_sequence_succeeds(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     """Finder connects, copies a file with an umlaut into a new directory, reopens it, and deletes the directory."""
     drive.headers["User-Agent"] = "WebDAVFS/3.0.0 (03008000) Darwin/24.0.0 (arm64)"
     options = drive("OPTIONS", folder, Accept="*/*")
     assert options.status == 200
     assert "2" in options.headers["DAV"].replace(" ", "").split(","), "else it mounts read-only"
-    assert drive("PROPFIND", f"{folder}/", FINDER_LOOKS, Depth="0", Content_Type="text/xml").status == 207
-    (room,) = drive("PROPFIND", f"{folder}/", FINDER_ASKS_FOR_ROOM, Depth="0").properties().values()
-    assert int(room["{DAV:}quota-available-bytes"]) > 0
+    assert drive("PROPFIND", f"{folder}/", FINDER_PROPFIND, Depth="0", Content_Type="text/xml").status == 207
+    (quota,) = drive("PROPFIND", f"{folder}/", FINDER_QUOTA_PROPFIND, Depth="0").properties().values()
+    assert int(quota["{DAV:}quota-available-bytes"]) > 0
     for name in ("._.", ".DS_Store", ".hidden", "mach_kernel", ".Spotlight-V100", ".metadata_never_index"):
-        assert drive("PROPFIND", f"{folder}/{name}", FINDER_LOOKS, Depth="0").status == 404
+        assert drive("PROPFIND", f"{folder}/{name}", FINDER_PROPFIND, Depth="0").status == 404
 
     assert drive("MKCOL", f"{folder}/untitled folder/").status == 201
     moved = f"{drive.url}{folder}/Bu%CC%88cher/"
@@ -53,7 +53,7 @@ def test_finder(drive: Drive, folder: str, cluster: Cluster) -> None:
     for name, data in (("Pru\u0308fung.pdf", b"%PDF" * 300_000), ("._Pru\u0308fung.pdf", b"\0\5\x16\7" * 1024)):
         path = f"{folder}/Bu\u0308cher/{name}"
         assert drive("PUT", path, b"").status == 201
-        locked = drive("LOCK", path, FINDER_LOCKS, Depth="0", Timeout="Second-600", Content_Type="text/xml")
+        locked = drive("LOCK", path, FINDER_LOCK, Depth="0", Timeout="Second-600", Content_Type="text/xml")
         assert locked.status == 200
         held = f"({locked.headers['Lock-Token']})"
         pieces = (data[at : at + 65536] for at in range(0, len(data), 65536))
@@ -65,12 +65,12 @@ def test_finder(drive: Drive, folder: str, cluster: Cluster) -> None:
         short = drive("PUT", path, iter([b"%PDF"]), X_Expected_Entity_Length="99", Transfer_Encoding="chunked")
         assert short.status == 400
         assert cluster.fs.read(path) == data
-    listed = drive("PROPFIND", f"{folder}/Bu\u0308cher/", FINDER_LOOKS, Depth="1").properties()
+    listed = drive("PROPFIND", f"{folder}/Bu\u0308cher/", FINDER_PROPFIND, Depth="1").properties()
     assert [found.get("{DAV:}getcontentlength") for found in listed.values()] == [None, "4096", "1200000"]
     assert drive("DELETE", f"{folder}/Bu\u0308cher/").status == 204
 
 
-def test_explorer(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_explorer_request_sequence_succeeds(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     """Explorer maps the drive and copies a document to it. Word then saves the document through a temporary file."""
     drive.headers["User-Agent"] = "Microsoft-WebDAV-MiniRedir/10.0.26100"
     options = drive("OPTIONS", "/", translate="f")
@@ -81,13 +81,13 @@ def test_explorer(drive: Drive, folder: str, cluster: Cluster) -> None:
 
     path = f"{folder}/Angebot & Preise (1).docx"
     assert drive("PUT", path, b"", translate="f").status == 201
-    locked = drive("LOCK", path, EXPLORER_LOCKS, Timeout="Second-3600", translate="f")
+    locked = drive("LOCK", path, EXPLORER_LOCK, Timeout="Second-3600", translate="f")
     assert (locked.status, b"OFFICE-PC\\ada" in locked.body) == (200, True)
     held = f"({locked.headers['Lock-Token']})"
-    assert drive("PROPPATCH", path, EXPLORER_SETS_TIMES, If=held).status == 207
+    assert drive("PROPPATCH", path, EXPLORER_PROPPATCH, If=held).status == 207
     assert drive("HEAD", path, translate="f").headers["Content-Length"] == "0"
     assert drive("PUT", path, b"PK" * 1000, If=held, translate="f").status == 204
-    assert drive("PROPPATCH", path, EXPLORER_SETS_TIMES, If=held).status == 207
+    assert drive("PROPPATCH", path, EXPLORER_PROPPATCH, If=held).status == 207
     assert drive("UNLOCK", path, Lock_Token=held[1:-1]).status == 204
     found = list(drive("PROPFIND", folder, b"", Depth="1", translate="f").properties().values())[1]
     assert {name: found[f"{{urn:schemas-microsoft-com:}}{name}"] for name in TIMES} == TIMES

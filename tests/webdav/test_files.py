@@ -12,25 +12,25 @@ from urllib.parse import quote, urlsplit
 import pytest
 
 from raftfs import Slice
-from tests.webdav.conftest import Cluster, Drive
+from tests.webdav.conftest import DavClient, DavCluster
 
 NAMES = ["a b", "#1", "100%", "what?", "a;b", "q&a=1+1", "ü", "u\u0308", "😀", 'it\'s "so" <b>', "back\\slash", "%41"]
 
 
-def test_a_file_and_its_parts(drive: Drive, folder: str, cluster: Cluster) -> None:
-    made = drive("PUT", f"{folder}/a.txt", "hello", Content_Type="text/x-mine")
-    assert made.status == 201
+def test_file_can_be_written_and_read_whole_or_by_range(drive: DavClient, folder: str, cluster: DavCluster) -> None:
+    created = drive("PUT", f"{folder}/a.txt", "hello", Content_Type="text/x-mine")
+    assert created.status == 201
     assert cluster.fs.read(f"{folder}/a.txt") == b"hello"
     assert cluster.fs.stat(f"{folder}/a.txt").content_type == "text/x-mine"
     found = drive("GET", f"{folder}/a.txt")
-    assert (found.status, found.body, found.headers["ETag"]) == (200, b"hello", made.headers["ETag"])
+    assert (found.status, found.body, found.headers["ETag"]) == (200, b"hello", created.headers["ETag"])
     part = drive("GET", f"{folder}/a.txt", Range="bytes=1-2")
     assert (part.status, part.body, part.headers["Content-Range"]) == (206, b"el", "bytes 1-2/5")
     assert drive("GET", f"{folder}/a.txt", Range="bytes=-2").body == b"lo"
     outside = drive("GET", f"{folder}/a.txt", Range="bytes=9-")
     assert (outside.status, outside.headers["Content-Range"]) == (416, "bytes */5")
     assert drive("GET", f"{folder}/a.txt", Range="bytes=1-2", If_Range='"other"').body == b"hello"
-    assert drive("GET", f"{folder}/a.txt", If_None_Match=made.headers["ETag"]).status == 304
+    assert drive("GET", f"{folder}/a.txt", If_None_Match=created.headers["ETag"]).status == 304
     head = drive("HEAD", f"{folder}/a.txt")
     assert (head.headers["Content-Length"], head.body) == ("5", b"")
     assert drive("PUT", f"{folder}/a.txt", "again").status == 204
@@ -38,7 +38,7 @@ def test_a_file_and_its_parts(drive: Drive, folder: str, cluster: Cluster) -> No
     assert drive("GET", f"{folder}/a.txt").body == b"again and again"
 
 
-def test_directories(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_directories_can_be_created_listed_and_deleted(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     assert drive("MKCOL", f"{folder}/d").status == 201
     assert drive("MKCOL", f"{folder}/d/").status == 405
     assert drive("MKCOL", f"{folder}/no/e").status == 409
@@ -59,7 +59,7 @@ def test_directories(drive: Drive, folder: str, cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_names_stay_as_they_are(drive: Drive, folder: str, cluster: Cluster, name: str) -> None:
+def test_unusual_file_names_are_preserved(drive: DavClient, folder: str, cluster: DavCluster, name: str) -> None:
     at = f"{folder}/{quote(name, safe='')}"
     assert drive("PUT", f"{at}.x", "x").status == 201
     assert drive("MOVE", f"{at}.x", Destination=f"{drive.url}{at}").status == 201
@@ -69,7 +69,9 @@ def test_names_stay_as_they_are(drive: Drive, folder: str, cluster: Cluster, nam
     assert drive("GET", at).body == b"x"
 
 
-def test_copy_and_move(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_copy_and_move_honor_depth_and_overwrite_and_reject_bad_destinations(
+    drive: DavClient, folder: str, cluster: DavCluster
+) -> None:
     fs = cluster.fs
     for path in ("a/1", "a/b/2", "z/old"):
         fs.write(f"{folder}/{path}", path.encode(), parents=True)
@@ -93,7 +95,7 @@ def test_copy_and_move(drive: Drive, folder: str, cluster: Cluster) -> None:
     assert drive("MOVE", f"{folder}/none", Destination=f"{folder}/x").status == 404
 
 
-def test_conditions(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_failed_preconditions_prevent_changes(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     etag = drive("PUT", f"{folder}/f", "1", If_None_Match="*").headers["ETag"]
     assert drive("PUT", f"{folder}/f", "2", If_None_Match="*").status == 412
     assert drive("PUT", f"{folder}/f", "2", If_Match='"other"').status == 412
@@ -105,7 +107,9 @@ def test_conditions(drive: Drive, folder: str, cluster: Cluster) -> None:
     assert cluster.fs.read(f"{folder}/f") == b"2"
 
 
-def test_long_bodies(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_large_bodies_are_stored_with_or_without_content_length(
+    drive: DavClient, folder: str, cluster: DavCluster
+) -> None:
     data = os.urandom(3_000_000)
     pieces = [data[at : at + 100_000] for at in range(0, len(data), 100_000)]
     assert drive("PUT", f"{folder}/known", data, Expect="100-continue").status == 201
@@ -117,14 +121,14 @@ def test_long_bodies(drive: Drive, folder: str, cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("head", ["Content-Length: 3000000", "Content-Length: 200", "Transfer-Encoding: chunked"])
-def test_what_breaks_off_leaves_nothing(drive: Drive, folder: str, cluster: Cluster, head: str) -> None:
+def test_interrupted_put_changes_nothing(drive: DavClient, folder: str, cluster: DavCluster, head: str) -> None:
     cluster.fs.write(f"{folder}/kept", b"old")
-    place, body = urlsplit(drive.url), b"x" * (2_000_000 if "3000000" in head else 100)
+    url, body = urlsplit(drive.url), b"x" * (2_000_000 if "3000000" in head else 100)
     if "chunked" in head:
         body = b"64\r\n" + body + b"\r\n"
     lines = ["Host: x", f"Authorization: {drive.headers['Authorization']}", head, "", ""]
     for name in ("kept", "new"):
-        with socket.create_connection((place.hostname, place.port)) as connection:
+        with socket.create_connection((url.hostname, url.port)) as connection:
             connection.sendall("\r\n".join([f"PUT {folder}/{name} HTTP/1.1", *lines]).encode() + body)
             connection.shutdown(socket.SHUT_WR)
             assert not connection.recv(1000).startswith(b"HTTP/1.1 2")
@@ -132,7 +136,9 @@ def test_what_breaks_off_leaves_nothing(drive: Drive, folder: str, cluster: Clus
     assert cluster.fs.read(f"{folder}/kept") == b"old"
 
 
-def test_a_body_must_have_the_digests_that_are_named(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_put_is_rejected_unless_the_body_matches_its_digest_headers(
+    drive: DavClient, folder: str, cluster: DavCluster
+) -> None:
     at = f"{folder}/f"
     for body in (b"short", os.urandom(3_000_000)):  # a large body becomes an upload
         md5, sha1, sha256 = (hashlib.new(name, body) for name in ("md5", "sha1", "sha256"))
@@ -146,8 +152,8 @@ def test_a_body_must_have_the_digests_that_are_named(drive: Drive, folder: str, 
         }
         for header, text in right.items():
             assert drive("PUT", at, body, **{header: text}).status in (201, 204), header
-            refused = drive("PUT", at, body + b"!", **{header: text})
-            assert (refused.status, header.replace("_", "-").encode() in refused.body) == (400, True), header
+            rejected = drive("PUT", at, body + b"!", **{header: text})
+            assert (rejected.status, header.replace("_", "-").encode() in rejected.body) == (400, True), header
         assert drive("PUT", at, body, OC_Checksum=f"ADLER32:{zlib.adler32(body):08x}").status == 204
         assert cluster.fs.read(at) == body
     for header, text in (
@@ -160,7 +166,7 @@ def test_a_body_must_have_the_digests_that_are_named(drive: Drive, folder: str, 
     assert cluster.fs.read(at) == body
 
 
-def test_a_file_with_patches(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_get_returns_the_current_contents_of_a_patched_file(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     data, path = os.urandom(100_000), f"{folder}/patched"
     before = drive("PUT", path, data).headers["ETag"]
     cluster.fs.compose(path, [Slice(path, 0, 50_000), b"new", Slice(path, 50_003)])

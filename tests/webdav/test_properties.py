@@ -7,21 +7,21 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.webdav.conftest import Cluster, Drive
+from tests.webdav.conftest import DavClient, DavCluster
 
 DAV = "{DAV:}"
-ASK = '<D:propfind xmlns:D="DAV:" xmlns:x="urn:x">{}</D:propfind>'
-CHANGE = '<D:propertyupdate xmlns:D="DAV:" xmlns:x="urn:x">{}</D:propertyupdate>'
-SET = CHANGE.format("<D:set><D:prop>{}</D:prop></D:set>")
+PROPFIND = '<D:propfind xmlns:D="DAV:" xmlns:x="urn:x">{}</D:propfind>'
+PROPPATCH = '<D:propertyupdate xmlns:D="DAV:" xmlns:x="urn:x">{}</D:propertyupdate>'
+SET = PROPPATCH.format("<D:set><D:prop>{}</D:prop></D:set>")
 
 
-def ask(drive: Drive, path: str, names: str, depth: str = "0") -> dict[str, str]:
-    answer = drive("PROPFIND", path, ASK.format(f"<D:prop>{names}</D:prop>"), Depth=depth)
-    assert answer.status == 207, answer
-    return next(iter(answer.properties().values()))
+def get_properties(drive: DavClient, path: str, names: str, depth: str = "0") -> dict[str, str]:
+    response = drive("PROPFIND", path, PROPFIND.format(f"<D:prop>{names}</D:prop>"), Depth=depth)
+    assert response.status == 207, response
+    return next(iter(response.properties().values()))
 
 
-def test_a_file_keeps_etag_and_date_when_a_property_changes(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_a_file_keeps_etag_and_date_when_a_property_changes(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     """This is how davfs2 saves an executable: PUT, PROPPATCH, then PUT with the ETag of the first response."""
     path = f"{folder}/run.sh"
     etag = drive("PUT", path, "1").headers["ETag"]
@@ -36,15 +36,17 @@ def test_a_file_keeps_etag_and_date_when_a_property_changes(drive: Drive, folder
     assert drive("GET", path, If_None_Match=etag).status == 304
     assert drive("PUT", path, "2", If_Match=etag).status == 204
     assert drive("PUT", path, "3", If_Match=etag).status == 412
-    assert ask(drive, path, '<x:a xmlns:x="urn:x"/>')["{urn:x}a"] == "2"
+    assert get_properties(drive, path, '<x:a xmlns:x="urn:x"/>')["{urn:x}a"] == "2"
 
 
 @pytest.mark.parametrize("size", [10, 2_000_000])
-def test_properties_that_are_set_during_a_put_stay(drive: Drive, folder: str, cluster: Cluster, size: int) -> None:
+def test_properties_set_during_a_put_are_preserved(
+    drive: DavClient, folder: str, cluster: DavCluster, size: int
+) -> None:
     path = f"{folder}/f"
     etag, is_done = drive("PUT", path, "0" * size).headers["ETag"], False
 
-    def mark() -> int:
+    def update_property() -> int:
         number = 0
         while not is_done:
             number += 1
@@ -52,20 +54,20 @@ def test_properties_that_are_set_during_a_put_stay(drive: Drive, folder: str, cl
         return number
 
     with ThreadPoolExecutor() as others:
-        marking = others.submit(mark)
+        marking = others.submit(update_property)
         try:
             for number in range(1, 20):
-                answer = drive("PUT", path, str(number % 10) * size, **({"If_Match": etag} if number % 2 else {}))
-                assert answer.status == 204, answer
-                etag = answer.headers["ETag"]
+                response = drive("PUT", path, str(number % 10) * size, **({"If_Match": etag} if number % 2 else {}))
+                assert response.status == 204, response
+                etag = response.headers["ETag"]
         finally:
             is_done = True
         last = marking.result()
-    assert ask(drive, path, '<x:a xmlns:x="urn:x"/>')["{urn:x}a"] == str(last)
+    assert get_properties(drive, path, '<x:a xmlns:x="urn:x"/>')["{urn:x}a"] == str(last)
     assert drive("HEAD", path).headers["ETag"] == etag
 
 
-def test_what_the_store_knows(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_live_properties_reflect_the_stored_entry(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     entry = cluster.fs.write(f"{folder}/a.html", b"12345", content_type="text/html")
     found = drive("PROPFIND", folder, Depth="1").properties()
     assert list(found) == [f"{folder}/", f"{folder}/a.html"]
@@ -78,33 +80,33 @@ def test_what_the_store_knows(drive: Drive, folder: str, cluster: Cluster) -> No
     assert b"<D:resourcetype><D:collection/></D:resourcetype>" in drive("PROPFIND", folder, Depth="0").body
 
 
-def test_the_root_directory_has_no_times(drive: Drive) -> None:
+def test_root_directory_has_no_timestamps(drive: DavClient) -> None:
     found = drive("PROPFIND", "/", Depth="0").properties()["/"]
     assert DAV + "resourcetype" in found
     assert not found.keys() & {DAV + "getlastmodified", DAV + "creationdate"}
-    answer = drive("HEAD", "/", If_Modified_Since="Thu, 01 Jan 2026 00:00:00 GMT")
-    assert (answer.status, answer.headers.get("Last-Modified")) == (200, None)
+    response = drive("HEAD", "/", If_Modified_Since="Thu, 01 Jan 2026 00:00:00 GMT")
+    assert (response.status, response.headers.get("Last-Modified")) == (200, None)
 
 
-def test_what_is_asked_for(drive: Drive, folder: str) -> None:
+def test_propfind_supports_prop_propname_and_allprop_and_rejects_invalid_queries(drive: DavClient, folder: str) -> None:
     drive("PUT", f"{folder}/f", "1")
     drive("PROPPATCH", f"{folder}/f", SET.format("<x:a>1</x:a>"))
-    assert ask(drive, f"{folder}/f", "<D:getcontentlength/><x:a/><x:b/>") == {
+    assert get_properties(drive, f"{folder}/f", "<D:getcontentlength/><x:a/><x:b/>") == {
         DAV + "getcontentlength": "1",
         "{urn:x}a": "1",
     }
-    (names,) = drive("PROPFIND", f"{folder}/f", ASK.format("<D:propname/>"), Depth="0").properties().values()
+    (names,) = drive("PROPFIND", f"{folder}/f", PROPFIND.format("<D:propname/>"), Depth="0").properties().values()
     assert names["{urn:x}a"] == names[DAV + "getetag"] == ""
-    more = ASK.format("<D:allprop/><D:include><D:quota-used-bytes/></D:include>")
+    more = PROPFIND.format("<D:allprop/><D:include><D:quota-used-bytes/></D:include>")
     (everything,) = drive("PROPFIND", folder, more, Depth="0").properties().values()
     assert everything[DAV + "quota-used-bytes"] == "1"
     for wrong in ("<D:prop/><D:allprop/>", "<D:prop><b:x xmlns:b=''/></D:prop>", "<D:prop>", ""):
-        assert drive("PROPFIND", folder, ASK.format(wrong), Depth="0").status == 400
+        assert drive("PROPFIND", folder, PROPFIND.format(wrong), Depth="0").status == 400
     assert drive("PROPFIND", folder, Depth="2").status == 400
     assert drive("PROPFIND", f"{folder}/none", Depth="0").status == 404
 
 
-def test_no_document_can_grow(drive: Drive, folder: str) -> None:
+def test_entity_expansion_and_deep_or_oversized_xml_are_rejected(drive: DavClient, folder: str) -> None:
     bomb = '<!DOCTYPE a [<!ENTITY a "aaaaaaaaaa">' + "".join(
         f'<!ENTITY {name} "{f"&{before};" * 10}">' for before, name in zip("abcdefgh", "bcdefghi", strict=True)
     )
@@ -113,7 +115,7 @@ def test_no_document_can_grow(drive: Drive, folder: str) -> None:
     assert drive("PROPFIND", folder, b" " * 2_000_000).status == 413
 
 
-def test_below_a_directory(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_propfind_depth_selects_children_or_all_descendants(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     with cluster.fs.transaction() as change:
         for number in range(950):
             change.write(f"{folder}/{number % 10}/{number}", b"x", parents=True)
@@ -128,24 +130,28 @@ def test_below_a_directory(drive: Drive, folder: str, cluster: Cluster) -> None:
     "value",
     ["text", "", " a\n b ", "&lt;b> &amp;", "<b xmlns='urn:y' c=' 1&#10;&#9;'>2<d xmlns=''/>3</b>", "\U00010000"],
 )
-def test_what_clients_add(drive: Drive, other: Drive, folder: str, cluster: Cluster, value: str) -> None:
+def test_dead_properties_round_trip_and_survive_put_and_copy(
+    drive: DavClient, other: DavClient, folder: str, cluster: DavCluster, value: str
+) -> None:
     drive("PUT", f"{folder}/f", "1")
-    wanted = SET.format(f"<x:a>{value}</x:a><e xmlns='' xml:lang='de'>eins</e>")
-    answer = drive("PROPPATCH", f"{folder}/f", wanted)
-    assert answer.status == 207
-    assert list(answer.properties()[f"{folder}/f"]) == ["{urn:x}a", "e"]
-    expected = content_of(f"<x:a xmlns:x='urn:x'>{value}</x:a>")
+    body = SET.format(f"<x:a>{value}</x:a><e xmlns='' xml:lang='de'>eins</e>")
+    response = drive("PROPPATCH", f"{folder}/f", body)
+    assert response.status == 207
+    assert list(response.properties()[f"{folder}/f"]) == ["{urn:x}a", "e"]
+    expected = canonical_xml(f"<x:a xmlns:x='urn:x'>{value}</x:a>")
     drive("PUT", f"{folder}/f", "2")
     drive("COPY", f"{folder}/f", Destination=f"{folder}/g")
     for name in ("f", "g"):
         found = other("PROPFIND", f"{folder}/{name}", Depth="0")
-        assert content_of(found.body, "{urn:x}a") == expected, "other servers have it, and neither PUT nor COPY ends it"
-        assert content_of(found.body, "e") == ("e", "eins", {"{http://www.w3.org/XML/1998/namespace}lang": "de"}, [])
+        assert canonical_xml(found.body, "{urn:x}a") == expected, (
+            "other servers have it, and neither PUT nor COPY ends it"
+        )
+        assert canonical_xml(found.body, "e") == ("e", "eins", {"{http://www.w3.org/XML/1998/namespace}lang": "de"}, [])
     if value == "text":
         assert cluster.fs.stat(f"{folder}/f").metadata["{urn:x}a"] == "text", "programs can read it, and write it"
 
 
-def content_of(document: str | bytes, name: str = "") -> object:
+def canonical_xml(document: str | bytes, name: str = "") -> object:
     """Return an element's name, text, attributes and children, independent of namespace prefixes."""
     from xml.etree import ElementTree
 
@@ -153,35 +159,44 @@ def content_of(document: str | bytes, name: str = "") -> object:
     if name:
         found = next(found.iter(name))
 
-    def said(one: ElementTree.Element) -> object:
-        return one.tag, one.text or "", one.attrib, [(said(child), child.tail or "") for child in one]
+    def to_tuple(one: ElementTree.Element) -> object:
+        return one.tag, one.text or "", one.attrib, [(to_tuple(child), child.tail or "") for child in one]
 
-    return said(found)
+    return to_tuple(found)
 
 
-def test_all_changes_or_none(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_proppatch_applies_all_updates_or_none(drive: DavClient, folder: str, cluster: DavCluster) -> None:
     cluster.fs.write(f"{folder}/f", b"1", metadata={"mine": "kept", "{urn:x}bad name<": "never shown"})
-    answer = drive("PROPPATCH", f"{folder}/f", SET.format("<x:a>1</x:a><D:getetag>2</D:getetag>"))
-    assert (b" 403 " in answer.body, b" 424 " in answer.body, answer.properties()[f"{folder}/f"]) == (True, True, {})
+    response = drive("PROPPATCH", f"{folder}/f", SET.format("<x:a>1</x:a><D:getetag>2</D:getetag>"))
+    assert (b" 403 " in response.body, b" 424 " in response.body, response.properties()[f"{folder}/f"]) == (
+        True,
+        True,
+        {},
+    )
     too_long = "x" * 9000
-    answer = drive("PROPPATCH", f"{folder}/f", SET.format(f"<x:a>{too_long}</x:a>"))
-    assert b" 507 " in answer.body
+    response = drive("PROPPATCH", f"{folder}/f", SET.format(f"<x:a>{too_long}</x:a>"))
+    assert b" 507 " in response.body
     assert drive("PROPPATCH", f"{folder}/f", "<x/>").status == 400
     steps = "<D:set><D:prop><x:a>1</x:a></D:prop></D:set><D:remove><D:prop><x:a/><x:none/></D:prop></D:remove>"
-    assert b" 200 " in drive("PROPPATCH", f"{folder}/f", CHANGE.format(steps)).body
+    assert b" 200 " in drive("PROPPATCH", f"{folder}/f", PROPPATCH.format(steps)).body
     assert cluster.fs.stat(f"{folder}/f").metadata == {"mine": "kept", "{urn:x}bad name<": "never shown"}
     assert drive("PROPFIND", f"{folder}/f", Depth="0").status == 207
     assert drive("PROPPATCH", folder, SET.format("<x:a>of a directory</x:a>")).status == 207
-    assert ask(drive, folder, "<x:a/>") == {"{urn:x}a": "of a directory"}
+    assert get_properties(drive, folder, "<x:a/>") == {"{urn:x}a": "of a directory"}
 
 
-def test_room(drive: Drive, folder: str, cluster: Cluster) -> None:
+def test_quota_properties_report_free_space_and_exceeding_a_quota_yields_507(
+    drive: DavClient, folder: str, cluster: DavCluster
+) -> None:
     names = "<D:quota-available-bytes/><D:quota-used-bytes/>"
     cluster.fs.write(f"{folder}/d/f", b"12345", parents=True)
-    free = int(ask(drive, f"{folder}/d", names)[DAV + "quota-available-bytes"])
+    free = int(get_properties(drive, f"{folder}/d", names)[DAV + "quota-available-bytes"])
     assert free > 1_000_000, "as the disk has it"
     cluster.fs.set_quota(folder, bytes_max=100)
-    assert ask(drive, f"{folder}/d", names) == {DAV + "quota-available-bytes": "95", DAV + "quota-used-bytes": "5"}
-    refused = drive("PUT", f"{folder}/d/g", "x" * 100)
-    assert (refused.status, b"quota-not-exceeded" in refused.body) == (507, True)
-    assert folder.encode() in refused.body, "the explanation names the directory with the quota"
+    assert get_properties(drive, f"{folder}/d", names) == {
+        DAV + "quota-available-bytes": "95",
+        DAV + "quota-used-bytes": "5",
+    }
+    rejected = drive("PUT", f"{folder}/d/g", "x" * 100)
+    assert (rejected.status, b"quota-not-exceeded" in rejected.body) == (507, True)
+    assert folder.encode() in rejected.body, "the explanation names the directory with the quota"

@@ -16,20 +16,20 @@ from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths
 from raftfs_cli.terminal import exit_codes, output
-from raftfs_cli.terminal.progress import Quiet, metering
+from raftfs_cli.terminal.progress import Quiet, open_meter
 
 if TYPE_CHECKING:
     from raftfs.backup import Created, Report, Restored
     from raftfs.client import AsyncClient
 
 STDIO: Final = "-"
-TAR: Final = ".tar"
+TAR_SUFFIX: Final = ".tar"
 
 app = typer.Typer(help="Back up and restore the whole file tree.")
 
 Name = Annotated[str | None, typer.Option("--backup", metavar="NAME", help="Name of the backup. Default: the newest.")]
-Where = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
-Folder = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.")]
+BackupSource = Annotated[Path, typer.Argument(metavar="SRC", help="A backup directory or a .tar file.")]
+BackupDir = Annotated[Path, typer.Argument(metavar="DIR", help="A backup directory.")]
 Jobs = Annotated[
     int,
     typer.Option("--jobs", "-j", min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel requests."),
@@ -37,7 +37,7 @@ Jobs = Annotated[
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def create(
     target: Annotated[
         str, typer.Argument(metavar="DEST", help="A backup directory, a new .tar file, or - for a tar stream.")
@@ -53,8 +53,8 @@ def create(
     """
     from raftfs import backup
 
-    with metering("saved", quiet=quiet, to_stdout=True) as meter:
-        report = meter.transfer()
+    with open_meter("saved", quiet=quiet, to_stdout=True) as meter:
+        report = meter.add_transfer()
 
         async def work(client: AsyncClient) -> Created:
             if target == STDIO:
@@ -63,16 +63,16 @@ def create(
                         "cannot write a tar stream to a terminal: redirect it to a file or pipe it to a program"
                     )
                 return await backup.create_tar(client, sys.stdout.buffer, report=report, concurrency=jobs)
-            if target.endswith(TAR):
+            if target.endswith(TAR_SUFFIX):
                 return await backup.create_tar_file(client, Path(target), report=report, concurrency=jobs)
             return await backup.create(client, Path(target), report=report, concurrency=jobs)
 
-        with output.reader_may_leave():
+        with output.exit_on_broken_pipe():
             done = connection.run(work)
-    _show_created(done, to_stdout=target == STDIO)
+    _print_backup_summary(done, to_stdout=target == STDIO)
 
 
-def _show_created(done: Created, *, to_stdout: bool) -> None:
+def _print_backup_summary(done: Created, *, to_stdout: bool) -> None:
     info, added = done.backup, {"new_objects": done.new_objects, "new_bytes": done.new_bytes}
     if done.diverged:
         output.say(
@@ -89,7 +89,7 @@ def _show_created(done: Created, *, to_stdout: bool) -> None:
 
 
 @app.command()
-def verify(source: Where, json: output.Json = False) -> None:
+def verify(source: BackupSource, json: output.Json = False) -> None:
     """Check backups for missing, corrupt or unexpected data. Does not need a cluster.
 
     Reads all backup data. Exits with status 1 if it finds a problem.
@@ -104,40 +104,43 @@ def verify(source: Where, json: output.Json = False) -> None:
     else:
         with closing(opened):
             report = backup.verify(opened)
-    output.result(report, *_report_lines(source, report))
+    output.result(report, *_verification_lines(source, report))
     if report.findings:
         raise typer.Exit(exit_codes.FAILURE)
 
 
-def _report_lines(source: Path, report: Report) -> list[str]:
+def _verification_lines(source: Path, report: Report) -> list[str]:
     lines = [f"{finding.kind}: {finding.what}: {finding.detail}" for finding in report.findings]
     lines += [f"note: {note}" for note in report.notes]
-    looked = (
+    checked = (
         f"{plural(len(report.backups), 'backup')}, {plural(report.objects, 'object')}, "
         f"{output.human_bytes(report.size)}"
     )
     if report.findings:
-        return [*lines, f"{source} failed verification: {plural(len(report.findings), 'problem')} ({looked} read)"]
-    return [*lines, f"{source} is intact: {looked} read"]
+        return [*lines, f"{source} failed verification: {plural(len(report.findings), 'problem')} ({checked} read)"]
+    return [*lines, f"{source} is intact: {checked} read"]
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def restore(
-    source: Where,
+    source: BackupSource,
     path: Annotated[
         list[str] | None,
         typer.Option(
             "--path",
             metavar="PATH",
             help="Restore only this path; the cluster need not be empty. Repeatable.",
-            callback=store_paths.plain,
+            callback=store_paths.strip_prefix,
         ),
     ] = None,
     to: Annotated[
         str | None,
         typer.Option(
-            "--to", metavar="PATH", help="Restore the single --path to this path instead.", callback=store_paths.plain
+            "--to",
+            metavar="PATH",
+            help="Restore the single --path to this path instead.",
+            callback=store_paths.strip_prefix,
         ),
     ] = None,
     replace: Annotated[
@@ -159,8 +162,8 @@ def restore(
         raise typer.BadParameter("--to, --replace and --skip require --path")
     if replace and skip:
         raise typer.BadParameter("--replace and --skip are mutually exclusive")
-    with closing(backups.open_source(source)) as opened, metering("restored", quiet=quiet, to_stdout=True) as meter:
-        report = meter.transfer()
+    with closing(backups.open_source(source)) as opened, open_meter("restored", quiet=quiet, to_stdout=True) as meter:
+        report = meter.add_transfer()
 
         async def work(client: AsyncClient) -> Restored:
             if not path:
@@ -179,7 +182,7 @@ def restore(
 
 
 @app.command("list")
-def list_(directory: Folder, json: output.Json = False) -> None:
+def list_(directory: BackupDir, json: output.Json = False) -> None:
     """List the backups in a directory, oldest first."""
     from raftfs import backup
 
@@ -188,13 +191,13 @@ def list_(directory: Folder, json: output.Json = False) -> None:
         (info.name, info.revision, _utc_time(info.created_ms), info.files, info.directories, info.size)
         for info in infos
     ]
-    heads = ("NAME", "REVISION", "TIME", "FILES", "DIRECTORIES", "BYTES")
-    output.result({"backups": infos}, *output.columns([heads, *rows], right=[1, 3, 4, 5]))
+    headings = ("NAME", "REVISION", "TIME", "FILES", "DIRECTORIES", "BYTES")
+    output.result({"backups": infos}, *output.columns([headings, *rows], right=[1, 3, 4, 5]))
 
 
 @app.command()
 def prune(
-    directory: Folder,
+    directory: BackupDir,
     keep: Annotated[int, typer.Option(metavar="N", min=0, help="Keep the N newest backups.")] = 0,
     keep_daily: Annotated[int, typer.Option(metavar="N", min=0, help="Also keep one backup per day, for N days.")] = 0,
     keep_weekly: Annotated[

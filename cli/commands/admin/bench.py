@@ -20,45 +20,45 @@ import typer
 from raftfs import limits, paths
 from raftfs.errors import CorruptData, RaftfsError
 from raftfs_cli.arguments import connection
-from raftfs_cli.arguments.connection import Level
+from raftfs_cli.arguments.connection import ConsistencyLevel
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
 
-Work = Literal["put", "get"]
-_START_S = 0.5  # lets all processes start at the same moment
-_BUSY = 0.9  # above this fraction of a core, the client process may be the bottleneck
+BenchOperation = Literal["put", "get"]
+_START_DELAY_S = 0.5  # lets all processes start at the same moment
+_CPU_SATURATED = 0.9  # above this fraction of a core, the client process may be the bottleneck
 
 
 @dataclass(frozen=True)
-class Plan:
+class WorkerPlan:
     """The workload of one benchmark process. Each of the concurrent ``clients`` has its own ``files`` in ``directory``.
     ``options`` are passed to ``AsyncClient``, and ``begin_s`` is the start time on the monotonic clock."""
 
     options: dict[str, Any]
-    top: str
-    work: Work
+    directory: str
+    work: BenchOperation
     clients: range
     files: int
     size_bytes: int
     seconds: float
-    consistency: Level
+    consistency: ConsistencyLevel
     begin_s: float = 0.0
 
 
 @dataclass(frozen=True)
-class Sample:
+class WorkerResult:
     """The measurements of one benchmark process. ``latencies_s`` covers only successful calls."""
 
     latencies_s: list[float]
-    seconds: float
+    elapsed_s: float
     errors: int
-    first: RaftfsError | None
-    busy: float
+    first_error: RaftfsError | None
+    cpu_fraction: float
 
 
-@connection.asking
+@connection.with_client_options
 def bench(
     size: Annotated[
         int, typer.Option(metavar="BYTES", min=1, max=limits.BENCH_FILE_BYTES_MAX, help="File size.")
@@ -72,7 +72,7 @@ def bench(
     processes: Annotated[
         int, typer.Option(min=1, max=limits.BENCH_PROCESSES_MAX, help="Number of client processes.")
     ] = 1,
-    consistency: Annotated[Level, typer.Option(help="Consistency level of the reads.")] = "linearizable",
+    consistency: Annotated[ConsistencyLevel, typer.Option(help="Consistency level of the reads.")] = "linearizable",
 ) -> None:
     """Measure the write and read throughput and latency of a cluster.
 
@@ -84,21 +84,21 @@ def bench(
     that is more.
     """
     top = f"/bench-{os.urandom(4).hex()}"
-    plan = Plan(
+    plan = WorkerPlan(
         connection.options(), top, "put", range(clients), _files_per_client(size, clients), size, seconds, consistency
     )
     connection.run(lambda client: client.mkdir(top))
-    if not output.json_wanted():
+    if not output.is_json_mode():
         output.say(f"writing to {top} for {seconds:g} s, then reading for {seconds:g} s")
     try:
-        found = _measure(plan, min(processes, clients))
+        found = _run_benchmark(plan, min(processes, clients))
     finally:
         connection.run(lambda client: _remove_directory(client, top))
-    asked = {"size": size, "clients": clients, "processes": processes, "seconds": seconds}
-    heads = ("OPERATION", "OPS/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
-    lines = output.columns([heads, *map(_row, found)], right=range(1, len(heads)))
-    output.result({**asked, "results": found}, *lines)
-    if not output.json_wanted() and any(one["client_busy"] >= _BUSY for one in found):
+    parameters = {"size": size, "clients": clients, "processes": processes, "seconds": seconds}
+    headings = ("OPERATION", "OPS/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
+    lines = output.columns([headings, *map(_table_row, found)], right=range(1, len(headings)))
+    output.result({**parameters, "results": found}, *lines)
+    if not output.is_json_mode() and any(one["client_busy"] >= _CPU_SATURATED for one in found):
         output.say(
             "a client process saturated a CPU core and may have limited the throughput; try a higher --processes"
         )
@@ -116,34 +116,34 @@ async def _remove_directory(client: AsyncClient, top: str) -> None:
         output.say(f"could not delete {top} ({error}); delete it with `raftfs rm -r {top}`")
 
 
-def _measure(plan: Plan, processes: int) -> list[dict[str, Any]]:
+def _run_benchmark(plan: WorkerPlan, processes: int) -> list[dict[str, Any]]:
     """Measure writes, then reads. Raises the first error if no call succeeded."""
     shares = [range(number, len(plan.clients), processes) for number in range(processes)]
     plans = [replace(plan, clients=share) for share in shares]
     if processes == 1:
-        return [_result(work, plan, [_run(replace(plan, work=work))]) for work in ("put", "get")]
+        return [_summarize(work, plan, [_run_worker(replace(plan, work=work))]) for work in ("put", "get")]
     from concurrent.futures import ProcessPoolExecutor
     from multiprocessing import get_context
 
     # Spawn instead of fork, which would inherit the connections of this process.
     quiet = (signal.SIGINT, signal.SIG_DFL)  # Ctrl-C terminates the workers without a traceback
     with ProcessPoolExecutor(processes, get_context("spawn"), signal.signal, quiet) as pool:
-        list(pool.map(time.sleep, [_START_S] * processes))  # wait until all processes have started
+        list(pool.map(time.sleep, [_START_DELAY_S] * processes))  # wait until all processes have started
         found = []
         for work in ("put", "get"):
-            begin_s = time.monotonic() + _START_S
-            samples = list(pool.map(_run, [replace(each, work=work, begin_s=begin_s) for each in plans]))
-            found.append(_result(work, plan, samples))
+            begin_s = time.monotonic() + _START_DELAY_S
+            samples = list(pool.map(_run_worker, [replace(each, work=work, begin_s=begin_s) for each in plans]))
+            found.append(_summarize(work, plan, samples))
         return found
 
 
-def _result(work: str, plan: Plan, samples: Sequence[Sample]) -> dict[str, Any]:
+def _summarize(work: str, plan: WorkerPlan, samples: Sequence[WorkerResult]) -> dict[str, Any]:
     latencies_ms = sorted(latency_s * 1000 for sample in samples for latency_s in sample.latencies_s)
-    first = next((sample.first for sample in samples if sample.first is not None), None)
+    first = next((sample.first_error for sample in samples if sample.first_error is not None), None)
     if not latencies_ms:
         assert first is not None, "each client makes a call at least"
         raise first
-    rate = len(latencies_ms) / max(sample.seconds for sample in samples)
+    rate = len(latencies_ms) / max(sample.elapsed_s for sample in samples)
     return {
         "what": work,
         "count": len(latencies_ms),
@@ -155,31 +155,31 @@ def _result(work: str, plan: Plan, samples: Sequence[Sample]) -> dict[str, Any]:
         },
         "errors": sum(sample.errors for sample in samples),
         "error": None if first is None else str(first),
-        "client_busy": round(max(sample.busy for sample in samples), 2),
+        "client_busy": round(max(sample.cpu_fraction for sample in samples), 2),
     }
 
 
-def _row(result: dict[str, Any]) -> tuple[object, ...]:
+def _table_row(result: dict[str, Any]) -> tuple[object, ...]:
     times = (f"{value:.2f}" for value in result["latency_ms"].values())
     rate, mib = f"{result['rate_per_s']:.0f}", f"{result['bytes_per_s'] / 2**20:.1f}"
     return (result["what"], rate, mib, *times, result["errors"])
 
 
-def _run(plan: Plan) -> Sample:
+def _run_worker(plan: WorkerPlan) -> WorkerResult:
     return asyncio.run(_run_clients(plan))
 
 
-async def _run_clients(plan: Plan) -> Sample:
+async def _run_clients(plan: WorkerPlan) -> WorkerResult:
     from raftfs.client import AsyncClient
 
     latencies_s: list[float] = []
     errors: list[RaftfsError] = []
 
-    async def client(turn: Callable[[], Awaitable[None]]) -> None:
-        now_s = begun_s
+    async def client(request: Callable[[], Awaitable[None]]) -> None:
+        now_s = started_s
         while now_s < end_s:
             try:
-                await turn()
+                await request()
             except RaftfsError as error:
                 errors.append(error)
                 await asyncio.sleep(0.01)
@@ -188,36 +188,36 @@ async def _run_clients(plan: Plan) -> Sample:
             now_s = time.monotonic()
 
     async with AsyncClient(**plan.options) as fs:
-        names, block = [entry.name async for entry in fs.list(plan.top)], os.urandom(limits.CHUNK_BYTES)
+        names, block = [entry.name async for entry in fs.list(plan.directory)], os.urandom(limits.CHUNK_BYTES)
         turns = [
-            _make_get(plan, fs, names) if plan.work == "get" else _make_put(plan, fs, number, block)
+            _create_reader(plan, fs, names) if plan.work == "get" else _create_writer(plan, fs, number, block)
             for number in plan.clients
         ]
-        await asyncio.gather(*(fs.exists(plan.top) for _ in plan.clients))  # opens a connection for each client
+        await asyncio.gather(*(fs.exists(plan.directory) for _ in plan.clients))  # opens a connection for each client
         await asyncio.sleep(plan.begin_s - time.monotonic())
-        begun_s, cpu_s = time.monotonic(), time.process_time()
-        end_s = begun_s + plan.seconds
+        started_s, cpu_s = time.monotonic(), time.process_time()
+        end_s = started_s + plan.seconds
         await asyncio.gather(*map(client, turns))
-        took_s = time.monotonic() - begun_s
+        took_s = time.monotonic() - started_s
         busy = (time.process_time() - cpu_s) / took_s
-    return Sample(latencies_s, took_s, len(errors), errors[0] if errors else None, busy)
+    return WorkerResult(latencies_s, took_s, len(errors), errors[0] if errors else None, busy)
 
 
-def _make_put(plan: Plan, fs: AsyncClient, number: int, block: bytes) -> Callable[[], Awaitable[None]]:
+def _create_writer(plan: WorkerPlan, fs: AsyncClient, number: int, block: bytes) -> Callable[[], Awaitable[None]]:
     count = 0
 
     async def put() -> None:
         nonlocal count
         name, count = f"{number}-{count % plan.files}", count + 1
-        await fs.write(paths.join(plan.top, name), _unique_content(f"{name} {count}", block, plan.size_bytes))
+        await fs.write(paths.join(plan.directory, name), _unique_content(f"{name} {count}", block, plan.size_bytes))
 
     return put
 
 
-def _make_get(plan: Plan, fs: AsyncClient, names: Sequence[str]) -> Callable[[], Awaitable[None]]:
+def _create_reader(plan: WorkerPlan, fs: AsyncClient, names: Sequence[str]) -> Callable[[], Awaitable[None]]:
     async def get() -> None:
         name = random.choice(names)
-        data = await fs.read(paths.join(plan.top, name), consistency=plan.consistency)
+        data = await fs.read(paths.join(plan.directory, name), consistency=plan.consistency)
         mark = f"{name} ".encode()[: plan.size_bytes]
         if len(data) != plan.size_bytes or not data.startswith(mark):
             raise CorruptData(f"the content read from {name} differs from what was written")

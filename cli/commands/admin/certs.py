@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 
 app = typer.Typer(help="Create and inspect TLS certificates.")
 
-Folder = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA, which holds ca.crt and ca.key.")]
+CaDir = Annotated[Path, typer.Argument(metavar="DIR", help="Directory of the CA, which holds ca.crt and ca.key.")]
 
 
 @app.command()
 def ca(
-    folder: Folder,
+    folder: CaDir,
     name: Annotated[str, typer.Option(help="Name of the CA.")] = "raftfs CA",
     days: Annotated[float, typer.Option(help="Validity period in days.")] = limits.CA_DAYS_DEFAULT,
     json: output.Json = False,
@@ -33,12 +33,12 @@ def ca(
     """
     from raftfs.net.certificates import make_ca
 
-    _report_made(make_ca(folder, subject=name, days=days))
+    _print_created(make_ca(folder, subject=name, days=days))
 
 
 @app.command()
 def issue(
-    folder: Folder,
+    folder: CaDir,
     name: Annotated[str, typer.Argument(help="A member ID, `frontend`, or a client name.")],
     host: Annotated[
         list[str] | None,
@@ -57,7 +57,7 @@ def issue(
     """
     from raftfs.net.certificates import issue as make
 
-    _report_made(make(folder, name, hosts=host or [], days=days, replace=replace))
+    _print_created(make(folder, name, hosts=host or [], days=days, replace=replace))
 
 
 @app.command()
@@ -70,26 +70,26 @@ def show(
 
     found = [(file, certificate) for file in files for certificate in read(file)]
     rows = [
-        (file, c.subject, ",".join(c.names) or "-", c.issuer, output.day(c.not_after_ms), _days_left(c))
+        (file, c.subject, ",".join(c.names) or "-", c.issuer, output.utc_date(c.not_after_ms), _format_days_left(c))
         for file, c in found
     ]
-    heads = ("FILE", "SUBJECT", "NAMES", "ISSUER", "EXPIRES", "DAYS LEFT")
-    output.result([_as_json(*one) for one in found], *output.columns([heads, *rows], right=[5]))
+    headings = ("FILE", "SUBJECT", "NAMES", "ISSUER", "EXPIRES", "DAYS LEFT")
+    output.result([_as_json(*one) for one in found], *output.columns([headings, *rows], right=[5]))
 
 
-def _report_made(path: Path) -> None:
+def _print_created(path: Path) -> None:
     from raftfs.net.certificates import read
 
     certificate = read(path)[0]
     key = path.with_suffix(".key")
-    made = f"created {path} and {key}, valid until {output.day(certificate.not_after_ms)}"
-    output.result(_as_json(path, certificate) | {"key": str(key)}, made)
+    message = f"created {path} and {key}, valid until {output.utc_date(certificate.not_after_ms)}"
+    output.result(_as_json(path, certificate) | {"key": str(key)}, message)
 
 
 def _as_json(file: Path, certificate: Certificate) -> dict[str, Any]:
     return {"file": str(file)} | asdict(certificate) | {"names": list(certificate.names)}
 
 
-def _days_left(certificate: Certificate) -> str:
+def _format_days_left(certificate: Certificate) -> str:
     left = certificate.days_left()
     return f"{left:.0f}" if left > 0 else "expired"

@@ -13,7 +13,7 @@ from raftfs import limits
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Unavailable
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
-from raftfs_cli.arguments.deadline import Patience
+from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.commands.erasure_wait import wait_until_erased
 from raftfs_cli.terminal import output
 
@@ -21,15 +21,15 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import ClusterStatus, FormatRange, Member, PlacementReport
 
-_STATUS_HEADS: Final = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
+_STATUS_HEADINGS: Final = ("ID", "ROLE", "REACHABLE", "APPLIED", "LAG", "MISSING", "FORMATS", "URL", "PEER")
 _POLL_S: Final = 0.5
-_QUIET_S: Final = 3.0  # minimum time before the first "waiting" message, and between two of them
+_MESSAGE_INTERVAL_S: Final = 3.0  # minimum time before the first "waiting" message, and between two of them
 
 app = typer.Typer(help="Show cluster status, and manage members, placement and settings.")
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def status() -> None:
     """Show the leader and the state of each member, as seen by the responding node. Also works without a quorum.
 
@@ -42,7 +42,7 @@ def status() -> None:
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def capacity() -> None:
     """Show the storage capacity of the cluster and how large files are distributed over its members.
 
@@ -55,7 +55,7 @@ def capacity() -> None:
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def place(
     copies: Annotated[
         str | None, typer.Option(metavar="N", help='Replication factor of large files, or "all" for every member.')
@@ -78,15 +78,15 @@ def place(
     """
     if without and with_all:
         raise typer.BadParameter("--without and --with-all cannot be used together")
-    number, leaving = _parse_copies(copies), [] if with_all else without or None
-    call = connection.run(
+    number, draining = _parse_copies(copies), [] if with_all else without or None
+    report = connection.run(
         lambda client: (
-            client.cluster_placement(copies=number, without=leaving, with_members=with_members or (), plan=True)
+            client.cluster_placement(copies=number, without=draining, with_members=with_members or (), plan=True)
             if dry_run
-            else client.cluster_place(copies=number, without=leaving, with_members=with_members or ())
+            else client.cluster_place(copies=number, without=draining, with_members=with_members or ())
         )
     )
-    output.result(call, *_placement_lines(call))
+    output.result(report, *_placement_lines(report))
 
 
 def _parse_copies(text: str | None) -> int | None:
@@ -113,7 +113,7 @@ Url = Annotated[str | None, typer.Option(metavar="URL", help="New HTTP API URL o
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def add(
     member: Annotated[
         str, typer.Argument(metavar="ID", help="ID of the new member, as set in its configuration file.")
@@ -124,11 +124,11 @@ def add(
 ) -> None:
     """Add a member to the cluster. Start its node with an empty data directory. It joins as a learner, and becomes a
     voter once it has caught up."""
-    _change_and_wait(lambda client: client.cluster_add(member, peer, url), wait)
+    _add_and_await_voter(lambda client: client.cluster_add(member, peer, url), wait)
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def replace(
     member: Annotated[str, typer.Argument(metavar="ID", help="ID of the member whose host or disk was lost.")],
     peer: Peer = None,
@@ -138,13 +138,13 @@ def replace(
 ) -> None:
     """Replace a lost member with a node that has an empty data directory. The cluster permanently rejects the old data
     directory."""
-    _change_and_wait(
-        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_Reasons().show), wait
+    _add_and_await_voter(
+        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_WaitPrinter().show), wait
     )
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def move(
     member: Annotated[str, typer.Argument(metavar="ID", help="ID of the member whose address has changed.")],
     peer: Peer = None,
@@ -158,7 +158,7 @@ def move(
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def remove(
     member: Annotated[str, typer.Argument(metavar="ID", help="ID of the member to remove.")], force: Force = False
 ) -> None:
@@ -166,12 +166,12 @@ def remove(
 
     The command first waits, for at most --timeout, until all of the member's chunks are replicated to other members.
     """
-    connection.run(lambda client: client.cluster_remove(member, force=force, on_wait=_Reasons().show))
+    connection.run(lambda client: client.cluster_remove(member, force=force, on_wait=_WaitPrinter().show))
     output.result({"removed": member}, f"{member}: removed")
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def transfer(
     to: Annotated[
         str | None, typer.Argument(metavar="ID", help="ID of the new leader. Default: the most up-to-date follower.")
@@ -188,7 +188,7 @@ def transfer(
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def wait(
     away: Annotated[
         list[str] | None, typer.Option("--away", metavar="ID", help="Do not wait for this member; repeatable.")
@@ -206,7 +206,7 @@ def wait(
             raise typer.BadParameter("--erased and --away cannot be used together")
         output.result(connection.run(wait_until_erased), "all forgotten versions have been erased from all members")
         return
-    found = connection.run(lambda client: client.cluster_wait(away or (), on_wait=_Reasons().show))
+    found = connection.run(lambda client: client.cluster_wait(away or (), on_wait=_WaitPrinter().show))
     there = ", ".join(member.id for member in found.members if member.id not in (away or ()))
     lost = max((member.lost_chunks or 0 for member in found.members), default=0)
     but = f", except for at least {plural(lost, 'chunk')} lost on all members (see `raftfs doctor`)" if lost else ""
@@ -214,7 +214,7 @@ def wait(
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def settings(
     changes: Annotated[
         list[str] | None, typer.Argument(metavar="NAME=NUMBER...", help="Settings to change. NAME= restores a default.")
@@ -224,9 +224,9 @@ def settings(
 
     Overwritten and deleted versions are kept for history_age_s seconds, up to history_versions versions per file.
     """
-    wanted = dict(map(_parse_setting, changes or []))
+    updates = dict(map(_parse_setting, changes or []))
     found = connection.run(
-        lambda client: client.cluster_configure(wanted) if wanted else client.cluster_settings()
+        lambda client: client.cluster_configure(updates) if updates else client.cluster_settings()
     ).model_dump()
     output.result(found, *(f"{name}={value}" for name, value in found.items()))
 
@@ -238,30 +238,30 @@ def _parse_setting(text: str) -> tuple[str, int | None]:
     return name, int(value) if value else None
 
 
-class _Reasons:
+class _WaitPrinter:
     """Prints why a command is waiting, throttled to a readable rate."""
 
     def __init__(self) -> None:
-        self._shown, self._shown_s = "", time.monotonic()
+        self._last_reason, self._last_printed_s = "", time.monotonic()
 
     def show(self, reason: str) -> None:
-        if reason != self._shown and time.monotonic() - self._shown_s >= _QUIET_S:
-            self._shown, self._shown_s = reason, time.monotonic()
+        if reason != self._last_reason and time.monotonic() - self._last_printed_s >= _MESSAGE_INTERVAL_S:
+            self._last_reason, self._last_printed_s = reason, time.monotonic()
             output.say(f"waiting: {reason}")
 
 
-def _change_and_wait(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
+def _add_and_await_voter(change: Callable[[AsyncClient], Awaitable[Member]], wait: bool) -> None:
     """Apply a membership change and, with ``wait``, print the new member's progress until it becomes a voter."""
 
     async def work(client: AsyncClient) -> Member:
-        patience, said = Patience(), ""
+        deadline, last_line = WaitDeadline(), ""
         member = await change(client)
         line = _progress_text(member)
         while wait and member.role == "learner":
-            if line != said:
+            if line != last_line:
                 output.say(line)
-                said = line
-            await patience.pause(_POLL_S, line, line)
+                last_line = line
+            await deadline.sleep(_POLL_S, line, line)
             try:
                 found = {one.id: one for one in (await client.cluster_status()).members}
             except (Unavailable, DeadlineExceeded) as error:
@@ -308,20 +308,20 @@ def _status_lines(found: ClusterStatus) -> list[str]:
         f"cluster {found.cluster_id}: leader {leader}, term {found.term}, revision {found.revision}, "
         f"format {'-' if found.format is None else found.format}, quorum {health}"
         + (f", identity {found.identity}" if found.identity else ""),
-        *output.columns([_STATUS_HEADS, *rows], right=[3, 4, 5]),
+        *output.columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
         *_problem_lines(found),
     ]
 
 
 def _problem_lines(found: ClusterStatus) -> list[str]:
-    reachable, refusing = {m.id for m in found.members if m.reachable}, {m.id for m in found.members if m.refused}
+    reachable, rejecting = {m.id for m in found.members if m.reachable}, {m.id for m in found.members if m.refused}
     return [
         *(f"{m.id} rejects connections from the responding node: {m.refused}" for m in found.members if m.refused),
         *(
             f"{m.id} cannot connect to {peer}: {reason}"
             for m in found.members
             for peer, reason in (m.cannot_connect or {}).items()
-            if peer in reachable or (found.node is not None and found.node.id == m.id and peer not in refusing)
+            if peer in reachable or (found.node is not None and found.node.id == m.id and peer not in rejecting)
         ),
         *(f"{m.id} is rejoining: {m.rejoining}" for m in found.members if m.rejoining),
         *(f"{m.id} has a running clone on {m.clone_host}: stop it" for m in found.members if m.clone_host),
@@ -332,7 +332,7 @@ def _problem_lines(found: ClusterStatus) -> list[str]:
             if m.differs
         ),
         *(
-            f"the clock of {m.id} is {_span(m.clock_ahead_ms)} {'ahead of' if m.clock_ahead_ms > 0 else 'behind'} the "
+            f"the clock of {m.id} is {_hms(m.clock_ahead_ms)} {'ahead of' if m.clock_ahead_ms > 0 else 'behind'} the "
             "cluster's time"
             for m in found.members
             if m.clock_ahead_ms is not None and abs(m.clock_ahead_ms) > limits.CLOCK_WRONG_MS
@@ -357,7 +357,7 @@ def _problem_lines(found: ClusterStatus) -> list[str]:
             if m.lost_chunks
         ),
         *(
-            [f"stored timestamps are {_span(found.time_ahead_ms)} ahead of the members' clocks: expiry is paused"]
+            [f"stored timestamps are {_hms(found.time_ahead_ms)} ahead of the members' clocks: expiry is paused"]
             if found.time_ahead_ms
             else []
         ),
@@ -402,11 +402,11 @@ def _placement_lines(found: PlacementReport) -> list[str]:
     return lines
 
 
-def _span(ms: int) -> str:
+def _hms(ms: int) -> str:
     return str(timedelta(seconds=abs(ms) // 1000))
 
 
-def _format_range(understood: FormatRange | None) -> str:
-    if understood is None:
+def _format_range(supported: FormatRange | None) -> str:
+    if supported is None:
         return "-"
-    return str(understood.max) if understood.min == understood.max else f"{understood.min}-{understood.max}"
+    return str(supported.max) if supported.min == supported.max else f"{supported.min}-{supported.max}"

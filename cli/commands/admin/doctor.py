@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raftfs.client.doctor import Diagnosis, Finding
 
 
-@connection.asking
+@connection.with_client_options
 def doctor(
     config: Annotated[
         Path | None,
@@ -30,25 +30,25 @@ def doctor(
     This host must be able to reach the client port of every member. Problems that may be transient are checked again
     before they are reported.
     """
-    here = [] if config is None else _check_config(config)
+    local = [] if config is None else _check_local_node_config(config)
     try:
-        found = connection.run(lambda client: _diagnose(client, here))
+        found = connection.run(lambda client: _diagnose(client, local))
     except (Unavailable, DeadlineExceeded):
-        for line in (line for finding in here for line in _finding_lines(finding)):  # may explain the outage
+        for line in (line for finding in local for line in _finding_lines(finding)):  # may explain the outage
             output.say(line)
         raise
-    output.result(found.as_json(), *_report_lines(found))
+    output.result(found.as_json(), *_diagnosis_lines(found))
     if found.findings:
         raise typer.Exit(exit_codes.FAILURE)
 
 
-async def _diagnose(client: AsyncClient, here: list[Finding]) -> Diagnosis:
+async def _diagnose(client: AsyncClient, local: list[Finding]) -> Diagnosis:
     from raftfs.client.doctor import diagnose
 
-    return await diagnose(client, here)
+    return await diagnose(client, local)
 
 
-def _check_config(config: Path) -> list[Finding]:
+def _check_local_node_config(config: Path) -> list[Finding]:
     from raftfs.client.doctor import Finding
     from raftfs.server.offline.check import check_files
     from raftfs.settings import NodeSettings
@@ -67,9 +67,9 @@ def _check_config(config: Path) -> list[Finding]:
     ]
 
 
-def _report_lines(found: Diagnosis) -> list[str]:
-    answering = sum(view.status is not None for view in found.views)
-    head = f"cluster {found.cluster_id}: {answering} of {len(found.views)} members responding; "
+def _diagnosis_lines(found: Diagnosis) -> list[str]:
+    responding = sum(view.status is not None for view in found.probes)
+    head = f"cluster {found.cluster_id}: {responding} of {len(found.probes)} members responding; "
     if not found.findings:
         return [head + "no problems found"]
     return [

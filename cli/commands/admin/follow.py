@@ -20,18 +20,18 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, Rate
+    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, RateLimit
 
-_FOLLOWING: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
-_GOES_WITH: Final = {
+_REPLICATION_OPTIONS: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
+_OPTIONS_BY_MODE: Final = {
     "--status": {"--from", "--to"},
     "--promote": {"--from", "--to"},
     "--forget": {"--from"},
     "--detach": {"--from", "--to"},
     "--back": {"--from", "--to", "--rate", "--with", "--once", "--force"},
-    "--reseed": _FOLLOWING,
-    "--change-paths": _FOLLOWING,
-    "--delete-before": _FOLLOWING,
+    "--reseed": _REPLICATION_OPTIONS,
+    "--change-paths": _REPLICATION_OPTIONS,
+    "--delete-before": _REPLICATION_OPTIONS,
 }
 """For each option that selects a mode, the options allowed with it (besides the connection options)."""
 
@@ -44,7 +44,7 @@ def _flag(name: str, help: str) -> Any:
     return typer.Option(name, help=help)
 
 
-@connection.asking
+@connection.with_client_options
 def follow(
     paths: Annotated[
         list[str] | None, typer.Argument(metavar="[PATH]...", help="Paths to replicate. Default: /.")
@@ -107,15 +107,15 @@ def follow(
     given |= {"--change-paths": change_paths, "--reseed": reseed, "--delete-before": delete_before}
     mode = _choose_mode({name for name, value in given.items() if value})
     if source is not None:
-        connection.choose([source])
+        connection.set_endpoints([source])
     kinds = [kind.strip() for text in extras for kind in text.split(",")] if extras else None if back else []
     how: dict[str, Any] = {"jobs": jobs, "extras": kinds, "compare": compare, "once": once}
     how |= {"change_paths": change_paths, "reseed": reseed, "delete_before": delete_before, "rates": rate or ()}
     secrets = {"token": to_token, "ca": to_ca, "cert": to_cert, "key": to_key}
-    connection.run(partial(_run, mode=mode, given=given, secrets=secrets, how=how), talks=False)
+    connection.run(partial(_run_mode, mode=mode, given=given, secrets=secrets, how=how), show_hint=False)
 
 
-async def _run(
+async def _run_mode(
     client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
 ) -> None:
     """Run ``mode``. ``given`` has all options, ``secrets`` the target's credentials, ``how`` the follow arguments."""
@@ -123,23 +123,23 @@ async def _run(
     logging.getLogger("raftfs.follow").setLevel(logging.INFO)
     to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
     if to is None:
-        return await _ask_source(client, given["--forget"])
-    how["rates"] = [_read_rate(text) for text in how["rates"]]
+        return await _show_lag_reports(client, given["--forget"])
+    how["rates"] = [_parse_rate(text) for text in how["rates"]]
     if to.lower().startswith("s3://"):
-        refused = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
-        refused |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
-        refused |= {"--promote with --from": given["--promote"] and has_source}
-        if names := [name for name, value in refused.items() if value]:
+        unsupported = {f"--to-{name}": secrets[name] for name in ("token", "cert", "key")}
+        unsupported |= {name: given[name] for name in ("--with", "--back", "--delete-before")}
+        unsupported |= {"--promote with --from": given["--promote"] and has_source}
+        if names := [name for name, value in unsupported.items() if value]:
             raise typer.BadParameter(f"a bucket target does not support {', '.join(names)}")
-        return await _use_bucket(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
-    async with _connect(client, to, **secrets) as target:
-        return await _Sites(client, target, has_source).do(mode, paths, how, force=given["--force"])
+        return await _run_bucket_mode(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
+    async with _target_client(client, to, **secrets) as target:
+        return await _ClusterPair(client, target, has_source).run_mode(mode, paths, how, force=given["--force"])
 
 
 def _choose_mode(given: set[str]) -> str | None:
     """Return the option that selects the mode, or None for normal replication. Raises BadParameter."""
-    mode = next((name for name in _GOES_WITH if name in given), None)
-    if mode is not None and (others := given - {mode} - _GOES_WITH[mode]):
+    mode = next((name for name in _OPTIONS_BY_MODE if name in given), None)
+    if mode is not None and (others := given - {mode} - _OPTIONS_BY_MODE[mode]):
         raise typer.BadParameter(f"{mode} cannot be combined with {', '.join(sorted(others))}")
     if "--force" in given and mode != "--back":
         raise typer.BadParameter("--force requires --back")
@@ -148,23 +148,23 @@ def _choose_mode(given: set[str]) -> str | None:
     return mode
 
 
-def _connect(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
+def _target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
     """Return a client for the target. The source's token and certificate are never sent to the target."""
-    from raftfs.client.options import exactly, resolve_endpoints
+    from raftfs.client.options import create_ignoring_env, resolve_endpoints
 
     options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
-    return exactly(type(source), options)
+    return create_ignoring_env(type(source), options)
 
 
 @dataclass
-class _Sites:
+class _ClusterPair:
     """A source cluster and its standby. ``has_source`` is True if --from was given, so the source is reachable."""
 
     source: AsyncClient
     target: AsyncClient
     has_source: bool
 
-    async def do(self, mode: str | None, paths: list[str], how: dict[str, Any], *, force: bool) -> None:
+    async def run_mode(self, mode: str | None, paths: list[str], how: dict[str, Any], *, force: bool) -> None:
         from raftfs import follow as following
 
         if mode == "--status":
@@ -174,16 +174,16 @@ class _Sites:
         if mode == "--detach":
             marker = await following.detach(self.target, self.source if self.has_source else None)
             lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
-            return _show(marker, await self._failures(), *lines)
+            return _show_state(marker, await self._failed_paths(), *lines)
         if mode == "--back":
-            paths = await following.go_back(self.source, self.target, force=force)
+            paths = await following.start_failback(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
-        _show(marker, failures := await self._failures())
+        _show_state(marker, failures := await self._failed_paths())
         if failures and how["once"]:
             raise typer.Exit(exit_codes.FAILURE)
         return None
 
-    async def _failures(self) -> list[FailedPath]:
+    async def _failed_paths(self) -> list[FailedPath]:
         from raftfs.follow import read_status
 
         return (await read_status(self.target)).failures or []
@@ -194,7 +194,7 @@ class _Sites:
         status = await read_status(self.target)
         if (marker := status.marker) is None:
             raise NotFound(f"the cluster {status.cluster_id} is not a standby, and never has been")
-        lag, age_s = _last_report(status)
+        lag, age_s = _reported_lag_and_age_s(status)
         if self.has_source and not marker.is_promoted and not marker.is_returning:
             lag = await measure_lag(self.source, marker, self.target)
             lag.failed_files = sum(one.files for one in status.failures or ())
@@ -203,22 +203,22 @@ class _Sites:
             lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {_describe_report(lag)}"]
         if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
             lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
-        _show(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
+        _show_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
     async def _promote(self, jobs: int) -> None:
-        from raftfs.follow import change_sites, promote, read_status
+        from raftfs.follow import promote, read_status, switch_over
 
         if self.has_source:
-            marker = await change_sites(self.source, self.target, jobs=jobs)
+            marker = await switch_over(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
-            return _show(marker, await self._failures(), line)
-        lag, age_s = _last_report(await read_status(self.target))
+            return _show_state(marker, await self._failed_paths(), line)
+        lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
         lines = [] if lag is None else [f"last report, at {when}: {_describe_report(lag)}"]
-        return _show(await promote(self.target), await self._failures(), *lines, lag=lag, report_age_s=age_s)
+        return _show_state(await promote(self.target), await self._failed_paths(), *lines, lag=lag, report_age_s=age_s)
 
 
-async def _use_bucket(
+async def _run_bucket_mode(
     source: AsyncClient, url: str, ca: str | None, mode: str | None, paths: list[str], how: dict[str, Any], *,
     has_source: bool,
 ) -> None:  # fmt: skip
@@ -243,12 +243,12 @@ async def _use_bucket(
     if lag is not None:
         lag.failed_files = sum(one.files for one in failures)
         lines = [f"replication lag: {_describe_lag(lag)}"]
-    _show(record.marker, failures, *lines, lag=lag)
+    _show_state(record.marker, failures, *lines, lag=lag)
     if mode not in ("--status", "--promote", "--detach") and record.left_out:
         raise typer.Exit(exit_codes.FAILURE)
 
 
-async def _ask_source(source: AsyncClient, forget: str | None) -> None:
+async def _show_lag_reports(source: AsyncClient, forget: str | None) -> None:
     """Print the lag reports stored on a cluster, after deleting the report for the target ``forget``, if given."""
     from raftfs.follow import forget_target, read_status
 
@@ -262,20 +262,20 @@ async def _ask_source(source: AsyncClient, forget: str | None) -> None:
     output.result({"lags": status.lags}, *lines or [f"no replicator is reporting to the cluster {status.cluster_id}"])
 
 
-def _last_report(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
+def _reported_lag_and_age_s(status: FollowStatus) -> tuple[Lag, float] | tuple[None, None]:
     return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
 
 
-def _read_rate(text: str) -> Rate:
-    from raftfs.follow import Rate
+def _parse_rate(text: str) -> RateLimit:
+    from raftfs.follow import RateLimit
 
     found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
-    if found is None or not (size := amounts.read_bytes(found[5].upper())):
+    if found is None or not (size := amounts.parse_size(found[5].upper())):
         raise InvalidRequest(
             f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
         )
     first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
-    return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
+    return RateLimit(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 
 
 def _describe_report(lag: Lag) -> str:
@@ -300,7 +300,7 @@ def _describe_failure(failure: FailedPath) -> str:
     return f"NOT replicated: {what}: {failure.reason}"
 
 
-def _show(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
+def _show_state(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
     """Print a standby marker and the skipped files. ``more`` adds lines of text, and ``fields`` adds JSON fields."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
     role = f"is promoted; it used to replicate {what}" if marker.is_promoted else f"replicates {what}"

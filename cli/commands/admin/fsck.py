@@ -12,7 +12,7 @@ from raftfs import limits
 from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection
-from raftfs_cli.arguments.deadline import Patience
+from raftfs_cli.arguments.deadline import WaitDeadline
 from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raftfs.server.offline.fsck import Report
 
 
-@connection.asking
+@connection.with_client_options
 def fsck(
     config: Annotated[Path | None, typer.Option("--config", "-c", help="Configuration file of a stopped node.")] = None,
     data_dir: Annotated[
@@ -46,7 +46,7 @@ def fsck(
     from raftfs.server.data_directory import lock
     from raftfs.server.offline.fsck import as_json, examine
     from raftfs.server.offline.fsck import repair as repair_all
-    from raftfs_cli.commands.admin.recover import stopped_node
+    from raftfs_cli.commands.admin.recover import resolve_data_dir
 
     if config is None and data_dir is None:
         if repair or chunks:
@@ -54,38 +54,38 @@ def fsck(
                 "--repair and --chunks apply only to a stopped node: specify it with --config or --data-dir"
             )
         return _check_cluster()
-    folder, values = stopped_node(config, data_dir)
-    if not folder.is_dir():
-        raise FileNotFoundError(f"the data directory {folder} does not exist")
-    held = lock(folder)
+    directory, values = resolve_data_dir(config, data_dir)
+    if not directory.is_dir():
+        raise FileNotFoundError(f"the data directory {directory} does not exist")
+    lock_fd = lock(directory)
     try:
-        report = examine(folder, chunks=chunks)
+        report = examine(directory, chunks=chunks)
         done = repair_all(report, values) if repair and report.findings else []
     finally:
-        os.close(held)
-    output.result(as_json(report, done), *_report_lines(report, done))
+        os.close(lock_fd)
+    output.result(as_json(report, done), *_offline_report_lines(report, done))
     if report.findings and not repair:
-        raise typer.Exit(exit_codes.DAMAGED)
+        raise typer.Exit(exit_codes.CORRUPT_DATA)
 
 
 def _check_cluster() -> None:
     reports = connection.run(_scrub_members)
-    output.result({"members": reports}, *(line for report in reports for line in _member_lines(report)))
-    if any(report.lost_chunks or _open_damages(report) for report in reports):
-        raise typer.Exit(exit_codes.DAMAGED)
+    output.result({"members": reports}, *(line for report in reports for line in _scrub_report_lines(report)))
+    if any(report.lost_chunks or _count_unrepaired(report) for report in reports):
+        raise typer.Exit(exit_codes.CORRUPT_DATA)
     if not all(report.reachable for report in reports):
         raise typer.Exit(exit_codes.UNAVAILABLE)
 
 
 async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
     """Have every member verify all its data, then allow a limited time for repairs."""
-    patience, said, left = Patience(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
+    deadline, last_line, polls_left = WaitDeadline(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
     reports = await client.cluster_scrub(start=True)
-    while any(report.running for report in reports) or (left > 0 and any(map(_may_change, reports))):
-        left -= not any(report.running for report in reports)
-        awaited = ", ".join(report.id for report in reports if report.running or _may_change(report))
+    while any(report.running for report in reports) or (polls_left > 0 and any(map(_may_still_change, reports))):
+        polls_left -= not any(report.running for report in reports)
+        awaited = ", ".join(report.id for report in reports if report.running or _may_still_change(report))
         read = [report.bytes for report in reports]
-        await patience.pause(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
+        await deadline.sleep(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
         failure = ""
         try:
             reports = await client.cluster_scrub()
@@ -93,23 +93,23 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
             failure = f"progress unknown: {error.detail}"
         busy = [report for report in reports if report.running and report.bytes > limits.CHUNK_BYTES]
         line = failure or ", ".join(f"{report.id}: {output.human_bytes(report.bytes)}" for report in busy)
-        if line and line != said:
+        if line and line != last_line:
             output.say(f"reading: {line}")
-            said = line
+            last_line = line
     return reports
 
 
-def _may_change(report: ScrubReport) -> bool:
+def _may_still_change(report: ScrubReport) -> bool:
     """Return True if repairs are pending, or if the member is unreachable, as it briefly is while it restarts with a
     new database."""
-    return not report.reachable or _open_damages(report) > report.lost_chunks + report.lost_contents
+    return not report.reachable or _count_unrepaired(report) > report.lost_chunks + report.lost_contents
 
 
-def _open_damages(report: ScrubReport) -> int:
+def _count_unrepaired(report: ScrubReport) -> int:
     return sum(damage.repaired_from is None for damage in report.damages)
 
 
-def _member_lines(report: ScrubReport) -> list[str]:
+def _scrub_report_lines(report: ScrubReport) -> list[str]:
     if not report.reachable:
         return [f"{report.id}: unreachable, not checked"]
     found = plural(len(report.damages), "corrupt item") if report.damages else "no corruption found"
@@ -131,7 +131,7 @@ def _member_lines(report: ScrubReport) -> list[str]:
     return lines
 
 
-def _report_lines(report: Report, done: list[str]) -> list[str]:
+def _offline_report_lines(report: Report, done: list[str]) -> list[str]:
     lines = [f"corrupt {finding.part}: {finding.detail}" for finding in report.findings]
     lines += [f"note: {note}" for note in report.notes]
     if report.log is not None:

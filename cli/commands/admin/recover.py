@@ -15,7 +15,7 @@ import typer
 from raftfs import limits
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError, Conflict, InvalidRequest
-from raftfs.wording import decoding_problem, plural
+from raftfs.wording import describe_decode_error, plural
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -59,37 +59,37 @@ def recover(
     """
     from raftfs.server.offline.recovery import choose, survivor
 
-    where, values = stopped_node(config, data_dir)
+    where, values = resolve_data_dir(config, data_dir)
     if join:
         if dry_run or verify or compare:
             raise typer.BadParameter("--join cannot be combined with --dry-run, --verify or --compare")
-        _join(where, yes)
+        _prepare_to_join(where, yes)
         return
     with _log_errors_only(), survivor(where, values) as found:
-        if found.begun is not None:
-            _resume(found, found.begun, dry_run)
+        if found.pending is not None:
+            _resume_recovery(found, found.pending, dry_run)
             return
         others = [*map(_load_survey, compare or [])]
         survey = found.survey(read_chunks=verify, others=others)
         surveys = [survey, *others]
         if not json:
-            output.emit(*_survey_lines(survey, found.last))
+            output.emit(*_survey_lines(survey, found.last_recovery))
         best = choose(surveys)
         if not json:
             output.emit(*_comparison_lines(surveys, best))
         if dry_run:
             if json:
                 seen = msgspec.to_builtins(survey)
-                output.result({**seen, "choose": best.id, "recovered": msgspec.to_builtins(found.last)})
+                output.result({**seen, "choose": best.id, "recovered": msgspec.to_builtins(found.last_recovery)})
             return
         if best is not survey:
             raise Conflict(f"{best.id} has more data than {survey.id}: recover {best.id} instead. Nothing was changed")
-        if survey.is_alone:
+        if survey.is_only_voter:
             raise Conflict(f"{survey.id} is already the only voter of its cluster and needs no recovery: start it")
         if not yes:
-            _confirm(survey)
+            _confirm_recovery(survey)
         done = found.recover(survey)
-    _show_done(done)
+    _print_recovery_result(done)
 
 
 @contextmanager
@@ -103,7 +103,7 @@ def _log_errors_only() -> Iterator[None]:
         logger.setLevel(before)
 
 
-def stopped_node(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeSettings | None]:
+def resolve_data_dir(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeSettings | None]:
     """Return a node's data directory, and its settings if --config is given."""
     from raftfs.settings import NodeSettings
 
@@ -121,25 +121,25 @@ def _load_survey(path: Path) -> Survey:
 
     try:
         return msgspec.json.decode(text_files.read(path), type=Survey)
-    except (msgspec.MsgspecError, text_files.NotText) as error:
-        problem = decoding_problem(error) if isinstance(error, msgspec.MsgspecError) else error
+    except (msgspec.MsgspecError, text_files.NotTextError) as error:
+        problem = describe_decode_error(error) if isinstance(error, msgspec.MsgspecError) else error
         raise ConfigError(f"{path} is not the output of `raftfs recover --dry-run --json`: {problem}") from error
 
 
-def _resume(found: Survivor, begun: Recovery, dry_run: bool) -> None:
+def _resume_recovery(found: Survivor, pending: Recovery, dry_run: bool) -> None:
     if dry_run:
         raise Conflict(
-            f"a recovery of {begun.id} was started at {_utc(begun.time_ms)} and interrupted. To finish it, run "
+            f"a recovery of {pending.id} was started at {_utc_str(pending.time_ms)} and interrupted. To finish it, run "
             "`raftfs recover` without --dry-run, or start the node"
         )
-    output.say(f"finishing the recovery that was started at {_utc(begun.time_ms)}")
-    _show_done(found.resume())
+    output.say(f"finishing the recovery that was started at {_utc_str(pending.time_ms)}")
+    _print_recovery_result(found.resume())
 
 
-def _join(data_dir: Path, yes: bool) -> None:
-    from raftfs.server.offline.joining import joiner
+def _prepare_to_join(data_dir: Path, yes: bool) -> None:
+    from raftfs.server.offline.joining import open_joining_node
 
-    with _log_errors_only(), joiner(data_dir) as found:
+    with _log_errors_only(), open_joining_node(data_dir) as found:
         if not yes:
             output.say(
                 f"{found.identity.id} will discard its Raft log and state database, and keep its chunks. Continue "
@@ -147,8 +147,8 @@ def _join(data_dir: Path, yes: bool) -> None:
                 f"recovered cluster is running.\nType the name of the cluster ({found.identity.cluster_id}) to "
                 "continue:"
             )
-            _require_typed(found.identity.cluster_id)
-        aside = found.let_go()
+            _prompt_for_cluster_id(found.identity.cluster_id)
+        aside = found.move_state_aside()
     output.result(
         {"ready": found.identity.id, "aside": str(aside)},
         f"{found.identity.id} is ready to join. Its old Raft log and state database are in {aside}; delete that "
@@ -157,7 +157,7 @@ def _join(data_dir: Path, yes: bool) -> None:
     )
 
 
-def _confirm(survey: Survey) -> None:
+def _confirm_recovery(survey: Survey) -> None:
     others = ", ".join(member.id for member in survey.members if member.id != survey.id) or "no others"
     output.say(
         f"{survey.id} will become a single-node cluster with the data described above. The other members ({others}) "
@@ -166,19 +166,19 @@ def _confirm(survey: Survey) -> None:
         "acknowledge writes that this one will never have.\n"
         f"Type the name of the cluster ({survey.cluster_id}) to continue:"
     )
-    _require_typed(survey.cluster_id)
+    _prompt_for_cluster_id(survey.cluster_id)
 
 
-def _require_typed(cluster_id: str) -> None:
+def _prompt_for_cluster_id(cluster_id: str) -> None:
     if not sys.stdin.isatty():
-        text_files.recode(sys.stdin)
+        text_files.set_detected_encoding(sys.stdin)
     if sys.stdin.readline().strip() != cluster_id:
         raise InvalidRequest(
             "the input does not match the cluster name; nothing was changed (use --yes to skip the confirmation)"
         )
 
 
-def _show_done(done: Recovery) -> None:
+def _print_recovery_result(done: Recovery) -> None:
     others = ", ".join(member.id for member in done.former if member.id != done.id) or "none"
     output.result(
         {"recovered": msgspec.to_builtins(done)},
@@ -196,7 +196,7 @@ def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
         f"node {survey.id} of cluster {survey.cluster_id}, uuid {survey.uuid}, data in {survey.data_dir}",
         f"log: term {survey.term}; last entry (term {survey.last_term}, index {survey.last_index}); applied up to "
         f"index {survey.applied_index}, revision {survey.revision}",
-        f"time of the last write in the log: {_utc(survey.last_entry_ms)}",
+        f"time of the last write in the log: {_utc_str(survey.last_entry_ms)}",
         f"members since entry {survey.members_index}:",
         *(
             f"  {m.id}  {'voter' if m.voter else 'learner'}  {m.peer}  {m.url}{'  this node' * (m.id == survey.id)}"
@@ -204,7 +204,7 @@ def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
         ),
     ]
     if last is not None:
-        lines.append(f"previously recovered at {_utc(last.time_ms)}, at entry {last.index}")
+        lines.append(f"previously recovered at {_utc_str(last.time_ms)}, at entry {last.index}")
     if survey.role == "learner":
         lines.append(
             f"CAUTION: {survey.id} was a learner, not a voter. It may be missing writes that were acknowledged long ago"
@@ -225,26 +225,26 @@ def _uncommitted_lines(survey: Survey) -> list[str]:
         f"all such entries, which advances the store to revision {survey.revision_after}. Changes affected: "
         f"{len(survey.open_changes)}"
     )
-    shown = [f"  entry {c.index}  {_utc(c.time_ms)}  {c.text}: {c.result}" for c in survey.open_changes]
-    return [head, *_shorten(shown)]
+    shown = [f"  entry {c.index}  {_utc_str(c.time_ms)}  {c.text}: {c.result}" for c in survey.open_changes]
+    return [head, *_truncate_lines(shown)]
 
 
 def _loss_lines(survey: Survey) -> list[str]:
-    looked = "checksums verified" if survey.chunks_read else "checksums not verified; use --verify"
+    verified = "checksums verified" if survey.chunks_read else "checksums not verified; use --verify"
     if not (survey.missing_chunks or survey.lost_files or survey.lost_versions):
-        return [f"lost: nothing that this node's log and state refer to. All chunks are present ({looked})"]
+        return [f"lost: nothing that this node's log and state refer to. All chunks are present ({verified})"]
     lines = [
-        f"lost: {plural(survey.missing_chunks, 'chunk')}, {plural(survey.missing_bytes, 'byte')} ({looked}). "
+        f"lost: {plural(survey.missing_chunks, 'chunk')}, {plural(survey.missing_bytes, 'byte')} ({verified}). "
         "Incomplete or corrupt:"
     ]
     kinds = {"files": survey.lost_files, "old versions": survey.lost_versions, "uploads": survey.lost_uploads}
     for what, lost in kinds.items():
         lines.append(f"  {what}: {len(lost)}")
-        lines += _shorten(f"    {_lost_text(one)}" for one in lost)
+        lines += _truncate_lines(f"    {_describe_lost_file(one)}" for one in lost)
     return lines
 
 
-def _lost_text(one: Lost) -> str:
+def _describe_lost_file(one: Lost) -> str:
     at = f", revision {one.revision}" if one.revision else ""
     return f"{one.path}  {plural(one.size, 'byte')}{at}: {plural(one.missing_bytes, 'byte')} missing"
 
@@ -252,9 +252,9 @@ def _lost_text(one: Lost) -> str:
 def _caution_lines(survey: Survey) -> list[str]:
     return [
         "unknown: this node cannot detect writes that the other members acknowledged after its last log entry. "
-        f"If it was partitioned or stopped before the others failed, all writes after {_utc(survey.last_entry_ms)} "
+        f"If it was partitioned or stopped before the others failed, all writes after {_utc_str(survey.last_entry_ms)} "
         "are lost",
-        f"(last term, last index) of this node: {survey.rank}. If several members survived, use --compare to choose "
+        f"(last term, last index) of this node: {survey.log_rank}. If several members survived, use --compare to choose "
         "one: "
         "the node with the highest values may be missing entries that another knows to be committed",
     ]
@@ -264,12 +264,12 @@ def _comparison_lines(surveys: Sequence[Survey], best: Survey) -> list[str]:
     if len(surveys) == 1:
         return []
     shown = ", ".join(
-        f"{s.id} {s.rank}, applied {s.applied_index}, missing {plural(s.missing_bytes, 'byte')}" for s in surveys
+        f"{s.id} {s.log_rank}, applied {s.applied_index}, missing {plural(s.missing_bytes, 'byte')}" for s in surveys
     )
     return [f"survivors, by (last term, last index): {shown}. Recover {best.id}"]
 
 
-def _shorten(lines: Iterable[str]) -> list[str]:
+def _truncate_lines(lines: Iterable[str]) -> list[str]:
     shown = list(lines)
     more = len(shown) - limits.RECOVERY_LINES_MAX
     return [
@@ -278,7 +278,7 @@ def _shorten(lines: Iterable[str]) -> list[str]:
     ]
 
 
-def _utc(time_ms: int | None) -> str:
+def _utc_str(time_ms: int | None) -> str:
     if time_ms is None:
         return "-"
     return datetime.fromtimestamp(time_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S.%f")[:-3] + " UTC"

@@ -11,14 +11,14 @@ import typer
 
 from raftfs.errors import ConfigError
 from raftfs_cli.arguments import connection
-from raftfs_cli.arguments.amounts import read_seconds
+from raftfs_cli.arguments.amounts import parse_duration
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import ShareEntry, TokenEntry, Whoami
 
-_SHARES_SHOWN: Final = 20
+_SHARES_SHOWN_MAX: Final = 20
 
 app = typer.Typer(help="Manage access tokens, S3 access keys and permissions.")
 
@@ -30,12 +30,12 @@ def new(
 ) -> None:
     """Generate a token in FILE, unless the file exists, and print its SHA-256 digest for root_tokens in the node
     configuration."""
-    _, digest = _keep_token(file)
+    _, digest = _load_or_create_token(file)
     output.result({"file": str(file), "sha256": digest}, digest)
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def create(
     name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the client, for the audit log.")],
     grants: Annotated[
@@ -74,53 +74,53 @@ def create(
         raise typer.BadParameter("cannot be combined with --certificate, which creates no token", param_hint="--file")
     if s3 and (certificate or file is not None):
         raise typer.BadParameter("cannot be combined with --certificate or --file", param_hint="--s3")
-    expires_s, given = _parse_seconds(expires), None if file is None else _keep_token(file)[0]
+    expires_s, given = _parse_expiry(expires), None if file is None else _load_or_create_token(file)[0]
 
     async def work(client: AsyncClient) -> tuple[str | None, bool]:
         if certificate:
             await client.certificate_allow(name, grants or [], expires_s=expires_s, requests_per_s=rate)
             return None, await _has_access_control(client)
-        made = await client.token_create(
+        created = await client.token_create(
             name, grants or [], token=given, expires_s=expires_s, requests_per_s=rate, s3=s3
         )
-        return made, await _has_access_control(client)
+        return created, await _has_access_control(client)
 
-    token, is_guarded = connection.run(work)
+    token, has_auth = connection.run(work)
     where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
     shown = f"authorized client certificates for {name}" if file is None else f"created token {name} (saved in {file})"
     if token is not None and file is None:
         shown = token
-    output.result({"name": name, "grants": grants or [], **where, "access_control": is_guarded}, shown)
-    _warn_if_open(is_guarded)
+    output.result({"name": name, "grants": grants or [], **where, "access_control": has_auth}, shown)
+    _warn_if_auth_disabled(has_auth)
 
 
 @app.command("list")
-@connection.asking
+@connection.with_client_options
 def list_tokens() -> None:
     """List the tokens and certificates that you have permission to revoke."""
 
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
         return await client.token_list(), await _has_access_control(client)
 
-    found, is_guarded = connection.run(work)
+    found, has_auth = connection.run(work)
     rows = [
         (
             one.name,
             one.type,
             _grants_text(one),
-            output.day(one.created_ms),
-            output.day(one.expires_ms),
+            output.utc_date(one.created_ms),
+            output.utc_date(one.expires_ms),
             one.requests_per_s or "unlimited",
         )
         for one in found
     ]
-    heads = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S")
-    output.result(found, *output.columns([heads, *rows], right=[5]))
-    _warn_if_open(is_guarded)
+    headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S")
+    output.result(found, *output.columns([headings, *rows], right=[5]))
+    _warn_if_auth_disabled(has_auth)
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def revoke(
     names: Annotated[list[str], typer.Argument(metavar="NAME...", help="Names as in `raftfs token list`.")],
     shares: Annotated[
@@ -135,13 +135,13 @@ def revoke(
 ) -> None:
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
     works after the token has been revoked."""
-    asks = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.json_wanted()
-    is_guarded = connection.run(_has_access_control)  # checked first, because the caller may revoke its own token
+    should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
+    has_auth = connection.run(_has_access_control)  # checked first, because the caller may revoke its own token
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
         found = connection.run(partial(_find_shares, name))
-        with_shares = bool(shares) or (asks and bool(found) and _confirm_shares(name, found))
+        with_shares = bool(shares) or (should_prompt and bool(found) and _confirm_revoking_shares(name, found))
         connection.run(partial(_revoke, name, with_shares))
         revoked[name], kept[name] = (found, []) if with_shares else ([], found)
     fields = {
@@ -150,15 +150,16 @@ def revoke(
         "kept_shares": [one.name for found in kept.values() for one in found],
     }
     output.result(
-        fields, *(f"{name}: revoked" + (f", with {_count(found)}" if found else "") for name, found in revoked.items())
+        fields,
+        *(f"{name}: revoked" + (f", with {_shares_text(found)}" if found else "") for name, found in revoked.items()),
     )
     for name, found in kept.items():
-        if found and shares is None and not output.json_wanted():
+        if found and shares is None and not output.is_json_mode():
             output.say(
-                f"raftfs: {_count(found)} created by {name} can still be used. If the token was stolen, run: "
+                f"raftfs: {_shares_text(found)} created by {name} can still be used. If the token was stolen, run: "
                 f"raftfs token revoke --shares {name}"
             )
-    _warn_if_open(is_guarded)
+    _warn_if_auth_disabled(has_auth)
 
 
 async def _find_shares(name: str, client: AsyncClient) -> list[ShareEntry]:
@@ -171,21 +172,21 @@ async def _revoke(name: str, with_shares: bool, client: AsyncClient) -> None:
     await (revoke_with_shares(client, name) if with_shares else client.token_revoke(name))
 
 
-def _confirm_shares(name: str, found: list[ShareEntry]) -> bool:
-    output.say(f"{name} created {_count(found)}:")
-    for line in output.columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN]]):
+def _confirm_revoking_shares(name: str, found: list[ShareEntry]) -> bool:
+    output.say(f"{name} created {_shares_text(found)}:")
+    for line in output.columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN_MAX]]):
         output.say(line)
-    if len(found) > _SHARES_SHOWN:
-        output.say(f"  and {len(found) - _SHARES_SHOWN:,} more")
+    if len(found) > _SHARES_SHOWN_MAX:
+        output.say(f"  and {len(found) - _SHARES_SHOWN_MAX:,} more")
     return typer.confirm("Revoke the shares too? Do so if the token was stolen", err=True)
 
 
-def _count(shares: list[ShareEntry]) -> str:
+def _shares_text(shares: list[ShareEntry]) -> str:
     return "1 share" if len(shares) == 1 else f"{len(shares):,} shares"
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def whoami() -> None:
     """Show your authenticated name and your permissions."""
     found = connection.run(lambda client: client.whoami())
@@ -196,19 +197,19 @@ async def _has_access_control(client: AsyncClient) -> bool:
     return (await client.whoami()).name is not None
 
 
-def _warn_if_open(is_guarded: bool) -> None:
-    if not is_guarded and not output.json_wanted():
+def _warn_if_auth_disabled(has_auth: bool) -> None:
+    if not has_auth and not output.is_json_mode():
         output.say(
             "raftfs: this cluster runs without access control: every client has full access, and tokens, keys "
             "and certificates are not enforced until you add an [auth] section to the configuration of every node"
         )
 
 
-def _keep_token(file: Path) -> tuple[str, str]:
+def _load_or_create_token(file: Path) -> tuple[str, str]:
     """Return the token in ``file`` and its SHA-256 in hex. If the file is missing, create it with a new token."""
-    from raftfs.net.tokens import digest_of, keep_token
+    from raftfs.net.tokens import digest_of, read_or_create_token
 
-    token = keep_token(file)
+    token = read_or_create_token(file)
     digest = digest_of(token)
     if digest is None:
         raise ConfigError(
@@ -217,14 +218,14 @@ def _keep_token(file: Path) -> tuple[str, str]:
     return token, digest.hex()
 
 
-def _parse_seconds(text: str | None) -> float | None:
+def _parse_expiry(text: str | None) -> float | None:
     if text is None:
         return None
-    found = read_seconds(text)
+    found = parse_duration(text)
     if found is None:
         raise typer.BadParameter(f"{text!r} is not a duration such as 12h or 30d", param_hint="--expires")
     return found
 
 
-def _grants_text(of: TokenEntry | Whoami) -> str:
-    return " ".join(f"{grant.role}:{grant.prefix}" for grant in of.grants) or "cluster status only"
+def _grants_text(principal: TokenEntry | Whoami) -> str:
+    return " ".join(f"{grant.role}:{grant.prefix}" for grant in principal.grants) or "cluster status only"

@@ -11,7 +11,7 @@ import typer
 from raftfs.disk import text_files
 from raftfs.errors import InvalidRequest
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import read_bytes
+from raftfs_cli.arguments.amounts import parse_size
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raftfs.models.transactions import TransactionResult
 
 
-@connection.asking
+@connection.with_client_options
 def tx(
     file: Annotated[str, typer.Argument(metavar="[FILE]", help="JSON file, or - for standard input.")] = "-",
 ) -> None:
@@ -36,25 +36,25 @@ def tx(
     from pydantic import ValidationError
 
     from raftfs.client import Transaction
-    from raftfs.models import wrong_fields
+    from raftfs.models import describe_errors
     from raftfs.models.transactions import TransactionRequest
 
     data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     try:
-        asked = TransactionRequest.model_validate_json(text_files.decode(data))
+        request = TransactionRequest.model_validate_json(text_files.decode(data))
     except ValidationError as error:
-        raise InvalidRequest(f"invalid transaction: {wrong_fields(error, TransactionRequest)}") from None
-    except text_files.NotText as error:
+        raise InvalidRequest(f"invalid transaction: {describe_errors(error, TransactionRequest)}") from None
+    except text_files.NotTextError as error:
         raise InvalidRequest(f"invalid transaction: {error}") from None
 
     async def commit(client: AsyncClient) -> TransactionResult:
-        return await client.commit(Transaction(asked))
+        return await client.commit(Transaction(request))
 
     done = connection.run(commit)
     output.result(done, f"committed at revision {done.revision}")
 
 
-@connection.asking
+@connection.with_client_options
 def meta(
     path: Annotated[str, store_paths.argument(help="A file or directory.")],
     changes: Annotated[
@@ -67,19 +67,19 @@ def meta(
     ] = None,
 ) -> None:
     """Show or change the metadata of a file or directory."""
-    wanted: dict[str, str | None] = {}
+    updates: dict[str, str | None] = {}
     for change in changes or []:
         key, equals, value = change.partition("=")
         if not key or not equals:
             raise InvalidRequest(f"{change!r} is not of the form KEY=VALUE")
-        wanted[key] = value or None
+        updates[key] = value or None
     entry = connection.run(
-        lambda client: client.set_metadata(path, wanted, content_type=content_type, if_match=if_match)
+        lambda client: client.set_metadata(path, updates, content_type=content_type, if_match=if_match)
     )
     output.result(entry, *(f"{key}={value}" for key, value in sorted(entry.metadata.items())))
 
 
-@connection.asking
+@connection.with_client_options
 def quota(
     path: Annotated[str, store_paths.argument(help="A directory.")] = "/",
     files: Annotated[
@@ -95,17 +95,17 @@ def quota(
     if all_:
         if (path, files, size) != ("/", None, None):
             raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
-        _show_all(connection.run(lambda client: client.quota_list()))
+        _print_quotas(connection.run(lambda client: client.quota_list()))
         return
-    wanted = {
+    updates = {
         name: _parse_limit(text) for name, text in (("files_max", files), ("bytes_max", size)) if text is not None
     }
 
     async def change(client: AsyncClient) -> Quota:
         found = await client.quota(path)
-        if not wanted:
+        if not updates:
             return found
-        return await client.set_quota(path, **{"files_max": found.files_max, "bytes_max": found.bytes_max, **wanted})
+        return await client.set_quota(path, **{"files_max": found.files_max, "bytes_max": found.bytes_max, **updates})
 
     found = connection.run(change)
     rows = [("files", found.files, found.files_max), ("bytes", found.bytes, found.bytes_max)]
@@ -117,7 +117,7 @@ def _limit_text(limit: int | None) -> int | str:
     return "none" if limit is None else limit
 
 
-def _show_all(quotas: list[Quota]) -> None:
+def _print_quotas(quotas: list[Quota]) -> None:
     rows = [(one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max), one.path) for one in quotas]
     output.result({"quotas": quotas}, *output.table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4)))
 
@@ -125,7 +125,7 @@ def _show_all(quotas: list[Quota]) -> None:
 def _parse_limit(text: str) -> int | None:
     if text == "none":
         return None
-    found = read_bytes(text)
+    found = parse_size(text)
     if found is None:
         raise InvalidRequest(f"invalid limit {text!r}: use a number such as 500000 or 10G, or `none`")
     return found

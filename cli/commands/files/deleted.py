@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Version
 
-_HEADS = ("DELETED", "SIZE", "REVISION", "PATH")
+_HEADINGS = ("DELETED", "SIZE", "REVISION", "PATH")
 
 
 def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> None:
     async def show(client: AsyncClient) -> None:
-        as_json, before, revision, heads = output.JsonEntries() if output.json_wanted() else None, None, 0, True
+        as_json, before, revision, is_first = output.JsonListPrinter() if output.is_json_mode() else None, None, 0, True
         while True:
             page = await client.removed(path, limit=PAGE_ENTRIES_MAX, before=before)
             found = [one for one in page.versions if glob is None or fnmatchcase(one.name, glob)]
@@ -26,21 +26,21 @@ def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> Non
             if as_json:
                 as_json.add(one.model_dump() for one in found)
             elif null:
-                output.emit_names(one.path for one in found)
+                output.emit_nul_terminated(one.path for one in found)
             elif found:
-                output.emit(*_lines(found, human=human)[not heads :])
-                heads = False
+                output.emit(*_table_lines(found, human=human)[not is_first :])
+                is_first = False
             if before is None:
                 break
         if as_json:
-            as_json.end(next=None, revision=revision)
-        elif not heads:
+            as_json.finish(next=None, revision=revision)
+        elif not is_first:
             output.say("to restore an entry, run `raftfs undelete PATH`")
 
     connection.run(show)
 
 
-def _lines(found: list[Version], *, human: bool) -> list[str]:
+def _table_lines(found: list[Version], *, human: bool) -> list[str]:
     rows = [
         (
             output.local_time(one.ended_ms),
@@ -50,4 +50,4 @@ def _lines(found: list[Version], *, human: bool) -> list[str]:
         )
         for one in found
     ]
-    return output.table(_HEADS, rows, right=[1, 2])
+    return output.table(_HEADINGS, rows, right=[1, 2])

@@ -17,21 +17,21 @@ import typer
 from raftfs import paths
 from raftfs.errors import ConfigError, InvalidRequest, NotFound
 from raftfs_cli.arguments import connection, revisions
-from raftfs_cli.arguments.completion import remote_paths
-from raftfs_cli.commands.files.sync import Place
-from raftfs_cli.commands.files.transfer import Skipped
+from raftfs_cli.arguments.completion import complete_remote
+from raftfs_cli.commands.files.sync import SyncSide
+from raftfs_cli.commands.files.transfer import SkippedFiles
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import in_store
+from raftfs_cli.terminal.file_names import to_store_path
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient, SyncSummary
 
-_DIFFERENT: Final = 1  # the same exit code as diff(1)
+_EXIT_DIFFERENT: Final = 1  # the same exit code as diff(1)
 
 
-@connection.asking
+@connection.with_client_options
 def diff(
-    old: Annotated[str, typer.Argument(metavar="OLD", help="A file or directory.", autocompletion=remote_paths)],
+    old: Annotated[str, typer.Argument(metavar="OLD", help="A file or directory.", autocompletion=complete_remote)],
     new: Annotated[
         str | None,
         typer.Argument(metavar="[NEW]", help="The path to compare with. Default: the current version of OLD."),
@@ -44,7 +44,7 @@ def diff(
             help="Compare OLD as of this revision number or snapshot name. Default for a file: its previous version.",
         ),
     ] = None,
-    at: revisions.At = None,
+    at: revisions.AtOption = None,
 ) -> None:
     """Show the differences between two files, two directories, or two versions of one.
 
@@ -52,7 +52,7 @@ def diff(
     directories, + marks added files, - deleted files and ~ modified files. Exits with code 1 if there are differences
     or if some local files cannot be compared.
     """
-    sides = _parse_places(old, new)
+    sides = _parse_sides(old, new)
     if (since, at) != (None, None) and sides[0].local is not None:
         raise InvalidRequest(f"--revision and --at require OLD to be in the store, but {old} is a local path")
 
@@ -65,9 +65,11 @@ def diff(
                 )
             from raftfs.client.synchronization import remote_sync  # imported lazily: few commands hash files
 
-            return _show_changes(await remote_sync.compare(client, paths.normalize(sides[0].path), revision))
+            return _print_differences(
+                await remote_sync.diff_since_revision(client, paths.normalize(sides[0].path), revision)
+            )
         if new is None or not await _is_directory(client, sides[0]):
-            return await _compare_files(client, *sides, is_itself=new is None, revision=revision)
+            return await _compare_files(client, *sides, same_file=new is None, revision=revision)
         if revision is not None:
             raise InvalidRequest(
                 "--revision and --at compare a directory with its own past state: omit the second directory"
@@ -75,23 +77,24 @@ def diff(
         return await _compare_trees(client, *sides)
 
     if not connection.run(compare):
-        raise typer.Exit(_DIFFERENT)
+        raise typer.Exit(_EXIT_DIFFERENT)
 
 
-def _parse_places(old: str, new: str | None) -> tuple[Place, Place]:
+def _parse_sides(old: str, new: str | None) -> tuple[SyncSide, SyncSide]:
     words = [old] if new is None else [old, new]
-    named = [in_store(word) for word in words]
+    named = [to_store_path(word) for word in words]
     if any(path is not None for path in named):
         found = [
-            Place(Path(word)) if path is None else Place(path=path) for word, path in zip(words, named, strict=True)
+            SyncSide(Path(word)) if path is None else SyncSide(path=path)
+            for word, path in zip(words, named, strict=True)
         ]
     else:
-        found = [Place(path=word) for word in words]
+        found = [SyncSide(path=word) for word in words]
     return found[0], found[-1]
 
 
-async def _is_directory(client: AsyncClient, place: Place) -> bool:
-    return place.local.is_dir() if place.local is not None else await client.isdir(place.path)
+async def _is_directory(client: AsyncClient, side: SyncSide) -> bool:
+    return side.local.is_dir() if side.local is not None else await client.isdir(side.path)
 
 
 async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | None) -> bool:
@@ -104,44 +107,46 @@ async def _is_or_was_directory(client: AsyncClient, path: str, revision: int | N
         return (await client.stat(path, revision=revision)).type == "directory"
 
 
-async def _compare_files(client: AsyncClient, old: Place, new: Place, *, is_itself: bool, revision: int | None) -> bool:
+async def _compare_files(
+    client: AsyncClient, old: SyncSide, new: SyncSide, *, same_file: bool, revision: int | None
+) -> bool:
     """Print the output of diff(1) for two files, and return True if they are equal."""
     program = shutil.which("diff")
     if program is None:
         raise ConfigError("comparing files requires the diff program: install diffutils")
-    if is_itself and revision is None:
+    if same_file and revision is None:
         versions = (await client.history(old.path, limit=2)).versions
         if len(versions) < 2:
             raise NotFound(f"{old.path} has no previous version in the history")
         revision = versions[1].at
-    with tempfile.TemporaryDirectory(prefix="raftfs-") as folder:
+    with tempfile.TemporaryDirectory(prefix="raftfs-") as temp_dir:
         files, labels = [], []
-        for number, (place, at) in enumerate(((old, revision), (new, None))):
-            label, file = str(place.local), place.local
+        for number, (side, at) in enumerate(((old, revision), (new, None))):
+            label, file = str(side.local), side.local
             if file is None:
-                label = paths.normalize(place.path) + ("" if at is None else f"@{at}")
-                file = Path(folder, str(number))
-                await client.get(place.path, file, revision=at)
+                label = paths.normalize(side.path) + ("" if at is None else f"@{at}")
+                file = Path(temp_dir, str(number))
+                await client.get(side.path, file, revision=at)
             files.append(str(file))
-            labels += ["--label", output.printable(label, kept="")]
+            labels += ["--label", output.printable(label, allowed="")]
         command = [program, "-u", *labels, "--", *files]
         done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, check=False)
-    if done.returncode > _DIFFERENT:
+    if done.returncode > _EXIT_DIFFERENT:
         raise ConfigError(f"diff exited with code {done.returncode}")
-    if output.json_wanted():
+    if output.is_json_mode():
         output.result({"same": done.returncode == 0, "diff": done.stdout.decode(errors="replace")})
     else:
-        with output.reader_may_leave():
+        with output.exit_on_broken_pipe():
             sys.stdout.flush()
             sys.stdout.buffer.write(done.stdout)
             sys.stdout.buffer.flush()
     return done.returncode == 0
 
 
-async def _compare_trees(client: AsyncClient, old: Place, new: Place) -> bool:
+async def _compare_trees(client: AsyncClient, old: SyncSide, new: SyncSide) -> bool:
     """Print the changes that ``raftfs sync`` would make, and return True if the directories are equal."""
     how: dict[str, Any] = {"delete": True, "dry_run": True}
-    skipped = Skipped("compared")
+    skipped = SkippedFiles("compared")
     found: SyncSummary
     if new.local is not None:
         found = await client.sync_put(new.local, old.path, on_error=skipped.add, **how)
@@ -150,18 +155,18 @@ async def _compare_trees(client: AsyncClient, old: Place, new: Place) -> bool:
         found = replace(back, added=[*back.removed, *back.kept], removed=back.added, kept=[])
     else:
         found = await client.sync_copy(new.path, old.path, **how)
-    return _show_changes(found, skipped.found) and not skipped.found
+    return _print_differences(found, skipped.entries) and not skipped.entries
 
 
-def _show_changes(found: SyncSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
+def _print_differences(found: SyncSummary, skipped: Sequence[dict[str, str]] = ()) -> bool:
     """Print the differences, and return True if there are none."""
     removed = sorted({*found.removed, *found.kept})
     marks = dict.fromkeys(found.added, "+") | dict.fromkeys(removed, "-")
     marks |= dict.fromkeys({*found.changed} | ({*found.added} & {*removed}), "~")
     result = {"added": found.added, "changed": found.changed, "removed": removed, "skipped": skipped}
-    output.result(result, *_marked_lines(marks))
+    output.result(result, *_difference_lines(marks))
     return not marks
 
 
-def _marked_lines(marks: dict[str, str]) -> Iterable[str]:
+def _difference_lines(marks: dict[str, str]) -> Iterable[str]:
     return (f"{marks[name]} {name}" for name in sorted(marks))

@@ -24,19 +24,19 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Entry
 
-_EDITOR: Final = "notepad" if sys.platform == "win32" else "vi"
-_OPEN_S_MIN: Final = 2.0
+_DEFAULT_EDITOR: Final = "notepad" if sys.platform == "win32" else "vi"
+_EDITOR_RUN_S_MIN: Final = 2.0
 """An editor that exits sooner may have handed the file to a window that is still open."""
 
 
-class NotSaved(RaftfsError):
+class UnsavedEdit(RaftfsError):
     """The user's edits are in a local file but not in the store."""
 
     code = "not_saved"
     title = "The file was not saved"
 
 
-@connection.asking
+@connection.with_client_options
 def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not exist, it is created.")]) -> None:
     """Edit a file with $VISUAL, $EDITOR or vi.
 
@@ -44,42 +44,42 @@ def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not 
     local file, which the error message names.
     """
     name = paths.normalize(path)
-    copy = local_path(_make_directory(), paths.split(name)[1] or "root")
+    copy = local_path(_create_edit_directory(), paths.split(name)[1] or "root")
     try:
-        before = connection.run(lambda client: _fetch(client, name, copy))
+        before = connection.run(lambda client: _download_for_edit(client, name, copy))
     except BaseException:
-        _remove_copy(copy)
+        _remove_edit_directory(copy)
         raise
     old, started_s = copy.read_bytes(), time.monotonic()
     _run_editor(copy)
     new = copy.read_bytes() if copy.exists() else old
     if new == old and (before is not None or not new):
-        if time.monotonic() - started_s < _OPEN_S_MIN:
-            output.say(f"no changes. If the editor is still open, save the file there, then {_put_command(copy, name)}")
+        if time.monotonic() - started_s < _EDITOR_RUN_S_MIN:
+            output.say(f"no changes. If the editor is still open, save the file there, then {_put_hint(copy, name)}")
         else:
-            _remove_copy(copy)
+            _remove_edit_directory(copy)
             output.say("no changes")
         return
     try:
-        entry = connection.run(lambda client: _save(client, name, new, before))
+        entry = connection.run(lambda client: _upload_if_unchanged(client, name, new, before))
     except (Exception, KeyboardInterrupt) as error:
-        kept = f"your edits are in {copy}; {_put_command(copy, name)}"
+        advice = f"your edits are in {copy}; {_put_hint(copy, name)}"
         if not isinstance(error, RaftfsError):
-            raise NotSaved(f"{name} was not saved ({str(error) or 'interrupted'}): {kept}") from error
-        error.detail = f"{name} was not saved: {error.detail}; {kept}"
+            raise UnsavedEdit(f"{name} was not saved ({str(error) or 'interrupted'}): {advice}") from error
+        error.detail = f"{name} was not saved: {error.detail}; {advice}"
         raise
-    _remove_copy(copy)
+    _remove_edit_directory(copy)
     output.result(entry, f"saved {entry.path}")
 
 
-def _make_directory() -> Path:
+def _create_edit_directory() -> Path:
     """Create a directory for one edited file, in a location that survives a reboot. Raises OSError."""
-    top = portability.state_folder() / "raftfs" / "edits"
+    top = portability.state_directory() / "raftfs" / "edits"
     top.mkdir(mode=0o700, parents=True, exist_ok=True)
     return Path(tempfile.mkdtemp(dir=top))
 
 
-async def _fetch(client: AsyncClient, path: str, copy: Path) -> Entry | None:
+async def _download_for_edit(client: AsyncClient, path: str, copy: Path) -> Entry | None:
     """Download the current file to ``copy`` and return its entry, or None if the file does not exist."""
     try:
         entry = await client.stat(path)
@@ -93,37 +93,37 @@ async def _fetch(client: AsyncClient, path: str, copy: Path) -> Entry | None:
 
 
 def _run_editor(copy: Path) -> None:
-    command = os.environ.get("VISUAL") or os.environ.get("EDITOR") or _EDITOR
+    command = os.environ.get("VISUAL") or os.environ.get("EDITOR") or _DEFAULT_EDITOR
     is_windows = sys.platform == "win32"  # many Windows editors are launched by a script, which needs a shell
     words: str | list[str] = f'{command} "{copy}"' if is_windows else [*shlex.split(command), str(copy)]
     before = signal.signal(signal.SIGINT, lambda *_: None)  # the editor also gets Ctrl-C, and handles it
     try:
         code = subprocess.run(words, shell=is_windows, check=False).returncode
     except OSError as error:
-        _remove_copy(copy)
+        _remove_edit_directory(copy)
         raise InvalidRequest(
             f"the editor {command!r} could not be started ({error.strerror}): set EDITOR to an installed editor"
         ) from None
     finally:
         signal.signal(signal.SIGINT, before)
     if code:
-        raise NotSaved(f"the editor exited with code {code}, so the file was not uploaded. Your edits are in {copy}")
+        raise UnsavedEdit(f"the editor exited with code {code}, so the file was not uploaded. Your edits are in {copy}")
 
 
-async def _save(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:
-    from raftfs.client.http.encoding import guess_type
+async def _upload_if_unchanged(client: AsyncClient, path: str, data: bytes, before: Entry | None) -> Entry:
+    from raftfs.client.http.encoding import guess_content_type
     from raftfs.disk.file_attributes import for_new_contents
 
-    condition: dict[str, Any] = {"if_absent": True, "parents": True, "content_type": guess_type(path)}
+    condition: dict[str, Any] = {"if_absent": True, "parents": True, "content_type": guess_content_type(path)}
     if before is not None:
         metadata = for_new_contents(before.metadata)
         condition = {"if_match": before.revision, "content_type": before.content_type, "metadata": metadata}
     return await client.write(path, data, **condition)
 
 
-def _put_command(copy: Path, path: str) -> str:
+def _put_hint(copy: Path, path: str) -> str:
     return f"run `raftfs put {shlex.quote(str(copy))} {shlex.quote(path)}` to overwrite the stored file"
 
 
-def _remove_copy(copy: Path) -> None:
+def _remove_edit_directory(copy: Path) -> None:
     shutil.rmtree(copy.parent, ignore_errors=True)

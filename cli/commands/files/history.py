@@ -21,7 +21,7 @@ snapshot_app = typer.Typer(help="Manage named, read-only snapshots of the whole 
 Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the snapshot.")]
 
 
-@connection.asking
+@connection.with_client_options
 def history(
     path: Annotated[str, store_paths.argument(help="A file or directory, which may have been deleted.")],
     limit: Annotated[int, typer.Option(min=1, max=PAGE_ENTRIES_MAX, help="Maximum number of versions.")] = 100,
@@ -41,7 +41,7 @@ def history(
     ] = False,
     at: Annotated[
         str | None,
-        typer.Option("--at", metavar="TIME", help=f"Start with the version as of {revisions.AT_VALUES}."),
+        typer.Option("--at", metavar="TIME", help=f"Start with the version as of {revisions.AT_HELP}."),
     ] = None,
 ) -> None:
     """List the versions of a file with their revisions, newest first.
@@ -56,29 +56,29 @@ def history(
         _forget_version(path, forget, as_replicator=as_replicator, wait=wait)
         return
 
-    async def ask(client: AsyncClient) -> VersionList:
+    async def fetch_versions(client: AsyncClient) -> VersionList:
         revision = await revisions.resolve(client, None, at)
         end = before if revision is None else revision + 1
         return await client.history(path, limit=limit, before=end)
 
-    found = connection.run(ask)
+    found = connection.run(fetch_versions)
     if not found.versions and found.next is None and before is None:
         raise NotFound(f"no history for {path}: the path never existed, or its history has expired")
-    rows = [(one.at, one.size, output.recorded_time(one.modified_ms), _end_text(one)) for one in found.versions]
+    rows = [(one.at, one.size, output.recorded_time(one.modified_ms), _version_end_text(one)) for one in found.versions]
     output.result(found, *output.table(("REVISION", "SIZE", "MODIFIED", "UNTIL"), rows, right=[0, 1]))
-    if found.next is not None and not output.json_wanted():
+    if found.next is not None and not output.is_json_mode():
         output.say(f"to see older versions, add --before {found.next}")
 
 
 def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool) -> None:
-    async def ask(client: AsyncClient) -> Forgotten:
+    async def forget(client: AsyncClient) -> Forgotten:
         try:
             exact = (await client.stat(path, revision=revision)).revision
         except Pruned:  # a retained version may be older than the oldest readable revision
             exact = revision
         return await client.forget(path, exact, as_replicator=as_replicator)
 
-    done = connection.run(ask)
+    done = connection.run(forget)
     if not done.versions:
         raise NotFound(f"the history has no version of {path} at revision {revision}")
     output.result(
@@ -89,17 +89,17 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool
     if wait:
         # An empty ``detail`` means that no snapshot contains this version.
         connection.run(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
-        if not output.json_wanted():
+        if not output.is_json_mode():
             output.say("erased from all members")
 
 
-def _end_text(version: Version) -> str:
+def _version_end_text(version: Version) -> str:
     if version.ended_ms is None:
         return "now"
     return f"{output.local_time(version.ended_ms)} {'deleted' if version.removed else 'replaced'}"
 
 
-@connection.asking
+@connection.with_client_options
 def undelete(
     path: Annotated[str, store_paths.argument(help="The file or directory to restore.")],
     target: Annotated[
@@ -113,7 +113,7 @@ def undelete(
             help="Restore from this revision number or snapshot name. Default: the latest version.",
         ),
     ] = None,
-    at: revisions.At = None,
+    at: revisions.AtOption = None,
     replace: Annotated[bool, typer.Option("--replace", help="Replace an existing file or directory.")] = False,
 ) -> None:
     """Restore a deleted file or directory, or an older version of one.
@@ -130,7 +130,7 @@ def undelete(
 
 
 @snapshot_app.command()
-@connection.asking
+@connection.with_client_options
 def create(
     name: Name,
     revision: Annotated[
@@ -141,7 +141,7 @@ def create(
             help="Take the snapshot of this revision number or snapshot name. Default: the current revision.",
         ),
     ] = None,
-    at: revisions.At = None,
+    at: revisions.AtOption = None,
     expires: Annotated[
         float | None, typer.Option(metavar="SECONDS", min=1, help="Delete the snapshot automatically after this time.")
     ] = None,
@@ -156,7 +156,7 @@ def create(
 
 
 @snapshot_app.command("list")
-@connection.asking
+@connection.with_client_options
 def list_() -> None:
     """List all snapshots with their revisions."""
     _show_snapshots(connection.run(lambda client: client.snapshot_list()))
@@ -171,7 +171,7 @@ def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
 
 
 @snapshot_app.command()
-@connection.asking
+@connection.with_client_options
 def delete(name: Name) -> None:
     """Delete a snapshot. Versions that were kept only for this snapshot then expire under the history settings."""
     connection.run(lambda client: client.snapshot_delete(name))

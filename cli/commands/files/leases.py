@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.client.api.leases import AsyncLease
 
-END_S_MAX: Final = 10.0
+KILL_GRACE_S: Final = 10.0
 
-_LOOK_S: Final = 0.05
+_POLL_S: Final = 0.05
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
 app = typer.Typer(help="Use leases (distributed locks) to run a command on one client at a time.")
@@ -34,7 +34,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the lease; ma
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def run(
     name: Name,
     command: Annotated[list[str], typer.Argument(metavar="COMMAND...", help="Command to run, after --.")],
@@ -66,29 +66,29 @@ def run(
 
     async def hold(client: AsyncClient) -> int:
         async with client.lease(name, ttl_s=ttl, timeout=wait) as lease:
-            return await _run_under(lease, command)
+            return await _run_under_lease(lease, command)
 
     raise typer.Exit(connection.run(hold))
 
 
-async def _run_under(lease: AsyncLease, command: list[str]) -> int:
+async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
     from raftfs.client.environment import LEASE_VARIABLE
 
-    children, stopped = Children(), list[int]()
+    children, stopped = ProcessTree(), list[int]()
 
     def stop(number: int) -> None:
         stopped.append(number)
-        children.send(number)
+        children.signal_all(number)
 
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(number) is not signal.SIG_IGN:  # ignored under nohup; the command inherits that
             loop.add_signal_handler(number, stop, number)  # installed first, so that no process can be left running
-    loop.add_signal_handler(signal.SIGINT, children.interrupt)
+    loop.add_signal_handler(signal.SIGINT, children.forward_sigint)
     process = await asyncio.create_subprocess_exec(*command, env={**os.environ, LEASE_VARIABLE: lease.claim})
-    loop.add_signal_handler(signal.SIGCHLD, children.reap, process.pid)
+    loop.add_signal_handler(signal.SIGCHLD, children.reap_orphans, process.pid)
     for early in stopped:
-        children.send(early)
+        children.signal_all(early)
     ended, lost = asyncio.ensure_future(process.wait()), asyncio.ensure_future(lease.wait_lost())
     try:
         await asyncio.wait((ended, lost), return_when=asyncio.FIRST_COMPLETED)
@@ -97,13 +97,13 @@ async def _run_under(lease: AsyncLease, command: list[str]) -> int:
     finally:
         lost.cancel()
         if stopped or not ended.done():
-            await children.end()  # before the lease is released
+            await children.terminate()  # before the lease is released
     code = await ended
     return code if code >= 0 else 128 - code
 
 
 @app.command("list")
-@connection.asking
+@connection.with_client_options
 def list_() -> None:
     """List all leases with their fencing tokens and holders."""
     found = connection.run(lambda client: client.lease_list())
@@ -115,14 +115,14 @@ def list_() -> None:
 
 
 @app.command()
-@connection.asking
+@connection.with_client_options
 def release(name: Name) -> None:
     """Forcibly release a lease. Further writes that its holder makes under the lease are rejected."""
     connection.run(lambda client: client.lease_release(name))
     output.result({"released": name}, f"released {name}")
 
 
-class Children:
+class ProcessTree:
     """All descendants of a command. This process becomes a subreaper, so it adopts orphans and can still find them.
 
     The command stays in this process group, so Ctrl-C, Ctrl-Z, ``fg`` and piped pagers keep working. In its own group
@@ -131,43 +131,43 @@ class Children:
 
     def __init__(self) -> None:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
-        self._others = _children_of({os.getpid()}, Stat.of_all())
+        self._unrelated_pids = _children_of({os.getpid()}, Stat.read_all())
 
-    def reap(self, command: int) -> None:
+    def reap_orphans(self, command_pid: int) -> None:
         """Reap adopted processes that have exited, except ``command_pid``, which asyncio waits for."""
-        processes = Stat.of_all()
-        for child in _children_of({os.getpid()}, processes) - self._others - {command}:
+        processes = Stat.read_all()
+        for child in _children_of({os.getpid()}, processes) - self._unrelated_pids - {command_pid}:
             if processes[child].state == "Z":
                 with contextlib.suppress(ChildProcessError):
                     os.waitpid(child, os.WNOHANG)
 
-    def send(self, number: int) -> None:
+    def signal_all(self, number: int) -> None:
         for child in self._running_descendants():
             _send_signal(child, number)
 
-    async def end(self) -> None:
+    async def terminate(self) -> None:
         """Send SIGTERM, later SIGKILL, and wait until all processes have exited, except those of other users."""
-        kill_s = time.monotonic() + END_S_MAX
-        asked: set[int] = set()
+        kill_s = time.monotonic() + KILL_GRACE_S
+        signalled: set[int] = set()
         while running := self._running_descendants():
             if time.monotonic() < kill_s:
-                asked |= {child for child in running - asked if _send_signal(child, signal.SIGTERM)}
+                signalled |= {child for child in running - signalled if _send_signal(child, signal.SIGTERM)}
             else:
-                asked = {child for child in running if _send_signal(child, signal.SIGKILL)}
-            if not running & asked:
+                signalled = {child for child in running if _send_signal(child, signal.SIGKILL)}
+            if not running & signalled:
                 break
-            await asyncio.sleep(_LOOK_S)
+            await asyncio.sleep(_POLL_S)
 
-    def interrupt(self) -> None:
+    def forward_sigint(self) -> None:
         """Forward SIGINT, unless it came from Ctrl-C, in which case the command has already received it."""
         with contextlib.suppress(OSError), open("/dev/tty", "rb", buffering=0) as terminal:
             if os.tcgetpgrp(terminal.fileno()) == os.getpgrp():
                 return
-        self.send(signal.SIGINT)
+        self.signal_all(signal.SIGINT)
 
     def _running_descendants(self) -> set[int]:
-        processes, found = Stat.of_all(), set[int]()
-        parents = _children_of({os.getpid()}, processes) - self._others
+        processes, found = Stat.read_all(), set[int]()
+        parents = _children_of({os.getpid()}, processes) - self._unrelated_pids
         while parents:
             found |= parents
             parents = _children_of(parents, processes)

@@ -13,38 +13,38 @@ from raftfs import paths
 from raftfs.disk.file_attributes import modification_ms
 from raftfs.errors import InvalidRequest, NotADirectory
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import read_bytes, read_seconds
+from raftfs_cli.arguments.amounts import parse_duration, parse_size
 from raftfs_cli.commands.files.deleted import show_deleted
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import shown_name
+from raftfs_cli.terminal.file_names import display_name
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Entry, EntryList
 
-Human = Annotated[
+HumanSizes = Annotated[
     bool, typer.Option("--human", "--human-readable", "-h", help="Print human-readable sizes, such as 1.5 MiB.")
 ]
-Null = Annotated[
+NulTerminated = Annotated[
     bool,
     typer.Option("--null", "-0", "-print0", help="Print names unescaped and terminated by NUL instead of a newline."),
 ]
 
 
-class _Shown(NamedTuple):
+class _ListFormat(NamedTuple):
     long: bool
     human: bool
     by_time: bool
     null: bool
 
 
-@connection.reading
+@connection.with_read_options
 def ls(
     listed: Annotated[
         list[str] | None, store_paths.argument(metavar="PATH", help="Directories and files. Default: /.")
     ] = None,
     long: Annotated[bool, typer.Option("--long", "-l", help="Also show size, revision and modification time.")] = False,
-    human: Human = False,
+    human: HumanSizes = False,
     by_time: Annotated[bool, typer.Option("--time", "-t", help="Sort by modification time, newest first.")] = False,
     recursive: Annotated[
         bool, typer.Option("--recursive", "-r", "-R", help="List subdirectories recursively.")
@@ -60,67 +60,67 @@ def ls(
     everything: Annotated[bool, typer.Option("--all", "-a", hidden=True)] = False,  # no effect, but many users type it
 ) -> None:
     """List directories."""
-    if null and (long or output.json_wanted()):
+    if null and (long or output.is_json_mode()):
         raise InvalidRequest("-0 prints only names and cannot be combined with -l or --json")
     if deleted:
-        if len(listed or []) > 1 or connection.freshness():
+        if len(listed or []) > 1 or connection.read_options():
             raise InvalidRequest(
                 "--deleted takes a single directory and cannot be combined with --at, --revision, --consistency or "
                 "--max-staleness"
             )
         show_deleted((listed or ["/"])[0], glob, human=human, null=null)
         return
-    shown, options = _Shown(long, human, by_time, null), {"recursive": recursive, "glob": glob}
+    style, options = _ListFormat(long, human, by_time, null), {"recursive": recursive, "glob": glob}
 
     async def show(client: AsyncClient) -> None:
-        given = await store_paths.expand(client, listed or ["/"], **connection.freshness())
-        if output.json_wanted():
-            await _emit_json(_pages_of_all(client, given, **options))
+        given = await store_paths.expand_globs(client, listed or ["/"], **connection.read_options())
+        if output.is_json_mode():
+            await _emit_json(_list_pages_of_paths(client, given, **options))
         elif len(given) == 1:
-            await _show_path(client, given[0], shown, options)
+            await _print_listing(client, given[0], style, options)
         else:
-            await _show_paths(client, given, shown, options)
+            await _print_listings(client, given, style, options)
 
     connection.run(show)
 
 
-async def _show_path(client: AsyncClient, path: str, shown: _Shown, options: dict[str, Any]) -> None:
-    pages = _pages(client, path, **options, **connection.freshness())
-    if shown.by_time:
+async def _print_listing(client: AsyncClient, path: str, style: _ListFormat, options: dict[str, Any]) -> None:
+    pages = _list_pages(client, path, **options, **connection.read_options())
+    if style.by_time:
         entries = [entry async for page in pages for entry in page.entries]
-        _emit_entries(entries, paths.normalize(path), shown)
+        _emit_entries(entries, paths.normalize(path), style)
         return
     async for page in pages:
-        _emit_entries(page.entries, paths.normalize(path), shown)
+        _emit_entries(page.entries, paths.normalize(path), style)
 
 
-async def _show_paths(client: AsyncClient, given: list[str], shown: _Shown, options: dict[str, Any]) -> None:
+async def _print_listings(client: AsyncClient, given: list[str], style: _ListFormat, options: dict[str, Any]) -> None:
     """Print the files first, then each directory under a heading with its path, as Unix ls does."""
-    found = [await client.stat(path, **connection.freshness()) for path in given]
+    found = [await client.stat(path, **connection.read_options()) for path in given]
     files = [entry for entry in found if entry.type == "file"]
-    _emit_entries(files, "", shown)
+    _emit_entries(files, "", style)
     is_first = not files
     for entry in found:
         if entry.type == "directory":
-            if not shown.null:
+            if not style.null:
                 output.emit(*([] if is_first else [""]), f"{entry.path}:")
             is_first = False
-            await _show_path(client, entry.path, shown, options)
+            await _print_listing(client, entry.path, style, options)
 
 
-async def _pages_of_all(client: AsyncClient, given: list[str], **options: Any) -> AsyncIterator[EntryList]:
+async def _list_pages_of_paths(client: AsyncClient, given: list[str], **options: Any) -> AsyncIterator[EntryList]:
     for path in given:
-        async for page in _pages(client, path, **options, **connection.freshness()):
+        async for page in _list_pages(client, path, **options, **connection.read_options()):
             yield page
 
 
-async def _pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterator[EntryList]:
+async def _list_pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterator[EntryList]:
     """Yield all pages of a listing at one revision. The listing of a file contains only that file."""
-    from raftfs.client.api.listing import pages
+    from raftfs.client.api.listing import iter_pages
     from raftfs.models import EntryList
 
     try:
-        async for page in pages(client, path, **options):
+        async for page in iter_pages(client, path, **options):
             yield page
     except NotADirectory:
         if options.pop("glob", None) is not None:
@@ -132,34 +132,34 @@ async def _pages(client: AsyncClient, path: str, **options: Any) -> AsyncIterato
 
 async def _emit_json(pages: AsyncIterator[EntryList]) -> None:
     """Print the entries page by page, because a complete listing may not fit in memory."""
-    shown, revision = output.JsonEntries(), 0
+    shown, revision = output.JsonListPrinter(), 0
     async for page in pages:
         shown.add(entry.model_dump() for entry in page.entries)
         revision = page.revision
-    shown.end(next=None, revision=revision)
+    shown.finish(next=None, revision=revision)
 
 
 def _modified_ms(entry: Entry) -> int:
     return modification_ms(entry.metadata, entry.modified_ms)
 
 
-def _emit_entries(entries: list[Entry], top: str, shown: _Shown) -> None:
+def _emit_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
     """Print entries relative to ``top``, the normalized path being listed, or with full paths if ``top`` is empty."""
     if not entries:
         return
-    if shown.by_time:
+    if style.by_time:
         entries = sorted(entries, key=_modified_ms, reverse=True)
-    names = [shown_name(entry, top) if top else entry.path for entry in entries]
-    if shown.null:
-        output.emit_names(names)
+    names = [display_name(entry, top) if top else entry.path for entry in entries]
+    if style.null:
+        output.emit_nul_terminated(names)
         return
-    if not shown.long:
+    if not style.long:
         output.emit(*names)
         return
     rows = [
         (
             "d" if entry.type == "directory" else "-",
-            output.human_bytes(entry.size) if shown.human else entry.size,
+            output.human_bytes(entry.size) if style.human else entry.size,
             f"r{entry.revision}",
             output.local_time(_modified_ms(entry)),
             name,
@@ -169,32 +169,32 @@ def _emit_entries(entries: list[Entry], top: str, shown: _Shown) -> None:
     output.emit(*output.columns(rows, right=[1, 2]))
 
 
-@connection.reading
+@connection.with_read_options
 def tree(path: Annotated[str, store_paths.argument(help="A directory.")] = "/") -> None:
     """Show a directory and its contents as a tree."""
 
     async def show(client: AsyncClient) -> None:
-        pages = _pages(client, path, recursive=True, **connection.freshness())
-        if output.json_wanted():
+        pages = _list_pages(client, path, recursive=True, **connection.read_options())
+        if output.is_json_mode():
             await _emit_json(pages)
             return
         entries = [entry async for page in pages for entry in page.entries]
-        output.emit(paths.normalize(path), *_draw(entries, paths.normalize(path)))
+        output.emit(paths.normalize(path), *_tree_lines(entries, paths.normalize(path)))
 
     connection.run(show)
 
 
-def _draw(entries: list[Entry], top: str) -> list[str]:
+def _tree_lines(entries: list[Entry], top: str) -> list[str]:
     children: dict[str, list[Entry]] = {}
     for entry in entries:
         children.setdefault(paths.split(entry.path)[0], []).append(entry)
     lines: list[str] = []
-    waiting = [(entry, "", last) for entry, last in _sort_siblings(children.get(top, []))]
-    while waiting:
-        entry, indent, last = waiting.pop()
+    stack = [(entry, "", last) for entry, last in _sort_siblings(children.get(top, []))]
+    while stack:
+        entry, indent, last = stack.pop()
         lines.append(f"{indent}{'└── ' if last else '├── '}{entry.name}{'/' if entry.type == 'directory' else ''}")
         deeper = indent + ("    " if last else "│   ")
-        waiting += [(child, deeper, is_last) for child, is_last in _sort_siblings(children.get(entry.path, []))]
+        stack += [(child, deeper, is_last) for child, is_last in _sort_siblings(children.get(entry.path, []))]
     return lines
 
 
@@ -204,10 +204,10 @@ def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
     return [(entry, number == 0) for number, entry in enumerate(ordered)]
 
 
-@connection.reading
+@connection.with_read_options
 def stat(path: Annotated[str, store_paths.argument(help="A file or directory.")]) -> None:
     """Show the details of a file or directory, with its metadata."""
-    entry = connection.run(lambda client: client.stat(path, **connection.freshness()))
+    entry = connection.run(lambda client: client.stat(path, **connection.read_options()))
     rows: list[tuple[str, object]] = [
         ("path", entry.path),
         ("type", entry.type),
@@ -230,12 +230,12 @@ class _DirectorySize:
         self.files = self.bytes = 0
 
 
-@connection.reading
+@connection.with_read_options
 def du(
     measured: Annotated[
         list[str] | None, store_paths.argument(metavar="PATH", help="Directories and files. Default: /.")
     ] = None,
-    human: Human = False,
+    human: HumanSizes = False,
     summarize: Annotated[bool, typer.Option("--summarize", "-s", help="Show only a total for each PATH.")] = False,
     depth: Annotated[
         int | None, typer.Option("--max-depth", "-d", metavar="N", min=0, help="Show at most N levels below PATH.")
@@ -243,52 +243,52 @@ def du(
 ) -> None:
     """Show the total size of each directory. Sizes are logical: deduplicated data is counted for every file."""
     levels = 0 if summarize else depth
-    as_json = output.JsonEntries() if output.json_wanted() else None
+    as_json = output.JsonListPrinter() if output.is_json_mode() else None
 
     def emit(used: Iterable[_DirectorySize]) -> None:
-        wanted = [one for one in used if levels is None or one.depth <= levels]
+        visible = [one for one in used if levels is None or one.depth <= levels]
         if as_json is not None:
-            as_json.add({"path": one.path, "files": one.files, "bytes": one.bytes} for one in wanted)
+            as_json.add({"path": one.path, "files": one.files, "bytes": one.bytes} for one in visible)
         else:
-            output.emit(*(f"{output.human_bytes(one.bytes) if human else one.bytes}\t{one.path}" for one in wanted))
+            output.emit(*(f"{output.human_bytes(one.bytes) if human else one.bytes}\t{one.path}" for one in visible))
 
     async def show(client: AsyncClient) -> None:
-        for path in await store_paths.expand(client, measured or ["/"], **connection.freshness()):
-            if levels == 0 and not connection.freshness() and await client.isdir(path):
-                there, total = await client.quota(path), _DirectorySize(paths.normalize(path), 0)
-                total.files, total.bytes = there.files, there.bytes
+        for path in await store_paths.expand_globs(client, measured or ["/"], **connection.read_options()):
+            if levels == 0 and not connection.read_options() and await client.isdir(path):
+                usage, total = await client.quota(path), _DirectorySize(paths.normalize(path), 0)
+                total.files, total.bytes = usage.files, usage.bytes
                 emit([total])
                 continue
-            open_: list[_DirectorySize] = [_DirectorySize(paths.normalize(path), 0)]
-            async for page in _pages(client, path, recursive=True, **connection.freshness()):
-                emit([left for entry in page.entries for left in _add_entry(open_, entry)])
-            emit(_close_directories(open_, None))
+            stack: list[_DirectorySize] = [_DirectorySize(paths.normalize(path), 0)]
+            async for page in _list_pages(client, path, recursive=True, **connection.read_options()):
+                emit([left for entry in page.entries for left in _add_to_totals(stack, entry)])
+            emit(_pop_finished_directories(stack, None))
 
     connection.run(show)
     if as_json is not None:
-        as_json.end(next=None)
+        as_json.finish(next=None)
 
 
-def _add_entry(open_: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
+def _add_to_totals(stack: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
     """Add an entry to its parent and yield the finished directories; in a listing, contents follow their directory."""
-    yield from _close_directories(open_, entry.path)
+    yield from _pop_finished_directories(stack, entry.path)
     if entry.type == "directory":
-        open_.append(_DirectorySize(entry.path, len(open_)))
+        stack.append(_DirectorySize(entry.path, len(stack)))
     else:
-        open_[-1].files += 1
-        open_[-1].bytes += entry.size
+        stack[-1].files += 1
+        stack[-1].bytes += entry.size
 
 
-def _close_directories(open_: list[_DirectorySize], path: str | None) -> Iterator[_DirectorySize]:
-    while open_ and (path is None or not paths.is_inside(path, open_[-1].path)):
-        complete = open_.pop()
-        if open_:
-            open_[-1].files += complete.files
-            open_[-1].bytes += complete.bytes
+def _pop_finished_directories(stack: list[_DirectorySize], path: str | None) -> Iterator[_DirectorySize]:
+    while stack and (path is None or not paths.is_inside(path, stack[-1].path)):
+        complete = stack.pop()
+        if stack:
+            stack[-1].files += complete.files
+            stack[-1].bytes += complete.bytes
         yield complete
 
 
-@connection.reading
+@connection.with_read_options
 def find(
     tops: Annotated[
         list[str] | None, store_paths.argument(metavar="PATH", help="Where to search. Default: /.")
@@ -315,18 +315,18 @@ def find(
             "is in days.",
         ),
     ] = None,
-    null: Null = False,
+    null: NulTerminated = False,
 ) -> None:  # fmt: skip
     """Find files and directories by name, type, size and age."""
     if name is not None and "/" in name:
         raise InvalidRequest(f"the --name pattern {name} cannot contain a slash: pass the directory to search as PATH")
     sizes, ages = (
-        _parse_range(size, read_bytes, "--size"),
-        _parse_range(age, lambda text: read_seconds(text, "d"), "--age"),
+        _parse_range(size, parse_size, "--size"),
+        _parse_range(age, lambda text: parse_duration(text, "d"), "--age"),
     )
     now_ms = time.time() * 1000
 
-    def fits(entry: Entry) -> bool:
+    def matches(entry: Entry) -> bool:
         return (
             (kind is None or entry.type[0] == kind)
             and (sizes is None or (entry.type == "file" and entry.size in sizes))
@@ -334,42 +334,42 @@ def find(
         )
 
     async def show(client: AsyncClient) -> None:
-        shown, revision = output.JsonEntries(), 0
-        for top in await store_paths.expand(client, tops or ["/"], **connection.freshness()):
-            async for page in _search(client, top, name):
-                found = [entry for entry in page.entries if fits(entry)]
+        shown, revision = output.JsonListPrinter(), 0
+        for top in await store_paths.expand_globs(client, tops or ["/"], **connection.read_options()):
+            async for page in _search_by_name(client, top, name):
+                found = [entry for entry in page.entries if matches(entry)]
                 revision = page.revision
-                if output.json_wanted():
+                if output.is_json_mode():
                     shown.add(entry.model_dump() for entry in found)
                 else:
-                    (output.emit_names if null else _emit)(entry.path for entry in found)
-        if output.json_wanted():
-            shown.end(next=None, revision=revision)
+                    (output.emit_nul_terminated if null else _emit_lines)(entry.path for entry in found)
+        if output.is_json_mode():
+            shown.finish(next=None, revision=revision)
 
     connection.run(show)
 
 
-def _emit(names: Iterable[str]) -> None:
+def _emit_lines(names: Iterable[str]) -> None:
     output.emit(*names)
 
 
-async def _search(client: AsyncClient, top: str, name: str | None) -> AsyncIterator[EntryList]:
+async def _search_by_name(client: AsyncClient, top: str, name: str | None) -> AsyncIterator[EntryList]:
     """Yield pages of the entries under ``top``. The server filters by name, to keep the responses small."""
     pattern = None if name is None else f"**/{name}"
     try:
-        async for page in _pages(client, top, recursive=True, glob=pattern, **connection.freshness()):
+        async for page in _list_pages(client, top, recursive=True, glob=pattern, **connection.read_options()):
             yield page
     except NotADirectory:
-        async for page in _pages(client, top, **connection.freshness()):
+        async for page in _list_pages(client, top, **connection.read_options()):
             if name is None or fnmatchcase(page.entries[0].name, name):
                 yield page
 
 
-def _parse_range(text: str | None, read: Any, option: str) -> range | None:
+def _parse_range(text: str | None, parse: Any, option: str) -> range | None:
     """Return the range of numbers that ``+10M``, ``-10M`` or ``10M`` selects."""
     if text is None:
         return None
-    number = read(text.lstrip("+-"))
+    number = parse(text.lstrip("+-"))
     if number is None or len(text) - len(text.lstrip("+-")) > 1:
         raise typer.BadParameter(
             f"{text!r} is not valid: use a size such as +10M for --size, or an age such as -7d for --age",

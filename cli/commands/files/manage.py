@@ -12,24 +12,24 @@ import typer
 from raftfs import paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotFound
 from raftfs_cli.arguments import connection, store_paths, targets
-from raftfs_cli.arguments.completion import remote_paths
+from raftfs_cli.arguments.completion import complete_remote
 from raftfs_cli.commands.files import transfer
-from raftfs_cli.commands.files.transfer import is_directory
+from raftfs_cli.commands.files.transfer import is_store_directory
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Entry
 
-Sources = Annotated[
-    list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=remote_paths)
+SourcesAndTarget = Annotated[
+    list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_remote)
 ]
 Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
-_PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
+_COMPOSE_PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
 NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST is an existing file.")]
 
 
-@connection.asking
+@connection.with_client_options
 def mkdir(
     directories: Annotated[list[str], store_paths.argument(metavar="PATH...")],
     parents: Annotated[
@@ -41,14 +41,14 @@ def mkdir(
 ) -> None:
     """Create directories."""
 
-    async def make(client: AsyncClient) -> AsyncIterator[Entry]:
+    async def create(client: AsyncClient) -> AsyncIterator[Entry]:
         for path in directories:
             yield await client.mkdir(path, parents=parents, exist_ok=parents)
 
-    _change(make, "created")
+    _apply_all(create, "created")
 
 
-@connection.asking
+@connection.with_client_options
 def rm(
     removed: Annotated[list[str], store_paths.argument(metavar="PATH...")],
     recursive: Recursive = False,
@@ -72,7 +72,7 @@ def rm(
             else:
                 yield paths.normalize(path)
 
-    _change(remove, "removed", "removed")
+    _apply_all(remove, "removed", "removed")
 
 
 async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
@@ -80,7 +80,7 @@ async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: 
     found = []
     for word in words:
         try:
-            matches = await store_paths.expand(client, [word])
+            matches = await store_paths.expand_globs(client, [word])
         except NotFound:
             if not force:
                 raise
@@ -93,27 +93,27 @@ async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: 
     return found
 
 
-@connection.asking
-def mv(arguments: Sources, no_replace: NoReplace = False) -> None:
+@connection.with_client_options
+def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
     """Rename or move files and directories.
 
     As with Unix mv, SRC is moved into DST if DST is a directory or ends with a slash. Otherwise SRC is renamed to DST,
     replacing any existing file. Missing parent directories are created. Each SRC is moved atomically.
     """
 
-    within = targets.within_store(arguments)
-    if within is None:
+    stored = targets.as_store_paths(arguments)
+    if stored is None:
         raise InvalidRequest("mv works only within the store: use `raftfs cp` to upload or download files")
 
     async def move(client: AsyncClient) -> AsyncIterator[Entry]:
-        for source, target in await _plan_targets(client, within):
+        for source, target in await _plan_targets(client, stored):
             yield await client.rename(source, target, replace=not no_replace, parents=True)
 
-    _change(move, "moved to")
+    _apply_all(move, "moved to")
 
 
-@connection.asking
-def cp(arguments: Sources, recursive: Recursive = False, no_replace: NoReplace = False) -> None:
+@connection.with_client_options
+def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: NoReplace = False) -> None:
     """Copy files within the store, or between the store and the local file system.
 
     A copy within the store shares its data with the original, so it is fast and uses no additional space. SRC is copied
@@ -124,9 +124,9 @@ def cp(arguments: Sources, recursive: Recursive = False, no_replace: NoReplace =
     If only one side starts with `raftfs:`, the other side is local: `cp a.txt raftfs:/docs/` is equivalent to `put`,
     and `cp raftfs:/docs/a.txt .` to `get`.
     """
-    within = targets.within_store(arguments)
-    if within is None:
-        if targets.goes_to_store(arguments):
+    stored = targets.as_store_paths(arguments)
+    if stored is None:
+        if targets.is_upload(arguments):
             transfer.put(arguments=arguments, recursive=recursive, if_absent=no_replace)
         elif no_replace:
             raise InvalidRequest("-n is not supported for downloads, only for uploads and copies within the store")
@@ -135,19 +135,19 @@ def cp(arguments: Sources, recursive: Recursive = False, no_replace: NoReplace =
         return
 
     async def copy(client: AsyncClient) -> AsyncIterator[Entry]:
-        if not recursive and (folder := next(filter(None, map(targets.opened, within[:-1])), None)):
-            raise IsADirectory(f"{folder} is a directory")
-        moves = await _plan_targets(client, within, contents=True)
+        if not recursive and (directory := next(filter(None, map(targets.strip_dot_suffix, stored[:-1])), None)):
+            raise IsADirectory(f"{directory} is a directory")
+        moves = await _plan_targets(client, stored, contents=True)
         for source, _ in moves:
-            if not recursive and await is_directory(client, source):
+            if not recursive and await is_store_directory(client, source):
                 raise IsADirectory(f"{source} is a directory")
         for source, target in moves:
             yield await client.copy(source, target, replace=not no_replace, parents=True)
 
-    _change(copy, "created")
+    _apply_all(copy, "created")
 
 
-@connection.asking
+@connection.with_client_options
 def compose(
     target: Annotated[str, store_paths.argument(metavar="DST", help="A path in the store.")],
     parts: Annotated[
@@ -166,65 +166,65 @@ def compose(
     @ and a number, add @0, as in PATH@5@0.
     """
     from raftfs.client import Slice
-    from raftfs.client.http.body import make_body, spooled
+    from raftfs.client.http.body import make_body, spool_to_seekable
 
     async def join(client: AsyncClient) -> AsyncIterator[Entry]:
         found: list[Any] = []
         for part in parts:
-            path, offset, length = _PART.fullmatch(part).groups()  # type: ignore[union-attr]  # always matches
-            new = await spooled(make_body(sys.stdin.buffer)) if part == "-" else None
+            path, offset, length = _COMPOSE_PART.fullmatch(part).groups()  # type: ignore[union-attr]  # always matches
+            new = await spool_to_seekable(make_body(sys.stdin.buffer)) if part == "-" else None
             found.append(new or Slice(path, int(offset or 0), None if length is None else int(length)))
         yield await client.compose(target, found, parents=True)
 
-    targets.refuse_local([target])
-    _change(join, "created")
+    targets.reject_local_paths([target])
+    _apply_all(join, "created")
 
 
 async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: bool = False) -> list[tuple[str, str]]:
     """Return the (source, target) pairs for ``mv`` or ``cp``. With ``contents``, ``dir/.`` means the entries of dir."""
     if len(arguments) < 2:
         raise InvalidRequest("two paths are required: SRC and DST")
-    sources, target = targets.split(arguments, "")
-    sources = await store_paths.expand(client, sources)
-    into = targets.is_into(sources, target) or await is_directory(client, target)
+    sources, target = targets.split_off_target(arguments, "")
+    sources = await store_paths.expand_globs(client, sources)
+    into = targets.implies_directory(sources, target) or await is_store_directory(client, target)
     plan = []
     for source in sources:
-        if contents and (folder := targets.opened(source)) is not None:
-            plan += await _plan_contents(client, paths.normalize(folder), paths.normalize(target))
+        if contents and (directory := targets.strip_dot_suffix(source)) is not None:
+            plan += await _plan_directory_merge(client, paths.normalize(directory), paths.normalize(target))
         else:
             plan.append((paths.normalize(source), targets.remote_target(source, target, into=into)))
-    targets.refuse_twice(goal for _, goal in plan)
+    targets.reject_duplicates(goal for _, goal in plan)
     return plan
 
 
-async def _plan_contents(client: AsyncClient, folder: str, target: str) -> list[tuple[str, str]]:
+async def _plan_directory_merge(client: AsyncClient, directory: str, target: str) -> list[tuple[str, str]]:
     """Return the (source, target) pairs that merge a directory's entries into an existing directory, as cp does."""
-    entries = [entry async for entry in client.list(folder)]
-    if folder != paths.ROOT and not await is_directory(client, target):
-        return [(folder, target)]
+    entries = [entry async for entry in client.list(directory)]
+    if directory != paths.ROOT and not await is_store_directory(client, target):
+        return [(directory, target)]
     plan = []
     for entry in entries:
-        goal = paths.join(target, entry.name)
-        if entry.type == "directory" and await is_directory(client, goal):
-            plan += await _plan_contents(client, entry.path, goal)
+        destination = paths.join(target, entry.name)
+        if entry.type == "directory" and await is_store_directory(client, destination):
+            plan += await _plan_directory_merge(client, entry.path, destination)
         else:
-            plan.append((entry.path, goal))
+            plan.append((entry.path, destination))
     return plan
 
 
-def _change(changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], word: str, field: str = "entries") -> None:
+def _apply_all(changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], verb: str, field: str = "entries") -> None:
     """Apply changes one by one and print the completed ones, even if a later one fails. ``field`` is the JSON key."""
     done: list[Entry | str] = []
 
-    async def make(client: AsyncClient) -> None:
+    async def apply(client: AsyncClient) -> None:
         async for one in changes(client):
             done.append(one)
 
     def show() -> None:
-        output.result({field: done}, *(f"{word} {one if isinstance(one, str) else one.path}" for one in done))
+        output.result({field: done}, *(f"{verb} {one if isinstance(one, str) else one.path}" for one in done))
 
     try:
-        connection.run(make)
+        connection.run(apply)
     except BaseException:
         if done:
             show()

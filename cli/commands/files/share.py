@@ -13,7 +13,7 @@ from raftfs import limits
 from raftfs.errors import ConfigError
 from raftfs.net.addresses import names_this_machine
 from raftfs_cli.arguments import connection, store_paths
-from raftfs_cli.arguments.amounts import read_seconds
+from raftfs_cli.arguments.amounts import parse_duration
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raftfs.models import ShareEntry
 
 
-@connection.asking
+@connection.with_client_options
 def share(
     path: Annotated[str | None, store_paths.argument(metavar="[PATH]", help="A file or directory.")] = None,
     lasts: Annotated[
@@ -53,7 +53,7 @@ def share(
     if path is None and (lasts or password or public):
         raise typer.BadParameter("--for, --password and --public require a path")
     if list_:
-        _show(connection.run(lambda client: client.shares()))
+        _print_shares(connection.run(lambda client: client.shares()))
         return
     if revoke is not None:
         connection.run(lambda client: client.unshare(revoke))
@@ -62,31 +62,31 @@ def share(
     assert path is not None
     if public and password:
         raise typer.BadParameter("a public share cannot have a password", param_hint="--password")
-    expires_s, word = _parse_seconds(lasts), _ask_password() if password else None
+    expires_s, secret = _parse_expiry(lasts), _read_password() if password else None
 
     async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
-        return await client._share(path, expires_s, word, public)
+        return await client._create_share(path, expires_s, secret, public)
 
     link, entry = connection.run(work)
     output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
-    wanted_s = expires_s or (math.inf if public else limits.SHARE_S_DEFAULT)
-    is_shortened = entry.expires_ms is not None and (entry.expires_ms - entry.created_ms + 1) / 1000 < wanted_s
-    if is_shortened and not output.json_wanted():
+    requested_s = expires_s or (math.inf if public else limits.SHARE_S_DEFAULT)
+    is_shortened = entry.expires_ms is not None and (entry.expires_ms - entry.created_ms + 1) / 1000 < requested_s
+    if is_shortened and not output.is_json_mode():
         output.say(f"raftfs: this share expires with your token, at {output.local_time(entry.expires_ms)}")
-    if names_this_machine(urlsplit(link).hostname or "") and not output.json_wanted():
+    if names_this_machine(urlsplit(link).hostname or "") and not output.is_json_mode():
         output.say(
             "raftfs: this link works only on this host; to share it, use an --endpoint that other hosts can reach"
         )
 
 
-def _show(shares: list[ShareEntry]) -> None:
+def _print_shares(shares: list[ShareEntry]) -> None:
     rows = [
         (
             one.name,
             "public" if one.type == "public" else "password" if one.password else "link",
             one.maker or "",
-            output.day(one.created_ms),
-            output.day(one.expires_ms),
+            output.utc_date(one.created_ms),
+            output.utc_date(one.expires_ms),
             one.path,
         )
         for one in shares
@@ -94,10 +94,10 @@ def _show(shares: list[ShareEntry]) -> None:
     output.result({"shares": shares}, *output.table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows))
 
 
-def _parse_seconds(text: str | None) -> float | None:
+def _parse_expiry(text: str | None) -> float | None:
     if text is None:
         return None
-    found = read_seconds(text)
+    found = parse_duration(text)
     if not found or found > limits.SHARE_S_MAX:
         days = limits.SHARE_S_MAX // 86_400
         raise typer.BadParameter(
@@ -106,7 +106,7 @@ def _parse_seconds(text: str | None) -> float | None:
     return found
 
 
-def _ask_password() -> str:
+def _read_password() -> str:
     if sys.stdin.isatty():
         return str(typer.prompt("Password", hide_input=True, confirmation_prompt=True, err=True))
     line = sys.stdin.readline().rstrip("\r\n")

@@ -15,23 +15,23 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions
-from raftfs_cli.arguments.completion import paths_of_both
-from raftfs_cli.commands.files.transfer import Jobs, NotAllSent, Skipped
+from raftfs_cli.arguments.completion import complete_either
+from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFiles
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import in_store
-from raftfs_cli.terminal.help_text import WORDS
-from raftfs_cli.terminal.progress import Meter, Quiet, metering
+from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.terminal.help_text import RAW_ARGS_KEY
+from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_meter
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient, BothSummary, SyncSummary
 
-_URL: Final = re.compile(r"(https?://.+?):(/(?!/).*)")
+_URL_AND_PATH: Final = re.compile(r"(https?://.+?):(/(?!/).*)")
 
 
-_NAMED_MAX: Final = 10
+_NAMES_SHOWN_MAX: Final = 10
 
 
-class Place(NamedTuple):
+class SyncSide(NamedTuple):
     """One side of a sync: a local directory, or ``path`` in the store at ``url`` (None selects --endpoint)."""
 
     local: Path | None = None
@@ -39,7 +39,7 @@ class Place(NamedTuple):
     url: str | None = None
 
 
-def _percentage(text: str) -> float:
+def _parse_percentage(text: str) -> float:
     number = text.removesuffix("%").strip()
     if not re.fullmatch(r"[0-9]+(\.[0-9]+)?", number) or float(number) > 100:
         raise typer.BadParameter(f"{text!r} is not a percentage from 0 to 100")
@@ -49,12 +49,12 @@ def _percentage(text: str) -> float:
 _Source = Annotated[
     str,
     typer.Argument(
-        metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=paths_of_both
+        metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=complete_either
     ),
 ]
 _Target = Annotated[
     str,
-    typer.Argument(metavar="DST", help="The destination directory, in the same form.", autocompletion=paths_of_both),
+    typer.Argument(metavar="DST", help="The destination directory, in the same form.", autocompletion=complete_either),
 ]
 _Exclude = Annotated[
     list[str] | None, typer.Option(metavar="PATTERN", help="Skip matching paths on both sides, as rsync does.")
@@ -68,7 +68,7 @@ _ExcludeFrom = Annotated[
 _MaxDelete = Annotated[
     float | None,
     typer.Option(
-        metavar="PERCENT", parser=_percentage,
+        metavar="PERCENT", parser=_parse_percentage,
         help="Abort if more than this percentage of one side's files would be deleted; 100 disables the check. "
         "Default with --both: 50.",
     ),
@@ -83,7 +83,7 @@ _TrashDays = Annotated[
 ]
 
 
-@connection.asking
+@connection.with_client_options
 def sync(
     context: typer.Context,
     source: _Source,
@@ -97,9 +97,7 @@ def sync(
     max_delete: _MaxDelete = None,
     resync: _Resync = False,
     trash_days: _TrashDays = None,
-    at: Annotated[
-        str | None, typer.Option("--at", metavar="TIME", help=f"Read SRC as of {revisions.AT_VALUES}.")
-    ] = None,
+    at: Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Read SRC as of {revisions.AT_HELP}.")] = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", "-n", help="Show what would change, without changing it.")
     ] = False,
@@ -126,82 +124,82 @@ def sync(
     The first matching pattern of --exclude, --include and --exclude-from wins. `*.tmp` matches at any depth, `/cache`
     only at the top level, and `cache/` only directories. `*` and `?` do not match a slash; `**` does.
     """
-    places = read_place(source), read_place(target)
-    if not source or not target or ((delete or both) and any("//" in place.path for place in places)):
+    sides = parse_side(source), parse_side(target)
+    if not source or not target or ((delete or both) and any("//" in side.path for side in sides)):
         raise InvalidRequest("SRC or DST is empty or contains //; check for an unset shell variable")
-    _refuse_wrong_options(places, both=both, changes=delete or update, at=at)
+    _check_option_conflicts(sides, both=both, changes=delete or update, at=at)
     if not both and (resync or trash_days is not None):
         raise InvalidRequest("--resync and --trash-days require --both")
     if max_delete is not None and not (both or delete):
         raise InvalidRequest("--max-delete requires --delete or --both")
     how: dict[str, Any] = {
-        "exclude": _read_patterns(context.meta[WORDS]), "max_delete": max_delete, "dry_run": dry_run,
+        "exclude": _collect_filter_patterns(context.meta[RAW_ARGS_KEY]), "max_delete": max_delete, "dry_run": dry_run,
         "concurrency": jobs,
     }  # fmt: skip
     if both:
         how |= {"resync": resync} | ({} if trash_days is None else {"trash_days": trash_days})
-        _sync_both(places, other_token, how, dry_run=dry_run, quiet=quiet)
+        _sync_two_way(sides, other_token, how, dry_run=dry_run, quiet=quiet)
         return
-    with metering("sent" if places[1].local is None else "fetched", quiet=quiet) as meter:
-        skipped = Skipped()
-        how |= {"delete": delete, "update": update, "progress": meter.transfer()}
-        done = connection.run(lambda client: _sync(client, *places, other_token, at, skipped, how))
-    _report(done, skipped, meter, "fetch" if places[1].local else "send", dry_run=dry_run, quiet=quiet)
-    if done.newer and not quiet and not output.json_wanted():
-        _say_newer(done.newer, update=update, dry_run=dry_run)
-    if skipped.found:
-        raise NotAllSent(f"{plural(len(skipped.found), 'path')} could not be uploaded{_kept_text(done)}")
+    with open_meter("sent" if sides[1].local is None else "fetched", quiet=quiet) as meter:
+        skipped = SkippedFiles()
+        how |= {"delete": delete, "update": update, "progress": meter.add_transfer()}
+        done = connection.run(lambda client: _sync_one_way(client, *sides, other_token, at, skipped, how))
+    _print_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
+    if done.newer and not quiet and not output.is_json_mode():
+        _warn_about_newer_files(done.newer, update=update, dry_run=dry_run)
+    if skipped.entries:
+        raise IncompleteTransfer(f"{plural(len(skipped.entries), 'path')} could not be uploaded{_outcome_suffix(done)}")
 
 
-def _refuse_wrong_options(places: tuple[Place, Place], *, both: bool, changes: bool, at: str | None) -> None:
-    if at is not None and (both or places[0].local is not None):
+def _check_option_conflicts(sides: tuple[SyncSide, SyncSide], *, both: bool, changes: bool, at: str | None) -> None:
+    if at is not None and (both or sides[0].local is not None):
         raise InvalidRequest("--at requires SRC to be in a store, and cannot be combined with --both")
     if both and changes:
         raise InvalidRequest("--both already propagates deletions and keeps newer files: omit --delete and --update")
 
 
-def _sync_both(
-    places: tuple[Place, Place], other_token: str | None, how: dict[str, Any], *, dry_run: bool, quiet: bool
+def _sync_two_way(
+    sides: tuple[SyncSide, SyncSide], other_token: str | None, how: dict[str, Any], *, dry_run: bool, quiet: bool
 ) -> None:
-    here, there = places if places[0].local is not None else places[::-1]
-    if here.local is None or there.local is not None:
+    local, remote = sides if sides[0].local is not None else sides[::-1]
+    if local.local is None or remote.local is not None:
         raise InvalidRequest("--both requires one local directory and one directory in a store")
-    folder, skipped = here.local, Skipped("synced")
+    root, skipped = local.local, SkippedFiles("synced")
 
-    async def bring_together(client: AsyncClient) -> BothSummary:
-        async with _connect_to(client, there, other_token, is_alone=True) as store:
-            return await store.sync_both(folder, there.path, progress=meter.transfer(), on_error=skipped.add, **how)
+    async def run_sync(client: AsyncClient) -> BothSummary:
+        async with _client_for(client, remote, other_token, only_store=True) as store:
+            return await store.sync_both(root, remote.path, progress=meter.add_transfer(), on_error=skipped.add, **how)
 
-    with metering("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
-        done = connection.run(bring_together)
-    lines = [] if quiet and not dry_run else _both_lines(done, "would " if dry_run else "")
+    with open_meter("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
+        done = connection.run(run_sync)
+    lines = [] if quiet and not dry_run else _two_way_result_lines(done, "would " if dry_run else "")
     if not quiet and not dry_run:
         lines.append(f"{meter.summary(len(done.sent) + len(done.fetched), done.size)}; {done.unchanged} unchanged")
-    output.result({**asdict(done), "skipped": skipped.found, "dry_run": dry_run}, *lines)
-    if not output.json_wanted():
-        _say_notes(done, quiet=quiet)
+    output.result({**asdict(done), "skipped": skipped.entries, "dry_run": dry_run}, *lines)
+    if not output.is_json_mode():
+        _print_two_way_notes(done, quiet=quiet)
     if done.behind_links:
-        raise NotAllSent(
-            f"not updated locally, because the path contains a symbolic link: {_some(done.behind_links)}. Replace "
+        raise IncompleteTransfer(
+            f"not updated locally, because the path contains a symbolic link: {_name_list(done.behind_links)}. Replace "
             "the link with a directory, or exclude it and sync its target separately"
         )
-    if skipped.found:
-        raise NotAllSent(f"{plural(len(skipped.found), 'path')} could not be synced")
+    if skipped.entries:
+        raise IncompleteTransfer(f"{plural(len(skipped.entries), 'path')} could not be synced")
 
 
-def _say_notes(done: BothSummary, *, quiet: bool) -> None:
+def _print_two_way_notes(done: BothSummary, *, quiet: bool) -> None:
     if done.diverged:
         output.say(
             "raftfs: the store was rolled back or replaced since the last run, so this run merges both sides: it "
             "deletes and overwrites nothing, and keeps both versions of files that differ"
         )
     if done.late:
-        output.say(f"modified during the sync; run the command again to sync: {_some(done.late)}")
+        output.say(f"modified during the sync; run the command again to sync: {_name_list(done.late)}")
     if done.trash and not quiet:
-        output.say(f"replaced and deleted files are in the trash: {_some(done.trash)}")
+        output.say(f"replaced and deleted files are in the trash: {_name_list(done.trash)}")
 
 
-def _both_lines(done: BothSummary, would: str) -> list[str]:
+def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
     send, fetch, remove = ("send", "fetch", "remove") if would else ("sent", "fetched", "removed")
     return [
         *(
@@ -219,7 +217,7 @@ def _both_lines(done: BothSummary, would: str) -> list[str]:
     ]
 
 
-def _read_patterns(words: Iterable[str]) -> list[str]:
+def _collect_filter_patterns(words: Iterable[str]) -> list[str]:
     """Return the --exclude, --include and --exclude-from patterns in command-line order, formatted for ``sync_put``."""
     from raftfs.client.local.filters import read_patterns
 
@@ -239,58 +237,62 @@ def _read_patterns(words: Iterable[str]) -> list[str]:
     return patterns
 
 
-def read_place(word: str) -> Place:
+def parse_side(word: str) -> SyncSide:
     """Parse a local path, ``raftfs:/PATH`` or ``URL:/PATH``. Raises InvalidPath."""
-    if (path := in_store(word)) is not None:
-        return Place(path=path)
-    if found := _URL.fullmatch(word):
-        return Place(path=found[2], url=found[1])
-    return Place(Path(word))
+    if (path := to_store_path(word)) is not None:
+        return SyncSide(path=path)
+    if found := _URL_AND_PATH.fullmatch(word):
+        return SyncSide(path=found[2], url=found[1])
+    return SyncSide(Path(word))
 
 
-async def _sync(
+async def _sync_one_way(
     client: AsyncClient,
-    source: Place,
-    target: Place,
+    source: SyncSide,
+    target: SyncSide,
     other_token: str | None,
     at: str | None,
-    skipped: Skipped,
+    skipped: SkippedFiles,
     how: dict[str, Any],
 ) -> SyncSummary:
     if source.local is not None and target.local is not None:
         raise InvalidRequest(
             f"{source.local} and {target.local} are both local: write a path in the store as raftfs:/PATH"
         )
-    is_between = source.local is None and target.local is None
+    is_store_to_store = source.local is None and target.local is None
     async with (
-        _connect_to(client, source, other_token, is_alone=not is_between) as origin,
-        _connect_to(client, target, other_token, is_alone=not is_between) as goal,
+        _client_for(client, source, other_token, only_store=not is_store_to_store) as origin,
+        _client_for(client, target, other_token, only_store=not is_store_to_store) as destination,
     ):
         if source.local is not None:
-            return await goal.sync_put(source.local, target.path, on_error=skipped.add, **how)
+            return await destination.sync_put(source.local, target.path, on_error=skipped.add, **how)
         if at is not None:
             how = how | {"revision": await revisions.resolve(origin, None, at)}
         if target.local is not None:
             return await origin.sync_get(source.path, target.local, **how)
-        return await origin.sync_copy(source.path, target.path, to=goal, **how)
+        return await origin.sync_copy(source.path, target.path, to=destination, **how)
 
 
-def _connect_to(client: AsyncClient, place: Place, other_token: str | None, *, is_alone: bool) -> AsyncClient:
+def _client_for(client: AsyncClient, side: SyncSide, other_token: str | None, *, only_store: bool) -> AsyncClient:
     """Return a client for the store of one side. A token for one store is never sent to another."""
-    from raftfs.client.options import exactly, resolve_endpoints
+    from raftfs.client.options import create_ignoring_env, resolve_endpoints
 
-    if place.url is None:
-        return exactly(type(client), client.options)
-    token = client.options.token if other_token is None and is_alone else other_token
-    return exactly(type(client), replace(client.options, endpoints=resolve_endpoints(place.url), token=token))
+    if side.url is None:
+        return create_ignoring_env(type(client), client.options)
+    token = client.options.token if other_token is None and only_store else other_token
+    return create_ignoring_env(
+        type(client), replace(client.options, endpoints=resolve_endpoints(side.url), token=token)
+    )
 
 
-def _report(done: SyncSummary, skipped: Skipped, meter: Meter, does: str, *, dry_run: bool, quiet: bool) -> None:
-    if output.json_wanted():
-        output.result({**asdict(done), "skipped": skipped.found, "dry_run": dry_run})
+def _print_result(
+    done: SyncSummary, skipped: SkippedFiles, meter: ProgressMeter, verb: str, *, dry_run: bool, quiet: bool
+) -> None:
+    if output.is_json_mode():
+        output.result({**asdict(done), "skipped": skipped.entries, "dry_run": dry_run})
         return
     if dry_run:
-        output.emit(*(f"would {does} {name}" for name in sorted([*done.added, *done.changed])))
+        output.emit(*(f"would {verb} {name}" for name in sorted([*done.added, *done.changed])))
     if dry_run or not quiet:
         output.emit(*(f"{'would remove' if dry_run else 'removed'} {name}" for name in done.removed))
     if done.refusal is not None:
@@ -300,8 +302,8 @@ def _report(done: SyncSummary, skipped: Skipped, meter: Meter, does: str, *, dry
         output.emit(f"{meter.summary(files, done.size)}; {done.unchanged} unchanged")
 
 
-def _say_newer(names: list[str], *, update: bool, dry_run: bool) -> None:
-    named = _some(names)
+def _warn_about_newer_files(names: list[str], *, update: bool, dry_run: bool) -> None:
+    named = _name_list(names)
     if update:
         output.say(f"{'would keep' if dry_run else 'kept'} files that are newer in DST: {named}")
     else:
@@ -311,11 +313,11 @@ def _say_newer(names: list[str], *, update: bool, dry_run: bool) -> None:
         )
 
 
-def _some(names: list[str]) -> str:
-    return ", ".join(names[:_NAMED_MAX]) + (", ..." if len(names) > _NAMED_MAX else "")
+def _name_list(names: list[str]) -> str:
+    return ", ".join(names[:_NAMES_SHOWN_MAX]) + (", ..." if len(names) > _NAMES_SHOWN_MAX else "")
 
 
-def _kept_text(done: SyncSummary) -> str:
+def _outcome_suffix(done: SyncSummary) -> str:
     if not done.kept:
         return "; everything else was synced"
     more = ", ..." if len(done.kept) > 1 else ""

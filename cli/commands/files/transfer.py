@@ -15,10 +15,10 @@ from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, store_paths, targets
-from raftfs_cli.arguments.completion import remote_paths
+from raftfs_cli.arguments.completion import complete_remote
 from raftfs_cli.terminal import output
-from raftfs_cli.terminal.file_names import in_store
-from raftfs_cli.terminal.progress import Meter, Quiet, metering
+from raftfs_cli.terminal.file_names import to_store_path
+from raftfs_cli.terminal.progress import ProgressMeter, Quiet, open_meter
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
@@ -32,7 +32,7 @@ Jobs = Annotated[
 ]
 
 
-@connection.asking
+@connection.with_client_options
 def put(
     arguments: Annotated[
         list[str],
@@ -60,112 +60,112 @@ def put(
 
     With -r, files that are unreadable or have invalid names are reported and skipped, and all other files are uploaded.
     """
-    sources, target = targets.split(arguments, "/")
-    if stored := next((source for source in sources if in_store(source) and not os.path.lexists(source)), None):
+    sources, target = targets.split_off_target(arguments, "/")
+    if stored := next((source for source in sources if to_store_path(source) and not os.path.lexists(source)), None):
         raise InvalidRequest(
             f"{stored} is a path in the store: download it with `raftfs get`, or copy it with `raftfs cp`"
         )
-    sources, target = targets.local_sources(sources), in_store(target) or target
+    sources, target = targets.expand_local_globs(sources), to_store_path(target) or target
     options = {"if_absent": if_absent, "if_match": if_match, "content_type": content_type}
     options = {key: value for key, value in options.items() if value is not None and value is not False}
-    with metering("sent", quiet=quiet) as meter:
-        sending = _Sending(sources, target, recursive, ack, jobs, options, meter)
-        sent = connection.run(sending.run)
-    skipped = sending.skipped.found
-    _report_result(sent, meter, quiet, skipped=skipped)
+    with open_meter("sent", quiet=quiet) as meter:
+        command = _PutCommand(sources, target, recursive, ack, jobs, options, meter)
+        sent = connection.run(command.run)
+    skipped = command.skipped.entries
+    _print_summary(sent, meter, quiet, skipped=skipped)
     if skipped:
-        raise NotAllSent(f"{plural(len(skipped), 'path')} could not be uploaded; everything else was uploaded")
+        raise IncompleteTransfer(f"{plural(len(skipped), 'path')} could not be uploaded; everything else was uploaded")
 
 
-class NotAllSent(RaftfsError):
+class IncompleteTransfer(RaftfsError):
     """Raised at the end of ``put -r`` or ``sync`` if some files were skipped."""
 
     code = "not_all_sent"
     title = "Some files could not be transferred"
 
 
-class Skipped:
+class SkippedFiles:
     """Collects the local files that could not be sent, synced or compared, and prints each with its reason."""
 
-    def __init__(self, done: str = "sent") -> None:
-        self.found: list[dict[str, str]] = []
-        self._done = done
+    def __init__(self, verb: str = "sent") -> None:
+        self.entries: list[dict[str, str]] = []
+        self._verb = verb
 
     def add(self, local: str | Path, error: Exception) -> None:
         reason = (error.strerror if isinstance(error, OSError) else None) or str(error)
         if str(local) not in reason:
             reason = f"{local}: {reason}"
-        self.found.append({"local": str(local), "detail": reason})
-        if not output.json_wanted():
-            output.say(f"raftfs: not {self._done}: {reason}")
+        self.entries.append({"local": str(local), "detail": reason})
+        if not output.is_json_mode():
+            output.say(f"raftfs: not {self._verb}: {reason}")
 
 
 @dataclass
-class _Sending:
+class _PutCommand:
     sources: list[str]
     target: str
     recursive: bool
     ack: Ack
     jobs: int
     options: dict[str, Any]
-    meter: Meter
-    skipped: Skipped = field(default_factory=Skipped)
+    meter: ProgressMeter
+    skipped: SkippedFiles = field(default_factory=SkippedFiles)
 
     async def run(self, client: AsyncClient) -> list[dict[str, Any]]:
         """Validate all sources, upload them, and return the resulting entries. With ``-r``, unreadable files and files
         with invalid names are added to ``skipped``."""
-        from raftfs.client.api.transfer import each, is_about_local
+        from raftfs.client.api.transfer import for_each, is_local_error
 
-        into = targets.is_into(self.sources, self.target)
+        into = targets.implies_directory(self.sources, self.target)
         if not into:
-            into = self.sources != [targets.STDIO] and await is_directory(client, self.target)
+            into = self.sources != [targets.STDIO] and await is_store_directory(client, self.target)
         plan = targets.plan_uploads(
             self.sources, self.target, into=into, recursive=self.recursive,
             on_error=self.skipped.add if self.recursive else None,
         )  # fmt: skip
-        if self.options and any(upload.directory for upload in plan):
+        if self.options and any(upload.is_directory for upload in plan):
             raise InvalidRequest("--if-absent, --if-match and --content-type apply only to files, not to directories")
-        if targets.is_mistakable(self.sources, self.target):
+        if targets.target_looks_like_source(self.sources, self.target):
             self.meter.say(
                 f"{self.target} is treated as the destination in the store; the local {self.target} is not uploaded "
                 "(to upload it too, add a destination directory such as /)"
             )
-        results: dict[targets.Upload, dict[str, Any]] = {}
+        results: dict[targets.PlannedUpload, dict[str, Any]] = {}
 
-        async def send(upload: targets.Upload) -> None:
+        async def send(upload: targets.PlannedUpload) -> None:
             try:
                 results[upload] = await self._send(client, upload)
             except Exception as error:
-                if not self.recursive or len(self.sources) == 1 or not is_about_local(error):
+                if not self.recursive or len(self.sources) == 1 or not is_local_error(error):
                     raise
                 self.skipped.add(upload.source, error)
 
-        await each([upload for upload in plan if not upload.directory], send, self.jobs)
+        await for_each([upload for upload in plan if not upload.is_directory], send, self.jobs)
         for upload in plan:
-            if upload.directory:  # one tree at a time, because each already uploads ``jobs`` files in parallel
+            if upload.is_directory:  # one tree at a time, because each already uploads ``jobs`` files in parallel
                 await send(upload)
         return [results[upload] for upload in plan if upload in results]
 
-    async def _send(self, client: AsyncClient, upload: targets.Upload) -> dict[str, Any]:
-        report = self.meter.transfer()
-        if upload.directory:
+    async def _send(self, client: AsyncClient, upload: targets.PlannedUpload) -> dict[str, Any]:
+        report = self.meter.add_transfer()
+        if upload.is_directory:
             tree = await client.put_tree(
                 upload.source, upload.target, progress=report, concurrency=self.jobs, ack=self.ack,
                 on_error=self.skipped.add,
             )  # fmt: skip
             counts = {"files": tree.files, "directories": tree.directories, "size": tree.size}
             return {"path": upload.target, "type": "directory", **counts}
-        local = _standard_input() if upload.source == targets.STDIO else Path(upload.source)
+        local = _unbuffered_stdin() if upload.source == targets.STDIO else Path(upload.source)
         entry = await client.put(local, upload.target, progress=report, parents=True, ack=self.ack, **self.options)
         return entry.model_dump()
 
 
-def _standard_input() -> IO[bytes]:
+def _unbuffered_stdin() -> IO[bytes]:
     """Return raw standard input, so that a signal can interrupt the command while it waits for data."""
     return getattr(sys.stdin.buffer, "raw", sys.stdin.buffer)
 
 
-@connection.asking
+@connection.with_client_options
 def append(
     source: Annotated[str, typer.Argument(metavar="SRC", help="A local file, or - for standard input.")],
     target: Annotated[str, store_paths.argument(metavar="PATH", help="A file in the store.")],
@@ -184,13 +184,13 @@ def append(
     The file and its parent directories are created if they do not exist.
     """
     with contextlib.ExitStack() as stack:
-        data = _standard_input() if source == targets.STDIO else stack.enter_context(open(source, "rb", buffering=0))
+        data = _unbuffered_stdin() if source == targets.STDIO else stack.enter_context(open(source, "rb", buffering=0))
 
         async def work(client: AsyncClient) -> Entry:
-            from raftfs.client.http.encoding import guess_type
+            from raftfs.client.http.encoding import guess_content_type
 
             return await client.append(
-                target, data, offset=offset, if_match=if_match, content_type=guess_type(paths.normalize(target)),
+                target, data, offset=offset, if_match=if_match, content_type=guess_content_type(paths.normalize(target)),
                 parents=True, ack=ack,
             )  # fmt: skip
 
@@ -198,14 +198,14 @@ def append(
     output.result(entry, f"appended to {entry.path}, now {plural(entry.size, 'byte')}")
 
 
-@connection.reading
+@connection.with_read_options
 def get(
     arguments: Annotated[
         list[str],
         typer.Argument(
             metavar="SRC... [DST]",
             help="Paths in the store, then a local path.",
-            autocompletion=remote_paths,
+            autocompletion=complete_remote,
         ),
     ],
     recursive: Recursive = False,
@@ -219,39 +219,40 @@ def get(
 
     A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
-    sources, target = targets.split(arguments, ".")
-    if in_store(target):
+    sources, target = targets.split_off_target(arguments, ".")
+    if to_store_path(target):
         sources, target = arguments, "."
-    sources = store_paths.plain(sources)
+    sources = store_paths.strip_prefix(sources)
     if target == targets.STDIO or _is_stdout(target):
-        if recursive or output.json_wanted():
+        if recursive or output.is_json_mode():
             raise InvalidRequest("-r and --json cannot be used when downloading to standard output")
-        _to_stdout(sources, quiet)
+        _download_to_stdout(sources, quiet)
         return
 
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
-        options = connection.freshness()
-        found = await store_paths.expand(client, sources, **options)
-        into = targets.is_into(found, target.replace(os.sep, "/")) or Path(target).is_dir()
-        entries = [await client.stat(targets.opened(source) or source, **options) for source in found]
+        options = connection.read_options()
+        found = await store_paths.expand_globs(client, sources, **options)
+        into = targets.implies_directory(found, target.replace(os.sep, "/")) or Path(target).is_dir()
+        entries = [await client.stat(targets.strip_dot_suffix(source) or source, **options) for source in found]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
-        goals = [targets.local_target(source, target, into=into) for source in found]
-        targets.refuse_twice(goals)
+        local_paths = [targets.local_target(source, target, into=into) for source in found]
+        targets.reject_duplicates(local_paths)
         return [
-            await _fetch(client, entry, goal, options, jobs, meter) for entry, goal in zip(entries, goals, strict=True)
+            await _download_entry(client, entry, local, options, jobs, meter)
+            for entry, local in zip(entries, local_paths, strict=True)
         ]
 
-    with metering("fetched", quiet=quiet) as meter:
+    with open_meter("fetched", quiet=quiet) as meter:
         fetched = connection.run(fetch)
-    _report_result(fetched, meter, quiet)
+    _print_summary(fetched, meter, quiet)
 
 
-async def _fetch(
-    client: AsyncClient, entry: Entry, local: Path, options: dict[str, Any], jobs: int, meter: Meter
+async def _download_entry(
+    client: AsyncClient, entry: Entry, local: Path, options: dict[str, Any], jobs: int, meter: ProgressMeter
 ) -> dict[str, Any]:
-    report = meter.transfer()
+    report = meter.add_transfer()
     if entry.type == "directory":
         # A tree is read at one revision, so --max-staleness does not apply to its files.
         options = {name: value for name, value in options.items() if name != "max_staleness"}
@@ -263,39 +264,39 @@ async def _fetch(
     return {"path": entry.path, "local": str(local), "type": "file", "size": size}
 
 
-@connection.reading
+@connection.with_read_options
 def cat(
     sources: Annotated[list[str], store_paths.argument(metavar="PATH...")],
     json: Annotated[
-        bool, typer.Option("--json", callback=output.choose_json, is_eager=True, help="Print errors as JSON.")
+        bool, typer.Option("--json", callback=output.on_json_option, is_eager=True, help="Print errors as JSON.")
     ] = False,
 ) -> None:
     """Print files to standard output.
 
     A pattern such as '/logs/*.txt' selects all matching files, unless a file has exactly that name.
     """
-    _to_stdout(sources, quiet=True)
+    _download_to_stdout(sources, quiet=True)
 
 
-def _to_stdout(sources: list[str], quiet: bool) -> None:
+def _download_to_stdout(sources: list[str], quiet: bool) -> None:
     async def fetch(client: AsyncClient) -> None:
-        options = connection.freshness()
-        for source in await store_paths.expand(client, sources, **options):
-            await client.get(source, sys.stdout.buffer, progress=meter.transfer(), **options)
+        options = connection.read_options()
+        for source in await store_paths.expand_globs(client, sources, **options):
+            await client.get(source, sys.stdout.buffer, progress=meter.add_transfer(), **options)
 
-    with output.reader_may_leave(), metering("fetched", quiet=quiet, to_stdout=True) as meter:
+    with output.exit_on_broken_pipe(), open_meter("fetched", quiet=quiet, to_stdout=True) as meter:
         connection.run(fetch)
         sys.stdout.buffer.flush()
 
 
 def _is_stdout(target: str) -> bool:
     """Return True if a local path is an alias of /dev/stdout, in which case nothing else may be printed there."""
-    from raftfs.client.local.files import descriptor
+    from raftfs.client.local.files import descriptor_for_path
 
-    return descriptor(target) == 1
+    return descriptor_for_path(target) == 1
 
 
-async def is_directory(client: AsyncClient, path: str) -> bool:
+async def is_store_directory(client: AsyncClient, path: str) -> bool:
     if paths.normalize(path) == paths.ROOT:
         return True
     try:
@@ -304,7 +305,7 @@ async def is_directory(client: AsyncClient, path: str) -> bool:
         return False
 
 
-def _report_result(done: list[dict[str, Any]], meter: Meter, quiet: bool, **more: Any) -> None:
+def _print_summary(done: list[dict[str, Any]], meter: ProgressMeter, quiet: bool, **more: Any) -> None:
     files = sum(each.get("files", 1) for each in done)
     size = sum(each["size"] for each in done)
     summary = [] if quiet or files == 1 else [meter.summary(files, size)]

@@ -22,7 +22,7 @@ DEFAULT_DIR = Path(".raftfs-dev")
 DEFAULT_PORT = 7400
 
 Dir = Annotated[Path, typer.Option("--dir", help="Directory for the cluster's data, configuration and logs.")]
-Names = Annotated[list[str], typer.Argument(metavar="NAME...", help="Server names: n1, n2, ..., frontend or s3.")]
+ServerNames = Annotated[list[str], typer.Argument(metavar="NAME...", help="Server names: n1, n2, ..., frontend or s3.")]
 
 
 @app.command()
@@ -55,14 +55,14 @@ def up(
     data.
     """
     from raftfs.testing import LocalCluster
-    from raftfs.testing.layout import Layout
+    from raftfs.testing.layout import ClusterLayout
 
-    if not Layout.exists(dir):
+    if not ClusterLayout.exists(dir):
         port, s3 = _default_port() if port is None else port, s3 is None or s3
     options = _parse_settings(settings or [])
     cluster = LocalCluster(nodes, dir, port, detach=detach, tls=tls, auth=auth, s3=s3, **options)
     if detach:
-        _up_detached(cluster)
+        _start_detached(cluster)
         _show_next_steps(cluster, dir, foreground=False)
     else:
         _run_in_foreground(cluster, dir)
@@ -70,20 +70,20 @@ def up(
 
 def _default_port() -> int | None:
     """Return the default base port, or None (which selects free ports) if a port in its range is in use."""
-    from raftfs.testing.layout import Layout
-    from raftfs.testing.ports import BLOCK_PORTS, is_free
+    from raftfs.testing.layout import ClusterLayout
+    from raftfs.testing.ports import PORTS_PER_BLOCK, is_port_free
 
-    taken = next((port for port in range(DEFAULT_PORT, DEFAULT_PORT + BLOCK_PORTS) if not is_free(port)), None)
+    taken = next((port for port in range(DEFAULT_PORT, DEFAULT_PORT + PORTS_PER_BLOCK) if not is_port_free(port)), None)
     if taken is not None:
         output.say(
-            f"port {taken} is in use by {Layout.holding(taken)}. This cluster will use free ports instead of the "
+            f"port {taken} is in use by {ClusterLayout.describe_port_owner(taken)}. This cluster will use free ports instead of the "
             f"default range that starts at {DEFAULT_PORT}"
         )
     return DEFAULT_PORT if taken is None else None
 
 
-def _up_detached(cluster: LocalCluster) -> None:
-    before = _running(cluster)
+def _start_detached(cluster: LocalCluster) -> None:
+    before = _running_servers(cluster)
     try:
         cluster.up()
     except BaseException:
@@ -93,18 +93,18 @@ def _up_detached(cluster: LocalCluster) -> None:
 
 
 def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
-    if running := _running(cluster):
+    if running := _running_servers(cluster):
         output.say(
             f"raftfs: a cluster is already running in {dir} ({', '.join(running)}): inspect it with `raftfs dev "
             f"status{_dir_option(dir)}`, "
             f"or stop it with `raftfs dev down{_dir_option(dir)}`"
         )
         raise typer.Exit(exit_codes.CONFLICT)
-    previous = [signal.signal(number, _interrupt) for number in (signal.SIGINT, signal.SIGTERM)]
+    previous = [signal.signal(number, _on_stop_signal) for number in (signal.SIGINT, signal.SIGTERM)]
     try:
         with cluster:
             _show_next_steps(cluster, dir, foreground=True)
-            _report_changes(cluster, dir)
+            _report_exits_and_starts(cluster, dir)
     except KeyboardInterrupt:
         output.say("stopped")
     finally:
@@ -112,7 +112,7 @@ def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
             signal.signal(number, handler)
 
 
-def _interrupt(number: int, frame: object) -> None:
+def _on_stop_signal(number: int, frame: object) -> None:
     # Shutdown takes a bounded time, and a second Ctrl-C would only leave servers running.
     for each in (signal.SIGINT, signal.SIGTERM):
         signal.signal(each, signal.SIG_IGN)
@@ -120,11 +120,11 @@ def _interrupt(number: int, frame: object) -> None:
     raise KeyboardInterrupt
 
 
-def _report_changes(cluster: LocalCluster, dir: Path) -> None:
-    running = set(_running(cluster))
+def _report_exits_and_starts(cluster: LocalCluster, dir: Path) -> None:
+    running = set(_running_servers(cluster))
     while True:
         time.sleep(0.5)
-        now = set(_running(cluster))
+        now = set(_running_servers(cluster))
         for name in sorted(running - now):
             output.say(f"{name} exited; restart it with `raftfs dev start {name}{_dir_option(dir)}`")
         for name in sorted(now - running):
@@ -136,9 +136,9 @@ def _report_changes(cluster: LocalCluster, dir: Path) -> None:
 def down(dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
     """Stop all servers. The data is kept for the next `raftfs dev up`."""
     cluster = _open_cluster(dir)
-    stopped = _running(cluster)
+    stopped = _running_servers(cluster)
     cluster.down()
-    _report_done(cluster, f"stopped {', '.join(stopped)}" if stopped else "nothing was running")
+    _print_result(cluster, f"stopped {', '.join(stopped)}" if stopped else "nothing was running")
 
 
 @app.command()
@@ -149,7 +149,7 @@ def status(dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
 
 @app.command()
 def kill(
-    names: Names,
+    names: ServerNames,
     signal_name: Annotated[
         str, typer.Option("--signal", "-s", help="KILL, TERM, STOP (freeze), CONT (continue) or a number.")
     ] = "KILL",
@@ -161,17 +161,17 @@ def kill(
     cluster = _open_cluster(dir)
     for name in names:
         cluster.kill(name, number)
-    _report_done(cluster, *(f"{name}: sent {signal.Signals(number).name}" for name in names))
+    _print_result(cluster, *(f"{name}: sent {signal.Signals(number).name}" for name in names))
 
 
 @app.command()
-def start(names: Names, dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
+def start(names: ServerNames, dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
     """Start stopped servers and wait until they are ready."""
     cluster = _open_cluster(dir)
     for name in names:
         cluster.start(name, wait=False)
     cluster.wait_ready(*names)
-    _report_done(cluster, *(f"{name}: running, pid {cluster.pid(name)}" for name in names))
+    _print_result(cluster, *(f"{name}: running, pid {cluster.pid(name)}" for name in names))
 
 
 @app.command()
@@ -181,7 +181,7 @@ def add(dir: Dir = DEFAULT_DIR, json: output.Json = False) -> None:
     name = cluster.grow()
     with cluster.client() as client:
         client.cluster_add(name, cluster.peer(name), cluster.node_urls[name])
-    _report_done(cluster, f"{name}: running, pid {cluster.pid(name)}, added; it becomes a voter when it has caught up")
+    _print_result(cluster, f"{name}: running, pid {cluster.pid(name)}, added; it becomes a voter when it has caught up")
 
 
 @app.command()
@@ -197,31 +197,31 @@ def logs(
 ) -> None:
     """Show the last lines of the servers' logs."""
     cluster = _open_cluster(dir)
-    wanted = names or cluster.servers
-    paths = {name: cluster.log_path(name) for name in wanted}
+    selected = names or cluster.servers
+    paths = {name: cluster.log_path(name) for name in selected}
     ends = {name: path.stat().st_size if path.exists() else 0 for name, path in paths.items()}
-    for name in wanted:
-        if len(wanted) > 1 and not json:
+    for name in selected:
+        if len(selected) > 1 and not json:
             output.emit(f"==> {paths[name]} <==")
-        _emit_log(name, cluster.log_tail(name, lines), named=False)
+        _emit_log(name, cluster.log_tail(name, lines), with_name=False)
     while follow:
         time.sleep(0.2)
         for name, path in paths.items():
             text = _read_complete_lines(path, ends[name])
-            _emit_log(name, text.decode("utf-8", "replace"), named=len(wanted) > 1)
+            _emit_log(name, text.decode("utf-8", "replace"), with_name=len(selected) > 1)
             ends[name] += len(text)
 
 
-def _emit_log(name: str, text: str, *, named: bool) -> None:
+def _emit_log(name: str, text: str, *, with_name: bool) -> None:
     for line in text.splitlines():
-        output.result({"name": name, "line": line}, f"{name}: {line}" if named else line)
+        output.result({"name": name, "line": line}, f"{name}: {line}" if with_name else line)
 
 
-def _read_complete_lines(path: Path, start: int) -> bytes:
+def _read_complete_lines(path: Path, offset: int) -> bytes:
     if not path.exists():
         return b""
     with path.open("rb") as file:
-        file.seek(start)
+        file.seek(offset)
         data = file.read()
     return data[: data.rfind(b"\n") + 1]
 
@@ -232,11 +232,11 @@ def _open_cluster(dir: Path) -> LocalCluster:
     return LocalCluster.open(dir)
 
 
-def _report_done(cluster: LocalCluster, *lines: str) -> None:
-    output.result(cluster.status() if output.json_wanted() else None, *lines)
+def _print_result(cluster: LocalCluster, *lines: str) -> None:
+    output.result(cluster.status() if output.is_json_mode() else None, *lines)
 
 
-def _running(cluster: LocalCluster) -> list[str]:
+def _running_servers(cluster: LocalCluster) -> list[str]:
     return [name for name in cluster.servers if cluster.process(name)]
 
 
@@ -260,10 +260,10 @@ def _parse_settings(settings: list[str]) -> dict[str, Any]:
         except tomllib.TOMLDecodeError:
             parsed = value
         *tables, last = key.split(".")
-        place = values
+        section = values
         for table in tables:
-            place = place.setdefault(table, {})
-        place[last] = parsed
+            section = section.setdefault(table, {})
+        section[last] = parsed
     return values
 
 
@@ -280,7 +280,7 @@ def _print_status(status: dict[str, Any]) -> None:
 
 def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> None:
     _print_status(cluster.status())
-    if output.json_wanted():
+    if output.is_json_mode():
         return
     output.emit(
         "",

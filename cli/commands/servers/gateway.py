@@ -22,7 +22,7 @@ TlsKey = Annotated[Path | None, typer.Option(help="Private key of the TLS certif
 Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections from other hosts without TLS.")]
 
 
-def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
+def load_tls_credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
     """Return the listener's TLS credentials, or None without TLS. Raises BadParameter and ConfigError."""
     from raftfs.net.addresses import is_loopback
     from raftfs.net.tls import frontend_credentials
@@ -33,10 +33,10 @@ def credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: b
     if cert is not None or key is not None:
         raise typer.BadParameter("--tls-cert and --tls-key must be used together")
     try:
-        is_open = not insecure and not is_loopback(listen)
+        is_exposed = not insecure and not is_loopback(listen)
     except ValueError as error:
         raise typer.BadParameter(str(error), param_hint="--listen") from None
-    if is_open:
+    if is_exposed:
         raise ConfigError(
             f"{listen} is reachable from other hosts: enable TLS with --tls-cert and --tls-key, or pass --insecure"
         )
@@ -47,10 +47,10 @@ def serve_gateway(server: GatewayServer, endpoints: Iterable[str], exit_with_std
     """Run a gateway until a signal arrives. ``endpoints`` are the cluster's URLs, used only in the log."""
     from raftfs_cli.process.serving import serve
 
-    async def until_told(running: GatewayServer) -> None:
+    async def wait_forever(running: GatewayServer) -> None:
         logging.getLogger(f"raftfs.{running.route}").info(
             "%s, cluster endpoints: %s", running.describe(), ", ".join(endpoints)
         )
         await asyncio.Event().wait()
 
-    serve(server, until_told, exit_with_stdin)
+    serve(server, wait_forever, exit_with_stdin)

@@ -16,22 +16,22 @@ import typer
 from raftfs.errors import ConfigError
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
-from raftfs_cli.process.startup import importing_server
+from raftfs_cli.process.startup import fast_server_imports
 from raftfs_cli.terminal import exit_codes, output
-from raftfs_cli.terminal.file_names import in_store
+from raftfs_cli.terminal.file_names import to_store_path
 
-_SOURCE: Final = re.compile(r"(?P<urls>.*?)(:(?P<path>/(?!/).*))?")
-_CONNECTION: Final = frozenset({"ca", "cert", "key", "token"})
-_KERNEL: Final = frozenset({
+_MOUNT_SOURCE: Final = re.compile(r"(?P<urls>.*?)(:(?P<path>/(?!/).*))?")
+_CONNECTION_OPTIONS: Final = frozenset({"ca", "cert", "key", "token"})
+_KERNEL_OPTIONS: Final = frozenset({
     "ro", "rw", "suid", "nosuid", "dev", "nodev", "exec", "noexec", "atime", "noatime", "sync", "async", "dirsync",
     "allow_other", "allow_root",
 })  # fmt: skip
-_FOR_OTHERS: Final = frozenset({
+_IGNORED_OPTIONS: Final = frozenset({
     "defaults", "auto", "noauto", "user", "nouser", "users", "owner", "group", "_netdev", "nofail", "relatime", "hard",
 })  # fmt: skip
 """fstab options that are meant for mount(8) or systemd, or that always apply."""
-_FILES_OF_TLS: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL rereads these paths for new connections
-_TENTHS_DEFAULT: Final = 600  # the NFS default
+_CA_ENV_VARIABLES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR")  # OpenSSL rereads these paths for new connections
+_TIMEO_DEFAULT_TENTHS: Final = 600  # the NFS default
 
 
 _Revision = Annotated[
@@ -40,7 +40,7 @@ _Revision = Annotated[
 ]
 
 
-class _Options(NamedTuple):
+class _MountOptions(NamedTuple):
     """The parsed ``-o`` options: ``AsyncClient`` arguments, kernel mount options, numeric options and flags."""
 
     connection: dict[str, str]
@@ -51,7 +51,7 @@ class _Options(NamedTuple):
     copy_links: bool
 
 
-@connection.connecting
+@connection.with_connection_options
 def mount(
     words: Annotated[
         list[str] | None,
@@ -71,7 +71,7 @@ def mount(
         ),
     ] = "",
     revision: _Revision = None,
-    at: revisions.At = None,
+    at: revisions.AtOption = None,
     foreground: Annotated[bool, typer.Option("--foreground", "-f", help="Run in the foreground.")] = False,
     status: Annotated[
         bool, typer.Option("--status", help="List files that could not be saved, and where their data is kept.")
@@ -85,42 +85,42 @@ def mount(
             "FUSE mounts require Linux. On this system, connect to a WebDAV gateway (`raftfs webdav run`) instead"
         )
     if status:
-        _show_unsaved(words or [])
+        _show_unsaved_files(words or [])
         return
     if not words or len(words) > 2:
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
-    urls, path = _parse_source(words[0]) if len(words) == 2 else ("", "/")
-    asked = _parse_options(options)
-    with importing_server():
+    urls, path = _parse_urls_and_path(words[0]) if len(words) == 2 else ("", "/")
+    parsed = _parse_options(options)
+    with fast_server_imports():
         from raftfs.mount import Mount, Owner
         from raftfs_cli.process.serving import serve, set_up_logging
 
-    numbers, tenths = asked.numbers, asked.numbers.get("timeo", _TENTHS_DEFAULT)
+    numbers, tenths = parsed.numbers, parsed.numbers.get("timeo", _TIMEO_DEFAULT_TENTHS)
     owner = Owner(numbers.get("uid", os.getuid()), numbers.get("gid", os.getgid()), numbers.get("umask", 0o022))
-    arguments: dict[str, Any] = connection.options() | asked.connection
+    arguments: dict[str, Any] = connection.options() | parsed.connection
     arguments.pop("deadline_s", None)
     if urls:
         arguments["endpoints"] = urls.split(",")
     mounted = Mount(
-        Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if asked.soft else None,
-        writeback=asked.writeback, copy_links=asked.copy_links, options=asked.kernel,
-        **_past(revision, at, arguments), **arguments,
+        Path(words[-1]).absolute(), path, owner=owner, soft_s=tenths / 10 if parsed.soft else None,
+        writeback=parsed.writeback, copy_links=parsed.copy_links, options=parsed.kernel,
+        **_revision_arguments(revision, at, arguments), **arguments,
     )  # fmt: skip
-    background = None if foreground else _Background()
+    background = None if foreground else _Daemonizer()
     set_up_logging("INFO", log_format, "mount")
 
     async def until_unmounted(mount: Mount) -> None:
         logging.getLogger("raftfs.mount").info("mounted %s", mount.describe())
         if background is not None:
-            background.ready()
+            background.notify_ready()
         await mount.wait()
 
     serve(mounted, until_unmounted, exit_with_stdin=False)
 
 
-def _past(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
+def _revision_arguments(revision: str | None, at: str | None, arguments: dict[str, Any]) -> dict[str, Any]:
     """Return the ``Mount`` arguments for --revision and --at. Only a snapshot name needs a lookup first."""
-    if not revisions.names_snapshot(revision, at):
+    if not revisions.is_snapshot_name(revision, at):
         return {"revision": None if revision is None else int(revision), "at": at}
     import asyncio
 
@@ -133,33 +133,35 @@ def _past(revision: str | None, at: str | None, arguments: dict[str, Any]) -> di
     return {"revision": asyncio.run(look_up())}
 
 
-def _show_unsaved(words: list[str]) -> None:
+def _show_unsaved_files(words: list[str]) -> None:
     """List the unsaved files of the given mounts, or of all of this user's mounts. Exit with 1 if there are any."""
-    from raftfs.mount.content.unsaved_files import default_folder, unsaved_in
+    from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 
-    places = {str(Path(word).absolute()) for word in words}
-    unsaved = [one for one in unsaved_in(default_folder()) if not places or one.mount in places]
-    said = [one.describe() for one in unsaved] or ["all files are saved"]
-    output.result({"unsaved": [one._asdict() | {"file": str(one.file)} for one in unsaved]}, *said)
+    mount_points = {str(Path(word).absolute()) for word in words}
+    unsaved = [
+        one for one in list_unsaved(default_unsaved_directory()) if not mount_points or one.mount in mount_points
+    ]
+    lines = [one.describe() for one in unsaved] or ["all files are saved"]
+    output.result({"unsaved": [one._asdict() | {"file": str(one.file)} for one in unsaved]}, *lines)
     if unsaved:
         raise typer.Exit(exit_codes.FAILURE)
 
 
-def _parse_source(text: str) -> tuple[str, str]:
-    if (path := in_store(text)) is not None:
+def _parse_urls_and_path(text: str) -> tuple[str, str]:
+    if (path := to_store_path(text)) is not None:
         return "", path
-    found = _SOURCE.fullmatch(text)
+    found = _MOUNT_SOURCE.fullmatch(text)
     assert found is not None, "it matches every text"
     return found["urls"], found["path"] or "/"
 
 
-def _parse_options(options: str) -> _Options:
+def _parse_options(options: str) -> _MountOptions:
     names = [name for name, _ in _split_options(options)]
-    found = _Options({}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names)
+    found = _MountOptions({}, [], {}, soft="soft" in names, writeback="writeback" in names, copy_links="link" in names)
     for name, value in _split_options(options):
-        if name in _CONNECTION:
+        if name in _CONNECTION_OPTIONS:
             found.connection[name] = value
-        elif name in _KERNEL:
+        elif name in _KERNEL_OPTIONS:
             found.kernel.append(name)
         elif name == "link":
             if value != "copy":
@@ -170,7 +172,7 @@ def _parse_options(options: str) -> _Options:
             if not value.isdecimal():
                 raise ConfigError(f"-o {name}={value}: the value must be a number")
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
-        elif name not in _FOR_OTHERS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
+        elif name not in _IGNORED_OPTIONS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")
     if os.getuid() == 0 and not {"allow_other", "allow_root"} & set(found.kernel):
         found.kernel.append("allow_other")  # mounts made by root are accessible to all users, subject to file modes
@@ -184,32 +186,32 @@ def _split_options(options: str) -> Iterator[tuple[str, str]]:
             yield name, value
 
 
-class _Background:
+class _Daemonizer:
     """Forks the command into the background. The parent exits once mounted, or with the child's code on failure."""
 
     def __init__(self) -> None:
-        heard, self._told = os.pipe()
+        read_fd, self._ready_fd = os.pipe()
         if child := os.fork():
-            os.close(self._told)
-            if os.read(heard, 1):
+            os.close(self._ready_fd)
+            if os.read(read_fd, 1):
                 os._exit(exit_codes.OK)
             _, status = os.waitpid(child, 0)
             os._exit(os.waitstatus_to_exitcode(status))
-        os.close(heard)
+        os.close(read_fd)
         os.setsid()
 
-    def ready(self) -> None:
+    def notify_ready(self) -> None:
         """Let the parent exit and detach from the terminal. From now on, log to syslog if it is available."""
         if Path("/dev/log").exists():
             handler = logging.handlers.SysLogHandler("/dev/log")
             handler.ident = "raftfs-mount: "
             logging.getLogger().handlers = [handler]
-        nowhere = os.open(os.devnull, os.O_RDWR)
-        for standard in range(3):
-            os.dup2(nowhere, standard)
-        for name in _FILES_OF_TLS:
+        null_fd = os.open(os.devnull, os.O_RDWR)
+        for fd in range(3):
+            os.dup2(null_fd, fd)
+        for name in _CA_ENV_VARIABLES:
             if os.environ.get(name):
                 os.environ[name] = os.path.abspath(os.environ[name])
         os.chdir("/")
-        os.write(self._told, b".")
-        os.close(self._told)
+        os.write(self._ready_fd, b".")
+        os.close(self._ready_fd)

@@ -90,7 +90,7 @@ def check_node(
     from raftfs.settings import NodeSettings
 
     values = NodeSettings.load(config)
-    _refuse_warnings(config, config_warnings.of_node(values))
+    _fail_on_warnings(config, config_warnings.for_node(values))
     notes: list[str] = []
     if files:
         from raftfs.server.offline.check import check_files
@@ -129,7 +129,7 @@ def check_frontend(
     from raftfs.settings import FrontendSettings
 
     values = FrontendSettings.load(config)
-    _refuse_warnings(config, config_warnings.of_frontend(values))
+    _fail_on_warnings(config, config_warnings.for_frontend(values))
     if files:
         from raftfs.server.frontend.app import load_certificates
 
@@ -138,15 +138,15 @@ def check_frontend(
     _report_valid(config, f"frontend for {plural(len(values.nodes), 'node')}", shown, files)
 
 
-def _refuse_warnings(config: Path, found: list[str]) -> None:
+def _fail_on_warnings(config: Path, found: list[str]) -> None:
     if found:
         raise ConfigError(f"configuration {config}: {'; '.join(found)}")
 
 
 def _report_valid(config: Path, what: str, values: dict[str, Any], files: bool, notes: Sequence[str] = ()) -> None:
-    looked = "referenced files were checked" if files else "referenced files were not checked"
+    checked = "referenced files were checked" if files else "referenced files were not checked"
     output.result(
         {"ok": True, "config": str(config), **values, "files": files, "notes": notes},
         *(f"note: {note}" for note in notes),
-        f"{config} is valid: {what}; {looked}",
+        f"{config} is valid: {what}; {checked}",
     )

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, credentials, serve_gateway
+from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat
-from raftfs_cli.process.startup import importing_server
+from raftfs_cli.process.startup import fast_server_imports
 
 if TYPE_CHECKING:
     from raftfs.outgoing.webhook import Webhook
@@ -21,7 +21,7 @@ app = typer.Typer(help="Run an S3-compatible gateway.")
 
 
 @app.command("run")
-@connection.connecting
+@connection.with_connection_options
 def run(
     listen: Listen = LISTEN_DEFAULT,
     domain: Annotated[
@@ -49,25 +49,25 @@ def run(
 
     S3 clients refer to a --notify webhook as arn:raftfs:sqs::NAME:webhook. Configure the same webhooks on all gateways.
     """
-    with importing_server():
-        from raftfs.client.gateway_client import DoorClient
-        from raftfs.s3.auth.access_keys import Keys
-        from raftfs.s3.call import Settings
+    with fast_server_imports():
+        from raftfs.client.gateway_client import GatewayClient
+        from raftfs.s3.auth.access_keys import AccessKeys
+        from raftfs.s3.call import S3Settings
         from raftfs.s3.server import S3Config, S3Server
         from raftfs_cli.process.serving import set_up_logging
 
-    tls = credentials(listen, tls_cert, tls_key, insecure=insecure)
-    receivers = _receivers(notify or [], notify_secret)
+    tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
+    receivers = _parse_webhooks(notify or [], notify_secret)
     set_up_logging("INFO", log_format, "s3")
-    keys = Keys(DoorClient(**connection.options()).options)
-    settings = Settings(region, tuple(name.lower() for name in domain or ["localhost"]))
+    keys = AccessKeys(GatewayClient(**connection.options()).options)
+    settings = S3Settings(region, tuple(name.lower() for name in domain or ["localhost"]))
     serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
 
 
-def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
+def _parse_webhooks(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
     """Return the ``--notify`` webhooks by name. Raises BadParameter and ConfigError."""
     from raftfs.outgoing.webhook import Webhook
-    from raftfs.s3.notify.rules import RECEIVER
+    from raftfs.s3.notify.rules import RECEIVER_NAME_PATTERN
 
     if bool(pairs) != (secret is not None):
         raise typer.BadParameter(
@@ -76,7 +76,7 @@ def _receivers(pairs: list[str], secret: Path | None) -> dict[str, Webhook]:
         )
     found = dict[str, Webhook]()
     for name, is_pair, url in (pair.partition("=") for pair in pairs):
-        if not is_pair or RECEIVER.fullmatch(name) is None:
+        if not is_pair or RECEIVER_NAME_PATTERN.fullmatch(name) is None:
             raise typer.BadParameter("--notify takes NAME=URL, with a name of up to 64 letters, digits, - and _")
         if name in found:
             raise typer.BadParameter(f"--notify specifies the name {name} more than once")

@@ -5,9 +5,9 @@ from __future__ import annotations
 import typer
 
 from raftfs_cli.arguments import connection
-from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, credentials, serve_gateway
+from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat
-from raftfs_cli.process.startup import importing_server
+from raftfs_cli.process.startup import fast_server_imports
 
 LISTEN_DEFAULT = "127.0.0.1:7420"
 
@@ -15,7 +15,7 @@ app = typer.Typer(help="Run a WebDAV gateway, to use the store as a network driv
 
 
 @app.command("run")
-@connection.connecting
+@connection.with_connection_options
 def run(
     listen: Listen = LISTEN_DEFAULT,
     tls_cert: TlsCert = None,
@@ -31,14 +31,14 @@ def run(
     password. The gateway's own token grants no permissions to clients; if it has reader:/, the gateway can see the
     locks of all clients.
     """
-    with importing_server():
-        from raftfs.client.gateway_client import DoorClient
-        from raftfs.webdav.callers import Callers
+    with fast_server_imports():
+        from raftfs.client.gateway_client import GatewayClient
+        from raftfs.webdav.callers import CallerAuth
         from raftfs.webdav.server import WebdavConfig, WebdavServer
         from raftfs_cli.process.serving import set_up_logging
 
-    tls = credentials(listen, tls_cert, tls_key, insecure=insecure)
+    tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     set_up_logging("INFO", log_format, "webdav")
-    callers = Callers(DoorClient(**connection.options()).options)
+    callers = CallerAuth(GatewayClient(**connection.options()).options)
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
     serve_gateway(WebdavServer(config, callers), callers.endpoints, exit_with_stdin)

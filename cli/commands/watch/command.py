@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 import typer
 
 from raftfs import paths
-from raftfs.disk.user_state import remembering
+from raftfs.disk.user_state import locked_state_file
 from raftfs.errors import Diverged, InvalidRequest, Pruned
 from raftfs_cli.arguments import amounts, connection, store_paths
 from raftfs_cli.terminal import output
@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Bookmark, Change, WatchEvent
     from raftfs.outgoing.webhook import Webhook
-    from raftfs_cli.commands.watch.position import Position
+    from raftfs_cli.commands.watch.position import WatchPosition
 
-_SAVE_S: Final = 60.0  # how often the position is saved while there are no events
+_SAVE_INTERVAL_S: Final = 60.0  # how often the position is saved while there are no events
 
 
-@connection.asking
+@connection.with_client_options
 def watch(
     path: Annotated[str, store_paths.argument(help="A file, or a directory to watch recursively.")] = "/",
     since: Annotated[
@@ -77,52 +77,52 @@ def watch(
         )
     if exec_ is None and (settle is not None or not retry):
         raise typer.BadParameter("--settle and --no-retry require --exec")
-    settle_s = None if settle is None else amounts.read_seconds(settle, "s")
+    settle_s = None if settle is None else amounts.parse_duration(settle, "s")
     if settle is not None and settle_s is None:
         raise typer.BadParameter(f"--settle takes a duration such as 10s or 2m, not {settle!r}")
 
     async def follow(client: AsyncClient) -> None:
-        if (whom := exec_ if post is None else post) is None:
-            await _show(client, path, since, count)
+        if (action := exec_ if post is None else post) is None:
+            await _print_events(client, path, since, count)
         else:
-            with _with_advice():
-                await _act(client, paths.normalize(path), whom, since, count, secret, settle_s, retry=retry)
+            with _with_recovery_hint():
+                await _exec_or_post(client, paths.normalize(path), action, since, count, secret, settle_s, retry=retry)
 
     connection.run(follow)
 
 
-async def _act(
-    client: AsyncClient, path: str, whom: str, since: int | None, count: int | None, secret: Path | None,
+async def _exec_or_post(
+    client: AsyncClient, path: str, action: str, since: int | None, count: int | None, secret: Path | None,
     settle_s: int | None, *, retry: bool,
 ) -> None:  # fmt: skip
     """Run ``action`` as a shell command for each change or, if ``secret`` is given, post each event to it as a URL."""
     from raftfs.client.synchronization.remote_sync import find_cluster_id
     from raftfs.outgoing.webhook import Webhook
-    from raftfs_cli.commands.watch.exec_runner import CommandRunner, SettledFiles
-    from raftfs_cli.commands.watch.position import Position
+    from raftfs_cli.commands.watch.exec_runner import CommandRunner, SettledFileFinder
+    from raftfs_cli.commands.watch.position import WatchPosition
     from raftfs_cli.commands.watch.retry_queue import RetryQueue
 
     async with AsyncExitStack() as stack:
-        hook = None if secret is None else await stack.enter_async_context(Webhook(whom, secret))
+        hook = None if secret is None else await stack.enter_async_context(Webhook(action, secret))
         cluster = await find_cluster_id(client)
-        file = stack.enter_context(remembering("watches", cluster, path, whom))
-        position, retries = Position(file), RetryQueue(file.with_suffix(".retries"))
-        start = await _start(client, since, position)
+        file = stack.enter_context(locked_state_file("watches", cluster, path, action))
+        position, retries = WatchPosition(file), RetryQueue(file.with_suffix(".retries"))
+        start = await _start_position(client, since, position)
         if hook is not None:
-            await _follow(client, path, start, count, position, partial(_post, hook, cluster))
+            await _consume_events(client, path, start, count, position, partial(_post_event, hook, cluster))
             return
         if since is not None and since > await client.revision():
             raise InvalidRequest(f"--since {since} is later than the current revision")
         if retry and since is None:
             retries.load()
         else:
-            retries.discard()
-        settled = None if settle_s is None else SettledFiles(client, settle_s)
-        runner = CommandRunner(whom, position, retries if retry else None, settled)
-        await _follow(client, path, start, count, position, runner.handle, runner.retry_due)
+            retries.discard_saved_jobs()
+        settled = None if settle_s is None else SettledFileFinder(client, settle_s)
+        runner = CommandRunner(action, position, retries if retry else None, settled)
+        await _consume_events(client, path, start, count, position, runner.handle, runner.retry_due)
 
 
-async def _show(client: AsyncClient, path: str, since: int | None, count: int | None) -> None:
+async def _print_events(client: AsyncClient, path: str, since: int | None, count: int | None) -> None:
     async with aclosing(cast("AsyncGenerator[WatchEvent, None]", client.watch(path, since=since))) as events:
         seen = 0
         async for event in events:
@@ -138,36 +138,36 @@ def _change_line(event: WatchEvent, change: Change) -> str:
     return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{came_from}"))
 
 
-async def _follow(
-    client: AsyncClient, path: str, start: int | Bookmark, count: int | None, position: Position,
-    handle: Callable[[WatchEvent], Awaitable[None]], between: Callable[[], Awaitable[None]] | None = None,
+async def _consume_events(
+    client: AsyncClient, path: str, start: int | Bookmark, count: int | None, position: WatchPosition,
+    handle: Callable[[WatchEvent], Awaitable[None]], on_tick: Callable[[], Awaitable[None]] | None = None,
 ) -> None:  # fmt: skip
     """Call ``handle`` for each event after ``start``, and save the position. ``on_tick`` is called before each event,
     and every few seconds while there are none."""
     from raftfs.models import Bookmark
 
     seen, saved_s = 0, time.monotonic()
-    async with aclosing(client._watch_positions(path, start)) as steps:
+    async with aclosing(client._watch_bookmarks(path, start)) as steps:
         async for reached, events in steps:
             if isinstance(start, int):  # saved only after the server has accepted it
                 position.advance(start := Bookmark(revision=start))
             for event in events:
-                if between is not None:
-                    await between()
+                if on_tick is not None:
+                    await on_tick()
                 await handle(event)
                 position.advance(event.bookmark)
                 seen += 1
                 if seen == count:
                     return
             # The position also advances without events, so that it never gets too old to resume from.
-            if reached.timeline != position.timeline or time.monotonic() > saved_s + _SAVE_S:
+            if reached.timeline != position.timeline or time.monotonic() > saved_s + _SAVE_INTERVAL_S:
                 position.advance(reached)
                 saved_s = time.monotonic()
-            if between is not None:
-                await between()
+            if on_tick is not None:
+                await on_tick()
 
 
-async def _start(client: AsyncClient, since: int | None, position: Position) -> int | Bookmark:
+async def _start_position(client: AsyncClient, since: int | None, position: WatchPosition) -> int | Bookmark:
     if since is not None:
         return since
     if (stored := position.load()) is None:
@@ -176,7 +176,7 @@ async def _start(client: AsyncClient, since: int | None, position: Position) -> 
 
 
 @contextmanager
-def _with_advice() -> Iterator[None]:
+def _with_recovery_hint() -> Iterator[None]:
     """Add recovery instructions to the errors from which a watch cannot resume."""
     try:
         yield
@@ -187,7 +187,7 @@ def _with_advice() -> Iterator[None]:
         ) from None
 
 
-async def _post(hook: Webhook, cluster: str, event: WatchEvent) -> None:
+async def _post_event(hook: Webhook, cluster: str, event: WatchEvent) -> None:
     body = event.model_dump_json(by_alias=True).encode()
     # Without the timeline, a receiver would mistake the events after a rollback for duplicates.
     id = f"{cluster}-r{event.revision}" + ("" if event.timeline is None else f"-{event.timeline}")

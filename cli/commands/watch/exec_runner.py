@@ -11,37 +11,37 @@ from typing import TYPE_CHECKING
 
 from raftfs import limits
 from raftfs.errors import NotADirectory, NotFound
-from raftfs_cli.commands.watch.retry_queue import Failure, Job, RetryQueue
+from raftfs_cli.commands.watch.retry_queue import ExecJob, FailedJob, RetryQueue
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
     from raftfs.models import Change, WatchEvent
-    from raftfs_cli.commands.watch.position import Position
+    from raftfs_cli.commands.watch.position import WatchPosition
 
 
-class SettledFiles:
+class SettledFileFinder:
     """Finds the files that a change wrote or moved in, once they have been unchanged for ``settle_s``. A file that
     changes again is handled with that later event, so no per-file state is needed."""
 
     def __init__(self, client: AsyncClient, settle_s: int) -> None:
         self._client, self._settle_s = client, settle_s
-        self._settled = 0  # changes up to this revision are at least ``settle_s`` old
+        self._settled_revision = 0  # changes up to this revision are at least ``settle_s`` old
 
-    async def jobs(self, event: WatchEvent, change: Change) -> AsyncIterator[Job]:
+    async def jobs_for(self, event: WatchEvent, change: Change) -> AsyncIterator[ExecJob]:
         if change.change in ("removed", "metadata") or (change.change, change.type) == ("created", "directory"):
             return
-        if event.revision > self._settled:
-            self._settled = (await self._client.bookmark(event.bookmark)).revision
+        if event.revision > self._settled_revision:
+            self._settled_revision = (await self._client.bookmark(event.bookmark)).revision
             await asyncio.sleep(self._settle_s)
         with suppress(NotFound, NotADirectory):
             entry = await self._client.stat(change.path)
             if change.type != "file" and entry.type == "directory":
                 async for below in self._client.list(change.path, recursive=True):
                     if below.type == "file" and below.size and below.contents_revision <= event.revision:
-                        yield Job(event.revision, change.change, below.path, "file")
+                        yield ExecJob(event.revision, change.change, below.path, "file")
             elif entry.size and entry.contents_revision <= (change.revision or event.revision) <= entry.revision:
-                yield Job(event.revision, change.change, change.path, "file", change.source or "")
+                yield ExecJob(event.revision, change.change, change.path, "file", change.source or "")
 
 
 class CommandRunner:
@@ -49,75 +49,75 @@ class CommandRunner:
     None, every change triggers the command."""
 
     def __init__(
-        self, command: str, position: Position, retries: RetryQueue | None, settled: SettledFiles | None
+        self, command: str, position: WatchPosition, retries: RetryQueue | None, settled: SettledFileFinder | None
     ) -> None:
-        self._command, self._position, self._retries, self._settled = command, position, retries, settled
+        self._command, self._position, self._retries, self._settled_finder = command, position, retries, settled
         self._next_retries_s = 0.0
 
     async def handle(self, event: WatchEvent) -> None:
         """Run the command for each change of an event that has not been handled yet."""
-        for number in range(self._position.handled_of(event), len(event.changes)):
+        for number in range(self._position.handled_count(event), len(event.changes)):
             change = event.changes[number]
-            if self._settled is None:
-                await self._run_new(
-                    Job(event.revision, change.change, change.path, change.type or "", change.source or "")
+            if self._settled_finder is None:
+                await self._run_new_job(
+                    ExecJob(event.revision, change.change, change.path, change.type or "", change.source or "")
                 )
             else:
-                async for job in self._settled.jobs(event, change):
-                    await self._run_new(job)
+                async for job in self._settled_finder.jobs_for(event, change):
+                    await self._run_new_job(job)
                 if change.change in ("removed", "renamed"):
-                    await self._finish_superseded(Job(event.revision, "removed", change.source or change.path))
-            self._position.note_handled(event, number + 1)
+                    await self._finish_superseded(ExecJob(event.revision, "removed", change.source or change.path))
+            self._position.mark_handled(event, number + 1)
 
     async def retry_due(self) -> None:
         """Retry the jobs whose backoff has elapsed. Retries alternate with new changes, so neither starves."""
         if self._retries is None or time.monotonic() < self._next_retries_s:
             return
         ends_s = time.monotonic() + limits.WATCH_HEARTBEAT_S
-        for failure in self._retries.due():
+        for failure in self._retries.due_jobs():
             await self._retry(self._retries, failure)
             if time.monotonic() > ends_s:
                 break
         self._next_retries_s = time.monotonic() + limits.WATCH_RETRY_S_MIN
 
-    async def _run_new(self, job: Job) -> None:
+    async def _run_new_job(self, job: ExecJob) -> None:
         await self._finish_superseded(job)
-        if code := await _run(self._command, job):
+        if code := await _run_shell_command(self._command, job):
             if self._retries is not None:
                 self._retries.add(job)
             then = "" if self._retries is None else "; it will be retried"
             output.say(f"the command exited with code {code} for {job}{then}")
 
-    async def _finish_superseded(self, job: Job) -> None:
+    async def _finish_superseded(self, job: ExecJob) -> None:
         """Make a final attempt at the failed jobs that must not run after ``job``."""
         if not self._retries:
             return
-        for failure in self._retries.overlapping(job):
+        for failure in self._retries.overlapping_jobs(job):
             if failure.job == job:  # the previous process exited before saving its position
                 self._retries.remove(failure)
             elif job.supersedes(failure.job):
-                if await _run(self._command, failure.job):
+                if await _run_shell_command(self._command, failure.job):
                     output.say(f"no more retries for {failure.job}, which is superseded by {job}")
                 self._retries.remove(failure)
 
-    async def _retry(self, retries: RetryQueue, failure: Failure) -> None:
-        if code := await _run(self._command, failure.job):
+    async def _retry(self, retries: RetryQueue, failure: FailedJob) -> None:
+        if code := await _run_shell_command(self._command, failure.job):
             output.say(f"the command exited with code {code} for {failure.job}; next retry in {failure.backoff_s:g} s")
             retries.postpone(failure)
         else:
             retries.remove(failure)
 
 
-async def _run(command: str, job: Job) -> int:
+async def _run_shell_command(command: str, job: ExecJob) -> int:
     """Run the command and return its exit code. On cancellation, send SIGTERM to the command and wait for it."""
-    about = {
+    variables = {
         "RAFTFS_PATH": job.path,
         "RAFTFS_CHANGE": job.change,
         "RAFTFS_TYPE": job.type,
         "RAFTFS_FROM": job.source,
         "RAFTFS_REVISION": str(job.revision),
     }
-    process = await asyncio.create_subprocess_shell(command, env={**os.environ, **about})
+    process = await asyncio.create_subprocess_shell(command, env={**os.environ, **variables})
     try:
         return await process.wait()
     except asyncio.CancelledError:

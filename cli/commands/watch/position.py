@@ -9,13 +9,13 @@ import msgspec
 
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError
-from raftfs.wording import decoding_problem
+from raftfs.wording import describe_decode_error
 
 if TYPE_CHECKING:
     from raftfs.models import Bookmark, WatchEvent
 
 
-class _Stored(msgspec.Struct, frozen=True, array_like=True):
+class _StoredPosition(msgspec.Struct, frozen=True, array_like=True):
     """The on-disk position: all events up to ``revision`` on ``timeline`` are handled, as are the first ``handled``
     changes of the next event, which is on ``next_timeline``. Older releases stored only the first two fields."""
 
@@ -25,24 +25,24 @@ class _Stored(msgspec.Struct, frozen=True, array_like=True):
     next_timeline: str | None = None
 
 
-class Position:
+class WatchPosition:
     """A watch position persisted in ``file``. Every update is durable when the method returns."""
 
     def __init__(self, file: Path) -> None:
         self._file = file
-        self._stored: _Stored | None = None
+        self._stored: _StoredPosition | None = None
 
     def load(self) -> Bookmark | None:
         """Return the position that an earlier run saved, if any. Raises ConfigError if the file is corrupt."""
         from raftfs.models import Bookmark
 
         try:
-            stored = self._stored = msgspec.json.decode(self._file.read_bytes(), type=_Stored)
+            stored = self._stored = msgspec.json.decode(self._file.read_bytes(), type=_StoredPosition)
         except FileNotFoundError:
             return None
         except msgspec.MsgspecError as error:
             raise ConfigError(
-                f"{self._file} is corrupt ({decoding_problem(error)}); set a new position with --since REVISION"
+                f"{self._file} is corrupt ({describe_decode_error(error)}); set a new position with --since REVISION"
             ) from None
         return Bookmark(revision=stored.revision, timeline=stored.timeline)
 
@@ -55,18 +55,18 @@ class Position:
         if self._stored is not None and self._stored.revision == bookmark.revision:
             self._save(msgspec.structs.replace(self._stored, timeline=bookmark.timeline))
         else:
-            self._save(_Stored(bookmark.revision, timeline=bookmark.timeline))
+            self._save(_StoredPosition(bookmark.revision, timeline=bookmark.timeline))
 
-    def handled_of(self, event: WatchEvent) -> int:
+    def handled_count(self, event: WatchEvent) -> int:
         """Return how many changes of the next event are handled. After a rollback, the next event may be different."""
         stored = self._stored
         return 0 if stored is None or stored.next_timeline not in (None, event.timeline) else stored.handled
 
-    def note_handled(self, event: WatchEvent, count: int) -> None:
+    def mark_handled(self, event: WatchEvent, count: int) -> None:
         assert self._stored is not None
         self._save(msgspec.structs.replace(self._stored, handled=count, next_timeline=event.timeline))
 
-    def _save(self, stored: _Stored) -> None:
+    def _save(self, stored: _StoredPosition) -> None:
         if stored != self._stored:
             fsync.write_durably(self._file, msgspec.json.encode(stored))
             self._stored = stored

@@ -13,13 +13,13 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.disk import fsync
 from raftfs.errors import ConfigError, TooLarge
-from raftfs.wording import decoding_problem, plural
+from raftfs.wording import describe_decode_error, plural
 from raftfs_cli.terminal import output
 
-_IN_PLACE: Final = frozenset({"modified", "metadata"})
+_IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
 
 
-class Job(msgspec.Struct, frozen=True):
+class ExecJob(msgspec.Struct, frozen=True):
     """One run of the command: the fields of a ``raftfs.models.Change``, and the revision of its event."""
 
     revision: int
@@ -32,24 +32,24 @@ class Job(msgspec.Struct, frozen=True):
         return f"{self.path} ({self.change}, r{self.revision})"
 
     @property
-    def paths(self) -> tuple[str, ...]:
+    def affected_paths(self) -> tuple[str, ...]:
         return (self.path, self.source) if self.change == "renamed" and self.source else (self.path,)
 
-    def supersedes(self, failed: Job) -> bool:
+    def supersedes(self, failed: ExecJob) -> bool:
         """Return True if retrying the earlier job ``failed`` after this job could undo or repeat this job's work."""
         vacated = {"removed": failed.path, "renamed": failed.source}.get(failed.change)
         if vacated and paths.is_inside(self.path, vacated):
             return True
-        if self.change in _IN_PLACE:
+        if self.change in _IN_PLACE_CHANGES:
             return (self.change, self.path) == (failed.change, failed.path)
-        return any(paths.is_inside(old, new) for old in failed.paths for new in self.paths)
+        return any(paths.is_inside(old, new) for old in failed.affected_paths for new in self.affected_paths)
 
 
 @dataclass(eq=False)
-class Failure:
+class FailedJob:
     """A job in the retry queue. ``due_s`` is on the monotonic clock."""
 
-    job: Job
+    job: ExecJob
     file: Path
     backoff_s: float = limits.WATCH_RETRY_S_MIN
     due_s: float = 0.0
@@ -58,82 +58,87 @@ class Failure:
 class RetryQueue:
     """The failed jobs, stored one per file in ``directory``. Jobs from an earlier run are due immediately."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder, self._last = folder, 0
-        self._failures: dict[Failure, None] = {}  # in the order of their changes
-        self._at: dict[str, list[Failure]] = {}
+    def __init__(self, directory: Path) -> None:
+        self._directory, self._last_number = directory, 0
+        self._failures: dict[FailedJob, None] = {}  # in the order of their changes
+        self._failures_by_path: dict[str, list[FailedJob]] = {}
 
     def __len__(self) -> int:
         return len(self._failures)
 
     def load(self) -> None:
         """Load the jobs of earlier runs. Raises ConfigError if a file is corrupt."""
-        for file in self._files():
+        for file in self._job_files():
             try:
-                self._insert(Failure(msgspec.json.decode(file.read_bytes(), type=Job), file))
+                self._insert(FailedJob(msgspec.json.decode(file.read_bytes(), type=ExecJob), file))
             except msgspec.MsgspecError as error:
                 raise ConfigError(
-                    f"{file} is corrupt ({decoding_problem(error)}); delete it to skip the retry that it describes"
+                    f"{file} is corrupt ({describe_decode_error(error)}); delete it to skip the retry that it describes"
                 ) from None
-            self._last = int(file.stem)
+            self._last_number = int(file.stem)
 
-    def discard(self) -> None:
-        if files := self._files():
+    def discard_saved_jobs(self) -> None:
+        if files := self._job_files():
             output.say(f"discarding {plural(len(files), 'pending retry', 'pending retries')} from earlier runs")
             for file in files:
                 file.unlink()
-            fsync.sync_directory(self._folder)
+            fsync.sync_directory(self._directory)
 
-    def add(self, job: Job) -> None:
+    def add(self, job: ExecJob) -> None:
         """Store a job that has just failed. Raises TooLarge if the queue is full."""
         if len(self) >= limits.WATCH_RETRIES_MAX:
             raise TooLarge(
                 f"the command has failed for {len(self)} changes. Fix the cause and restart, or pass --no-retry to "
                 "skip them"
             )
-        if not self._folder.exists():
-            self._folder.mkdir(mode=0o700)
-            fsync.sync_directory(self._folder.parent)
-        self._last += 1
-        failure = Failure(job, self._folder / f"{self._last:012}.json")
+        if not self._directory.exists():
+            self._directory.mkdir(mode=0o700)
+            fsync.sync_directory(self._directory.parent)
+        self._last_number += 1
+        failure = FailedJob(job, self._directory / f"{self._last_number:012}.json")
         fsync.write_durably(failure.file, msgspec.json.encode(job))
         self._insert(failure)
         self.postpone(failure)
 
-    def postpone(self, failure: Failure) -> None:
+    def postpone(self, failure: FailedJob) -> None:
         failure.due_s = time.monotonic() + failure.backoff_s
         failure.backoff_s = min(2 * failure.backoff_s, limits.WATCH_RETRY_S_MAX)
 
-    def remove(self, failure: Failure) -> None:
+    def remove(self, failure: FailedJob) -> None:
         failure.file.unlink(missing_ok=True)
-        fsync.sync_directory(self._folder)
+        fsync.sync_directory(self._directory)
         del self._failures[failure]
-        for path in failure.job.paths:
-            self._at[path].remove(failure)
-            if not self._at[path]:
-                del self._at[path]
+        for path in failure.job.affected_paths:
+            self._failures_by_path[path].remove(failure)
+            if not self._failures_by_path[path]:
+                del self._failures_by_path[path]
 
-    def due(self) -> list[Failure]:
+    def due_jobs(self) -> list[FailedJob]:
         """Return the jobs whose backoff has elapsed, oldest first."""
         now_s = time.monotonic()
         return [failure for failure in self._failures if failure.due_s <= now_s]
 
-    def overlapping(self, job: Job) -> list[Failure]:
+    def overlapping_jobs(self, job: ExecJob) -> list[FailedJob]:
         """Return the failed jobs at, above or below the paths of ``job``, oldest first."""
-        found = {failure for path in job.paths for near in self._near(path, job) for failure in self._at.get(near, ())}
+        found = {
+            failure
+            for path in job.affected_paths
+            for near in self._related_paths(path, job)
+            for failure in self._failures_by_path.get(near, ())
+        }
         return sorted(found, key=lambda failure: failure.file)
 
-    def _near(self, path: str, job: Job) -> Iterator[str]:
+    def _related_paths(self, path: str, job: ExecJob) -> Iterator[str]:
         if job.type != "file":
-            yield from (known for known in self._at if paths.is_inside(known, path))
+            yield from (known for known in self._failures_by_path if paths.is_inside(known, path))
         while path != paths.ROOT:
             yield path
             path = paths.split(path)[0]
 
-    def _insert(self, failure: Failure) -> None:
+    def _insert(self, failure: FailedJob) -> None:
         self._failures[failure] = None
-        for path in failure.job.paths:
-            self._at.setdefault(path, []).append(failure)
+        for path in failure.job.affected_paths:
+            self._failures_by_path.setdefault(path, []).append(failure)
 
-    def _files(self) -> list[Path]:
-        return sorted(self._folder.glob("[0-9]" * 12 + ".json"))
+    def _job_files(self) -> list[Path]:
+        return sorted(self._directory.glob("[0-9]" * 12 + ".json"))

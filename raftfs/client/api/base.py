@@ -6,20 +6,20 @@ from collections.abc import Mapping
 from functools import cached_property, partial
 
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import Model, read_answer, read_model
+from raftfs.client.http.responses import Model, read_model, read_response
 from raftfs.client.http.transport import Transport
 from raftfs.client.options import Configured
 
 
-class Calls(Configured):
+class BaseCalls(Configured):
     @cached_property
     def _transport(self) -> Transport:
         return Transport(self.options)
 
-    async def _json(self, request: Request, model: type[Model]) -> Model:
+    async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
         return await self._transport.send(request, partial(read_model, model))
 
-    async def _delete(
+    async def _send_delete(
         self,
         target: str,
         timeout: float | None,
@@ -28,4 +28,4 @@ class Calls(Configured):
         headers: Mapping[str, str] | None = None,
     ) -> None:
         request = Request("DELETE", target, query=query or {}, headers=headers or {}, mutation=True, timeout_s=timeout)
-        await self._transport.send(request, read_answer)
+        await self._transport.send(request, read_response)

@@ -10,11 +10,11 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from raftfs import limits
-from raftfs.client.api.base import Calls
-from raftfs.client.erasure_status import ErasureWatch
+from raftfs.client.api.base import BaseCalls
+from raftfs.client.erasure_status import ErasureTracker
 from raftfs.client.http import encoding
-from raftfs.client.http.request import Request, change
-from raftfs.client.http.responses import read_answer
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import read_response
 from raftfs.errors import ConfigError, DeadlineExceeded, InvalidRequest, Unavailable
 from raftfs.models import (
     ClusterStatus,
@@ -34,23 +34,23 @@ from raftfs.models import (
     TransferRequest,
     Whoami,
 )
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 from raftfs.net.tokens import digest_of, make_s3_secret, make_token, s3_token
 from raftfs.wording import plural
 
 _ROLES: Final = ("reader", "writer", "admin")
 
 
-class ClusterCalls(Calls):
+class ClusterCalls(BaseCalls):
     async def cluster_status(self, *, timeout: float | None = None) -> ClusterStatus:
         """Return the leader, the members and their health, as seen by the responding node. Works without a quorum."""
-        return await self._json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
+        return await self._fetch_json(Request("GET", "/v1/cluster", timeout_s=timeout), ClusterStatus)
 
     async def cluster_scrub(self, *, start: bool = False, timeout: float | None = None) -> list[ScrubReport]:
         """Return each member's scrub report. A scrub is a periodic read of all stored data to detect corruption.
         ``start``: also start a new scrub on every member now."""
         request = Request("POST" if start else "GET", "/v1/cluster/scrub", timeout_s=timeout)
-        return (await self._json(request, ScrubReports)).members
+        return (await self._fetch_json(request, ScrubReports)).members
 
     async def cluster_add(self, member: str, peer: str, url: str, *, timeout: float | None = None) -> Member:
         """Add a member to the cluster and return it. The new node must start with an empty data directory. It is a
@@ -62,8 +62,8 @@ class ClusterCalls(Calls):
 
         Raises Conflict if another member already has that ID or one of the addresses.
         """
-        joining = made(MemberRequest, id=member, peer=peer, url=url)
-        return await self._json(change("POST", "/v1/cluster/members", joining, timeout), Member)
+        body = build_model(MemberRequest, id=member, peer=peer, url=url)
+        return await self._fetch_json(json_request("POST", "/v1/cluster/members", body, timeout), Member)
 
     async def cluster_replace(
         self, member: str, peer: str | None = None, url: str | None = None, *, force: bool = False,
@@ -80,10 +80,13 @@ class ClusterCalls(Calls):
         Raises NotFound, Unavailable if too few of the remaining members are running or have all their chunks, and
         Conflict if the member is still running.
         """
-        lost, left_s = await self._find_directory_uuid(member, timeout)
-        target, moved = f"{_member_target(member)}/replace", made(MoveMemberRequest, peer=peer, url=url, uuid=lost)
-        request = change("POST", target, moved, left_s, query=encoding.flags(force=force))
-        return await self._json(replace(request, on_retry=on_wait), Member)
+        uuid, left_s = await self._find_directory_uuid(member, timeout)
+        target, body = (
+            f"{_member_target(member)}/replace",
+            build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid),
+        )
+        request = json_request("POST", target, body, left_s, query=encoding.flag_query(force=force))
+        return await self._fetch_json(replace(request, on_retry=on_wait), Member)
 
     async def cluster_move(
         self, member: str, peer: str | None = None, url: str | None = None, *, timeout: float | None = None
@@ -94,9 +97,9 @@ class ClusterCalls(Calls):
         Restart the member with its new peer address first. Raises NotFound, and Conflict if another member has one of
         the addresses or this member is still running at its old peer address.
         """
-        moving, left_s = await self._find_directory_uuid(member, timeout)
-        moved = made(MoveMemberRequest, peer=peer, url=url, uuid=moving)
-        return await self._json(change("POST", f"{_member_target(member)}/move", moved, left_s), Member)
+        uuid, left_s = await self._find_directory_uuid(member, timeout)
+        body = build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid)
+        return await self._fetch_json(json_request("POST", f"{_member_target(member)}/move", body, left_s), Member)
 
     async def cluster_remove(
         self, member: str, *, force: bool = False, on_wait: Callable[[str], None] | None = None,
@@ -108,26 +111,26 @@ class ClusterCalls(Calls):
         member are lost. A majority of the other members must still be running. ``on_wait`` is the same as for
         ``cluster_replace``. Raises NotFound, Conflict if it is the only voter or must be drained first, Unavailable.
         """
-        gone, left_s = await self._find_directory_uuid(member, timeout)
-        query = encoding.flags(force=force) | ({} if gone is None else {"uuid": gone})
+        uuid, left_s = await self._find_directory_uuid(member, timeout)
+        query = encoding.flag_query(force=force) | ({} if uuid is None else {"uuid": uuid})
         request = Request(
             "DELETE", _member_target(member), query=query, mutation=True, timeout_s=left_s, on_retry=on_wait
         )
-        await self._transport.send(request, read_answer)
+        await self._transport.send(request, read_response)
 
     async def cluster_transfer(self, to: str | None = None, *, timeout: float | None = None) -> None:
         """Transfer leadership to the member ``to``, by default to the one with the most up-to-date Raft log. Raises
         NotFound, Conflict if no other member can become leader, Unavailable."""
-        request = change("POST", "/v1/cluster/leader", made(TransferRequest, to=to), timeout)
-        await self._transport.send(request, read_answer)
+        request = json_request("POST", "/v1/cluster/leader", build_model(TransferRequest, to=to), timeout)
+        await self._transport.send(request, read_response)
 
     async def _find_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:
         """Return the UUID of a member's data directory and the seconds left in the call. A request that carries the
         UUID is safe to retry: it cannot affect a data directory that has replaced the original in the meantime."""
         loop = asyncio.get_running_loop()
         ends_s = loop.time() + (self._transport.options.deadline_s if timeout is None else timeout)
-        present = (await self.cluster_status(timeout=timeout)).members
-        return next((one.uuid for one in present if one.id == member), None), max(0.1, ends_s - loop.time())
+        members = (await self.cluster_status(timeout=timeout)).members
+        return next((one.uuid for one in members if one.id == member), None), max(0.1, ends_s - loop.time())
 
     async def cluster_wait(
         self, away: Collection[str] = (), *, on_wait: Callable[[str], None] | None = None, timeout: float | None = None
@@ -141,23 +144,25 @@ class ClusterCalls(Calls):
         """
         time_s = asyncio.get_running_loop().time
         end_s = time_s() + (self._transport.options.deadline_s if timeout is None else timeout)
-        goal, missing = None, ["no node responds"]
+        target_index, reasons = None, ["no node responds"]
         while (left_s := end_s - time_s()) > 0:
             try:
                 status = await self.cluster_status(timeout=left_s)
             except (Unavailable, DeadlineExceeded) as error:
-                if goal is None or left_s > limits.CLIENT_LOOK_S_MAX:  # otherwise too little time was left to respond
-                    missing = [f"no node responds: {error.detail}"]
+                if (
+                    target_index is None or left_s > limits.CLIENT_LOOK_S_MAX
+                ):  # otherwise too little time was left to respond
+                    reasons = [f"no node responds: {error.detail}"]
             else:
-                if goal is None:
-                    goal = max((member.applied_index or 0 for member in status.members), default=0)
-                missing = list(unsettled(status, away, goal))
-                if not missing:
+                if target_index is None:
+                    target_index = max((member.applied_index or 0 for member in status.members), default=0)
+                reasons = list(reasons_not_to_stop(status, away, target_index))
+                if not reasons:
                     return status
             if on_wait is not None:
-                on_wait("; ".join(missing))
+                on_wait("; ".join(reasons))
             await asyncio.sleep(limits.SETTLED_POLL_S)
-        raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(missing)}")
+        raise DeadlineExceeded(f"timed out waiting for the cluster: {'; '.join(reasons)}")
 
     async def cluster_wait_erased(self, *, timeout: float = 3600.0) -> ClusterStatus:
         """Wait until all versions deleted with ``forget`` before this call have been erased from the data files of
@@ -167,14 +172,14 @@ class ClusterCalls(Calls):
         Raises DeadlineExceeded, whose message says what each member is waiting for, and UpgradeUnfinished.
         """
         time_s = asyncio.get_running_loop().time
-        end_s, watch, missing = time_s() + timeout, ErasureWatch(), ["no node responds"]
+        end_s, watch, reasons = time_s() + timeout, ErasureTracker(), ["no node responds"]
         while (left_s := end_s - time_s()) > 0:
             with suppress(Unavailable, DeadlineExceeded):
                 status = await self.cluster_status(timeout=min(left_s, self._transport.options.deadline_s))
-                if not (missing := watch.unfinished(status)):
+                if not (reasons := watch.describe_pending(status)):
                     return status
             await asyncio.sleep(limits.SETTLED_POLL_S)
-        raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(missing)}")
+        raise DeadlineExceeded(f"permanently deleted versions have not been erased yet: {'; '.join(reasons)}")
 
     async def cluster_placement(
         self, *, plan: bool = False, copies: int | None = None, without: Collection[str] | None = None,
@@ -193,10 +198,10 @@ class ClusterCalls(Calls):
         Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
         factor.
         """
-        query = encoding.flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
+        query = encoding.flag_query(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
         query |= {"with_members": ",".join(with_members)} if with_members else {}
-        return await self._json(
+        return await self._fetch_json(
             Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout), PlacementReport
         )
 
@@ -215,19 +220,19 @@ class ClusterCalls(Calls):
         not enough capacity for the replication factor, and Unavailable if a member does not respond.
         """
         members = None if without is None else [*without]
-        asked = made(
+        body = build_model(
             PlacementRequest, copies=copies, without=members, with_members=[*with_members] or None, number=number
         )
-        return await self._json(change("POST", "/v1/cluster/placement", asked, timeout), PlacementReport)
+        return await self._fetch_json(json_request("POST", "/v1/cluster/placement", body, timeout), PlacementReport)
 
     async def cluster_settings(self, *, timeout: float | None = None) -> Settings:
         """Return the cluster-wide settings, which control history retention."""
-        return await self._json(Request("GET", "/v1/cluster/settings", timeout_s=timeout), Settings)
+        return await self._fetch_json(Request("GET", "/v1/cluster/settings", timeout_s=timeout), Settings)
 
     async def cluster_configure(self, changes: Mapping[str, int | None], *, timeout: float | None = None) -> Settings:
         """Change cluster-wide settings, such as ``{"history_age_s": 86400}``, and return all settings. The value None
         resets a setting to its default. Raises InvalidRequest."""
-        return await self._json(change("PATCH", "/v1/cluster/settings", changes, timeout), Settings)
+        return await self._fetch_json(json_request("PATCH", "/v1/cluster/settings", changes, timeout), Settings)
 
     async def token_create(
         self, name: str, grants: Iterable[str] = (), *, token: str | None = None, expires_s: float | None = None,
@@ -253,8 +258,8 @@ class ClusterCalls(Calls):
         digest = digest_of(token)
         if digest is None:
             raise ConfigError("this is not a valid raftfs access token: omit it to have one generated")
-        shown = {"sha256": digest.hex(), "s3_secret": secret}
-        await self._register(name, grants, expires_s, requests_per_s, timeout, **shown)
+        credential = {"sha256": digest.hex(), "s3_secret": secret}
+        await self._register_credential(name, grants, expires_s, requests_per_s, timeout, **credential)
         return secret or token
 
     async def certificate_allow(
@@ -263,32 +268,32 @@ class ClusterCalls(Calls):
     ) -> None:  # fmt: skip
         """Authorize clients that present a client certificate with the common name ``name``. The other arguments are
         the same as for ``token_create``. ``token_list`` and ``token_revoke`` also apply to certificates."""
-        await self._register(name, grants, expires_s, requests_per_s, timeout, certificate=True)
+        await self._register_credential(name, grants, expires_s, requests_per_s, timeout, certificate=True)
 
-    async def _register(
+    async def _register_credential(
         self, name: str, grants: Iterable[str], expires_s: float | None, requests_per_s: int, timeout: float | None,
-        **shown: Any,
+        **credential: Any,
     ) -> None:  # fmt: skip
         """Register a token or certificate. ``credential``: the fields by which the servers identify it."""
-        asked = made(
+        body = build_model(
             TokenRequest,
             name=name,
             grants=_parse_grants(grants),
             expires_s=expires_s,
             requests_per_s=requests_per_s,
-            **shown,
+            **credential,
         )
-        await self._json(change("POST", "/v1/tokens", asked, timeout), TokenEntry)
+        await self._fetch_json(json_request("POST", "/v1/tokens", body, timeout), TokenEntry)
 
     async def token_s3_secret(self, name: str, *, timeout: float | None = None) -> str:
         """Return the secret key of the S3 access key ``name``. S3 gateways use it to verify signatures. Raises
         NotFound, Forbidden."""
         request = Request("GET", f"/v1/tokens/{quote(name, safe='')}/s3", timeout_s=timeout)
-        return (await self._json(request, S3Secret)).secret
+        return (await self._fetch_json(request, S3Secret)).secret
 
     async def token_list(self, *, timeout: float | None = None) -> list[TokenEntry]:
         """Return the access tokens and certificates that you have permission to revoke, sorted by name."""
-        return (await self._json(Request("GET", "/v1/tokens", timeout_s=timeout), TokenList)).tokens
+        return (await self._fetch_json(Request("GET", "/v1/tokens", timeout_s=timeout), TokenList)).tokens
 
     async def token_revoke(self, name: str, *, shares: bool = False, timeout: float | None = None) -> None:
         """Revoke an access token or certificate. The servers reject all further requests that use it.
@@ -300,18 +305,18 @@ class ClusterCalls(Calls):
         than 5; in that case nothing is revoked.
         """
         query = {"shares": "true"} if shares else None
-        await self._delete(f"/v1/tokens/{quote(name, safe='')}", timeout, query=query)
+        await self._send_delete(f"/v1/tokens/{quote(name, safe='')}", timeout, query=query)
 
     async def whoami(self, *, timeout: float | None = None) -> Whoami:
         """Return the name that this client is authenticated as, and its permissions. Raises Unauthorized."""
-        return await self._json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
+        return await self._fetch_json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
 
 
 def _member_target(member: str) -> str:
     return f"/v1/cluster/members/{quote(member, safe='')}"
 
 
-def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) -> Iterator[str]:
+def reasons_not_to_stop(status: ClusterStatus, away: Collection[str] = (), log_index: int = 0) -> Iterator[str]:
     """Yield the reasons why it is not safe to stop a member now. The members in ``away`` are ignored.
 
     Every member must have applied the entries and stored the chunks up to ``log_index``. Later entries are not checked,
@@ -336,10 +341,10 @@ def unsettled(status: ClusterStatus, away: Collection[str] = (), goal: int = 0) 
             yield f"{member.id} is rejoining: {member.rejoining}"
         elif member.role == "learner":
             yield f"{member.id} is not a voter yet"
-        elif (member.applied_index or 0) < goal:
-            yield f"{member.id} has applied {member.applied_index or 0} of {goal} entries"
-        elif (member.complete_index or 0) < goal:
-            yield _describe_incomplete(member, goal)
+        elif (member.applied_index or 0) < log_index:
+            yield f"{member.id} has applied {member.applied_index or 0} of {log_index} entries"
+        elif (member.complete_index or 0) < log_index:
+            yield _describe_missing_chunks(member, log_index)
 
 
 def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[str, str]]:
@@ -350,8 +355,8 @@ def describe_outages(status: ClusterStatus, member: Member) -> Iterator[tuple[st
             yield peer, f"{member.id} cannot connect to {peer}: {reason}"
 
 
-def _describe_incomplete(member: Member, goal: int) -> str:
-    text = f"{member.id} has all chunks only up to log entry {member.complete_index or 0} of {goal}"
+def _describe_missing_chunks(member: Member, log_index: int) -> str:
+    text = f"{member.id} has all chunks only up to log entry {member.complete_index or 0} of {log_index}"
     if member.missing_chunks and member.full:
         return (
             f"{text}: it is missing {plural(member.missing_chunks, 'chunk')}, and its disk is full (see raftfs "
@@ -364,12 +369,12 @@ def _parse_grants(grants: Iterable[str]) -> list[Grant]:
     """Parse grants such as ``writer:/builds``. Raises InvalidRequest."""
     if isinstance(grants, str):
         grants = [grants]
-    found = []
+    parsed = []
     for text in grants:
         role, _, prefix = text.partition(":")
         if role not in _ROLES or not prefix.startswith("/"):
             raise InvalidRequest(
                 f"{text!r} is not a valid permission: use ROLE:PATH, such as writer:/builds or reader:/"
             )
-        found.append(made(Grant, role=role, prefix=prefix))
-    return found
+        parsed.append(build_model(Grant, role=role, prefix=prefix))
+    return parsed

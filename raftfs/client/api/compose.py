@@ -8,17 +8,17 @@ from typing import TypeAlias, cast
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.base import Calls
+from raftfs.client.api.base import BaseCalls
 from raftfs.client.api.files import Ack
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
-from raftfs.client.http.request import change
-from raftfs.client.http.responses import absence_required, helping
+from raftfs.client.http.request import json_request
+from raftfs.client.http.responses import error_hints, map_already_exists
 from raftfs.models import Entry
 from raftfs.models.transactions import ComposeRequest, FilePart
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
 
@@ -52,12 +52,12 @@ def to_file_part(part: Part) -> FilePart:
     if isinstance(part, (bytes, bytearray, memoryview)):
         return FilePart(data=bytes(part))
     if isinstance(part, Held):
-        return made(FilePart, upload=part.upload)
+        return build_model(FilePart, upload=part.upload)
     part = part if isinstance(part, Slice) else Slice(cast("StorePath", part))
-    return made(FilePart, **asdict(part) | {"path": paths.normalize(part.path)})
+    return build_model(FilePart, **asdict(part) | {"path": paths.normalize(part.path)})
 
 
-class ComposeCalls(Calls):
+class ComposeCalls(BaseCalls):
     async def compose(
         self,
         path: StorePath,
@@ -85,15 +85,15 @@ class ComposeCalls(Calls):
         """
         if isinstance(parts, (str, bytes)):
             raise TypeError(f"parts must be a list, such as [{parts!r}]")
-        asked, target = list(parts), paths.normalize(path)
+        all_parts, target = list(parts), paths.normalize(path)
         new_bodies = {
             number: part if isinstance(part, SeekableBody) else BytesBody(part)
-            for number, part in enumerate(asked) if isinstance(part, (bytes, bytearray, memoryview, SeekableBody))
+            for number, part in enumerate(all_parts) if isinstance(part, (bytes, bytearray, memoryview, SeekableBody))
         }  # fmt: skip
-        room = limits.PATCH_BYTES_MAX if len(asked) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
-        inline = sum(body.size for body in new_bodies.values()) <= room
+        inline_max = limits.PATCH_BYTES_MAX if len(all_parts) <= limits.PATCH_PARTS_MAX else limits.INLINE_BYTES_MAX
+        inline = sum(body.size for body in new_bodies.values()) <= inline_max
         file_parts = [
-            FilePart(text="") if number in new_bodies else to_file_part(part) for number, part in enumerate(asked)
+            FilePart(text="") if number in new_bodies else to_file_part(part) for number, part in enumerate(all_parts)
         ]
         async with ContentStager(self._transport) as stager:
 
@@ -103,17 +103,17 @@ class ComposeCalls(Calls):
                     file_parts[number] = FilePart(data=b"".join([chunk async for chunk in body.chunks()]))
                 else:
                     file_parts[number] = FilePart(upload=await stager.send(target, body))
-                body.moved(body.size)  # the stager reports no progress for batched contents
+                body.on_progress(body.size)  # the stager reports no progress for batched contents
 
-            await transfer.each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+            await transfer.for_each(new_bodies, add_part, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
             await stager.finish()
-            request = made(
+            request = build_model(
                 ComposeRequest, path=target, parts=file_parts, content_type=content_type,
-                metadata=encoding.strings(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
+                metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
             )  # fmt: skip
             query = encoding.ack_query(ack)
-            headers = encoding.precondition(None, lease=lease)
-            with absence_required(if_absent), helping(no_directory="pass parents=True to create it"):
-                return await self._json(
-                    change("POST", "/v1/compose", request, timeout, query=query, headers=headers), Entry
+            headers = encoding.condition_headers(None, lease=lease)
+            with map_already_exists(if_absent), error_hints(no_directory="pass parents=True to create it"):
+                return await self._fetch_json(
+                    json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers), Entry
                 )

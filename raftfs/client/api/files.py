@@ -17,26 +17,26 @@ from raftfs.client.api.open_files import (
     BinaryMode,
     Opening,
     TextMode,
-    check_mode,
     encoding_for_append,
+    parse_mode,
 )
 from raftfs.client.http import encoding
 from raftfs.client.http.body import SeekableBody, Source, make_body
-from raftfs.client.http.download import check_slice, deadline, open_download, pin
-from raftfs.client.http.request import Request, change
-from raftfs.client.http.responses import absence_required, helping
-from raftfs.client.http.resume import Upload
+from raftfs.client.http.download import call_timeout, check_byte_range, open_download, pin_version
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import error_hints, map_already_exists
+from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
 from raftfs.models import Consistency, Entry, MoveRequest
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
 Ack = Literal["quorum", "all"]
 
-_PARENTS: Final = "pass parents=True to create it"
-_LIST: Final = "use list to see its contents"
-_NAME: Final = "include the file name in the target path"
+_PARENTS_HINT: Final = "pass parents=True to create it"
+_LIST_HINT: Final = "use list to see its contents"
+_NAME_HINT: Final = "include the file name in the target path"
 
 
 class FileCalls(ListingCalls):
@@ -63,13 +63,13 @@ class FileCalls(ListingCalls):
         Raises NotFound, IsADirectory, RangeNotSatisfiable if ``start`` is outside the file, Unavailable,
         DeadlineExceeded.
         """
-        check_slice(start, stop)
-        revision = await self._find_revision(revision, at, timeout)
+        check_byte_range(start, stop)
+        revision = await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
-        with helping(is_a_directory=_LIST):
-            async with deadline(timeout):
+        with error_hints(is_a_directory=_LIST_HINT):
+            async with call_timeout(timeout):
                 if start == stop:
-                    await pin(self._transport, path, query, timeout)
+                    await pin_version(self._transport, path, query, timeout)
                     return b""
                 download = await open_download(self._transport, path, query, timeout, start, stop)
                 return b"".join([chunk async for chunk in download.chunks()])
@@ -120,8 +120,10 @@ class FileCalls(ListingCalls):
         Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
         UnknownOutcome.
         """
-        headers = encoding.content(content_type, metadata) | encoding.precondition(if_match, if_absent, lease)
-        with absence_required(if_absent):
+        headers = encoding.content_headers(content_type, metadata) | encoding.condition_headers(
+            if_match, if_absent, lease
+        )
+        with map_already_exists(if_absent):
             return await self._upload("PUT", path, data, headers, parents, ack, checksum, timeout)
 
     async def write_text(
@@ -155,37 +157,37 @@ class FileCalls(ListingCalls):
         """Write (PUT) or append to (PATCH) a file, and return its entry."""
         target, body = encoding.file_target(path), make_body(data)
         if body.size is None and not parents:
-            with helping(no_directory=_PARENTS):
-                await self._require_directory_above(path)
+            with error_hints(no_directory=_PARENTS_HINT):
+                await self._check_parent_directory(path)
         if checksum:
-            headers |= await encoding.digest(body.chunks())
-        query = encoding.flags(parents=parents) | encoding.ack_query(ack)
+            headers |= await encoding.digest_header(body.chunks())
+        query = encoding.flag_query(parents=parents) | encoding.ack_query(ack)
         large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(
-            method, target, query=query, headers=headers, body=body, mutation=True, transfer=large, timeout_s=timeout,
-            upload=(body.upload or Upload()) if resumable else None,
+            method, target, query=query, headers=headers, body=body, mutation=True, is_transfer=large, timeout_s=timeout,
+            upload=(body.upload or ResumableUpload()) if resumable else None,
         )  # fmt: skip
-        with helping(no_directory=_PARENTS, is_a_directory=_NAME):
-            return await self._json(request, Entry)
+        with error_hints(no_directory=_PARENTS_HINT, is_a_directory=_NAME_HINT):
+            return await self._fetch_json(request, Entry)
 
-    async def _require_directory_above(self, path: StorePath) -> None:
+    async def _check_parent_directory(self, path: StorePath) -> None:
         """Raise NotFound or NotADirectory unless the parent of ``path`` is a directory.
 
         A server rejects a body of unknown length only at its end, possibly after gigabytes, so the client checks first.
         Other errors are ignored here, because the write itself will report them.
         """
-        above = paths.split(paths.normalize(path))[0]
-        if above == paths.ROOT:
+        parent = paths.split(paths.normalize(path))[0]
+        if parent == paths.ROOT:
             return
         try:
-            is_directory = (await self.stat(above)).type == "directory"
+            is_directory = (await self.stat(parent)).type == "directory"
         except NotFound:
-            raise NotFound(f"there is no directory {above}", outcome="not_applied") from None
+            raise NotFound(f"there is no directory {parent}", outcome="not_applied") from None
         except RaftfsError:
             return
         if not is_directory:
-            raise NotADirectory(f"{above} is a file", outcome="not_applied")
+            raise NotADirectory(f"{parent} is a file", outcome="not_applied")
 
     async def append(
         self,
@@ -209,8 +211,8 @@ class FileCalls(ListingCalls):
 
         The other arguments and errors are the same as for ``write``.
         """
-        headers = {"Raftfs-Append": "true"} | encoding.content(content_type, None)
-        headers |= encoding.precondition(if_match, lease=lease)
+        headers = {"Raftfs-Append": "true"} | encoding.content_headers(content_type, None)
+        headers |= encoding.condition_headers(if_match, lease=lease)
         if offset is not None:
             headers["Raftfs-Offset"] = str(offset)
         return await self._upload("PATCH", path, data, headers, parents, ack, checksum, timeout)
@@ -225,21 +227,21 @@ class FileCalls(ListingCalls):
         directory does not exist, NotADirectory.
         """
         request = Request(
-            "PUT", encoding.directory_target(path), query=encoding.flags(parents=parents),
-            headers=encoding.precondition(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
+            "PUT", encoding.directory_target(path), query=encoding.flag_query(parents=parents),
+            headers=encoding.condition_headers(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
         )  # fmt: skip
-        there = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
-        with helping(no_directory=_PARENTS, already_exists=there):
-            return await self._json(request, Entry)
+        hint = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
+        with error_hints(no_directory=_PARENTS_HINT, already_exists=hint):
+            return await self._fetch_json(request, Entry)
 
     async def rmdir(self, path: StorePath, *, lease: HeldLease | None = None, timeout: float | None = None) -> None:
         """Remove an empty directory. Raises NotFound, NotADirectory, DirectoryNotEmpty."""
-        headers = encoding.precondition(None, lease=lease)
-        with helping(
+        headers = encoding.condition_headers(None, lease=lease)
+        with error_hints(
             directory_not_empty="use remove with recursive=True to delete it with its contents",
             not_a_directory="use remove to delete a file",
         ):
-            await self._delete(encoding.directory_target(path), timeout, headers=headers)
+            await self._send_delete(encoding.directory_target(path), timeout, headers=headers)
 
     async def remove(
         self, path: StorePath, *, recursive: bool = False, if_match: int | None = None, lease: HeldLease | None = None,
@@ -250,15 +252,15 @@ class FileCalls(ListingCalls):
         ``if_match``: delete only if the entry has this revision. Raises NotFound, IsADirectory (without ``recursive``),
         PreconditionFailed.
         """
-        headers = encoding.precondition(if_match, lease=lease)
+        headers = encoding.condition_headers(if_match, lease=lease)
         try:
-            await self._delete(encoding.file_target(path), timeout, headers=headers)
+            await self._send_delete(encoding.file_target(path), timeout, headers=headers)
         except IsADirectory:
             if not recursive:
-                with helping(is_a_directory="pass recursive=True to delete it with its contents"):
+                with error_hints(is_a_directory="pass recursive=True to delete it with its contents"):
                     raise
-            everything = encoding.flags(recursive=True)
-            await self._delete(encoding.directory_target(path), timeout, query=everything, headers=headers)
+            query = encoding.flag_query(recursive=True)
+            await self._send_delete(encoding.directory_target(path), timeout, query=query, headers=headers)
 
     async def rename(
         self,
@@ -280,8 +282,8 @@ class FileCalls(ListingCalls):
         Raises NotFound, AlreadyExists, IsADirectory or NotADirectory if ``target`` has a different type, and Conflict
         if one path is inside the other.
         """
-        how = {"replace": replace, "parents": parents, "if_match": if_match}
-        return await self._move("/v1/rename", source, target, how, lease, timeout)
+        options = {"replace": replace, "parents": parents, "if_match": if_match}
+        return await self._rename_or_copy("/v1/rename", source, target, options, lease, timeout)
 
     async def copy(
         self,
@@ -300,17 +302,19 @@ class FileCalls(ListingCalls):
         A directory tree can have up to 100,000 entries; copy a larger one in parts. The arguments and errors are the
         same as for ``rename``.
         """
-        how = {"replace": replace, "parents": parents, "if_match": if_match}
-        return await self._move("/v1/copy", source, target, how, lease, timeout)
+        options = {"replace": replace, "parents": parents, "if_match": if_match}
+        return await self._rename_or_copy("/v1/copy", source, target, options, lease, timeout)
 
-    async def _move(
-        self, route: str, source: StorePath, target: StorePath, how: dict[str, Any], lease: HeldLease | None,
+    async def _rename_or_copy(
+        self, route: str, source: StorePath, target: StorePath, options: dict[str, Any], lease: HeldLease | None,
         timeout: float | None,
     ) -> Entry:  # fmt: skip
-        move = made(MoveRequest, source=paths.normalize(source), target=paths.normalize(target), **how)
-        headers = encoding.precondition(None, lease=lease)
-        with helping(no_directory=_PARENTS, already_exists="pass replace=True to replace it", is_a_directory=_NAME):
-            return await self._json(change("POST", route, move, timeout, headers=headers), Entry)
+        move = build_model(MoveRequest, source=paths.normalize(source), target=paths.normalize(target), **options)
+        headers = encoding.condition_headers(None, lease=lease)
+        with error_hints(
+            no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT
+        ):
+            return await self._fetch_json(json_request("POST", route, move, timeout, headers=headers), Entry)
 
     async def set_metadata(
         self,
@@ -330,11 +334,13 @@ class FileCalls(ListingCalls):
         """
         patch: dict[str, Any] = {}
         if metadata:
-            patch["metadata"] = encoding.strings(metadata, or_none=True)
+            patch["metadata"] = encoding.check_metadata(metadata, allow_none=True)
         if content_type is not None:
             patch["content_type"] = content_type
-        headers = encoding.precondition(if_match, lease=lease)
-        return await self._json(change("PATCH", encoding.file_target(path), patch, timeout, headers=headers), Entry)
+        headers = encoding.condition_headers(if_match, lease=lease)
+        return await self._fetch_json(
+            json_request("PATCH", encoding.file_target(path), patch, timeout, headers=headers), Entry
+        )
 
     @overload
     def open(self, path: StorePath, mode: Literal["rb"]) -> Opening[AsyncReader]: ...
@@ -382,9 +388,9 @@ class FileCalls(ListingCalls):
         Raises NotFound (for writing: if the parent directory does not exist and ``parents`` is not set), AlreadyExists,
         IsADirectory, and ValueError for an unsupported mode.
         """
-        kind = check_mode(mode)
+        kind = parse_mode(mode)
 
-        async def opening() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
+        async def open_file() -> AsyncReader | AsyncWriter | AsyncTextReader | AsyncTextWriter:
             if kind == "r":
                 reader = await self.open_reader(path)
                 return reader if "b" in mode else AsyncTextReader(reader, encoding, errors)
@@ -393,14 +399,14 @@ class FileCalls(ListingCalls):
                 return writer
             return AsyncTextWriter(writer, encoding_for_append(encoding) if writer.tell() else encoding, errors)
 
-        return Opening(opening)
+        return Opening(open_file)
 
     async def open_reader(self, path: StorePath, *, revision: int | None = None) -> AsyncReader:
         """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
         as ``open``."""
         query = {} if revision is None else {"revision": str(revision)}
-        with helping(is_a_directory=_LIST):
-            return AsyncReader(self._transport, await pin(self._transport, path, query, None))
+        with error_hints(is_a_directory=_LIST_HINT):
+            return AsyncReader(self._transport, await pin_version(self._transport, path, query, None))
 
     async def open_writer(
         self,
@@ -416,17 +422,17 @@ class FileCalls(ListingCalls):
         NotFound if the parent directory does not exist and ``parents`` is not set.
         """
         normal = paths.normalize(path)
-        present = await self._stat_or_none(normal)
-        if present is None:
+        existing = await self._stat_or_none(normal)
+        if existing is None:
             if not parents:
-                with helping(no_directory=_PARENTS):
-                    await self._require_directory_above(normal)
+                with error_hints(no_directory=_PARENTS_HINT):
+                    await self._check_parent_directory(normal)
         elif kind == "x":
             raise AlreadyExists(f"{normal} already exists", outcome="not_applied")
-        elif present.type == "directory":
-            with helping(is_a_directory=_NAME):
+        elif existing.type == "directory":
+            with error_hints(is_a_directory=_NAME_HINT):
                 raise IsADirectory(f"{normal} is a directory", outcome="not_applied")
         if kind == "a":
             append = partial(self.append, normal, parents=parents, lease=lease)
-            return AsyncWriter(append, 0 if present is None else present.size)
+            return AsyncWriter(append, 0 if existing is None else existing.size)
         return AsyncWriter(partial(self.write, normal, if_absent=kind == "x", parents=parents, lease=lease))

@@ -9,9 +9,9 @@ from urllib.parse import quote
 from raftfs import limits, paths
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingCalls
-from raftfs.client.http.encoding import precondition, quoted
-from raftfs.client.http.request import Request, change
-from raftfs.client.http.responses import helping
+from raftfs.client.http.encoding import condition_headers, quote_path
+from raftfs.client.http.request import Request, json_request
+from raftfs.client.http.responses import error_hints
 from raftfs.client.time_parsing import Moment
 from raftfs.models import (
     Entry,
@@ -26,7 +26,7 @@ from raftfs.models import (
     UndeleteRequest,
     VersionList,
 )
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
 
@@ -45,8 +45,8 @@ class HistoryCalls(ListingCalls):
         Each page has up to ``limit`` versions. To get the following page, pass a page's ``next`` as ``before``.
         """
         query = {"limit": str(limit)} | ({} if before is None else {"before": str(before)})
-        target = f"/v1/history{quoted(path)}"
-        return await self._json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
+        target = f"/v1/history{quote_path(path)}"
+        return await self._fetch_json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
 
     async def removed(
         self,
@@ -65,8 +65,8 @@ class HistoryCalls(ListingCalls):
         """
         query = {"removed": "true", "recursive": "true", "limit": str(limit)}
         query |= {} if before is None else {"before": str(before)}
-        target = f"/v1/history{quoted(path)}"
-        return await self._json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
+        target = f"/v1/history{quote_path(path)}"
+        return await self._fetch_json(Request("GET", target, query=query, timeout_s=timeout), VersionList)
 
     async def undelete(
         self,
@@ -90,16 +90,18 @@ class HistoryCalls(ListingCalls):
 
         Raises NotFound, Pruned if the version is no longer retained, AlreadyExists, IsADirectory, NotADirectory.
         """
-        asked = made(
+        body = build_model(
             UndeleteRequest,
             source=paths.normalize(path),
             target=None if target is None else paths.normalize(target),
-            revision=await self._find_revision(revision, at, timeout),
+            revision=await self._resolve_revision(revision, at, timeout),
             replace=replace,
             parents=parents,
         )
-        with helping(no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"):
-            return await self._json(change("POST", "/v1/undelete", asked, timeout), Entry)
+        with error_hints(
+            no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
+        ):
+            return await self._fetch_json(json_request("POST", "/v1/undelete", body, timeout), Entry)
 
     async def forget(
         self,
@@ -124,13 +126,13 @@ class HistoryCalls(ListingCalls):
         deleted. A version that is part of a snapshot is retained until the snapshot is deleted, and the ``detail`` of
         the result names that snapshot. Raises IsADirectory.
         """
-        wanted = [revisions] if isinstance(revisions, int) else list(revisions)
-        asked = made(
-            ForgetRequest, path=paths.normalize(path), revisions=wanted, if_match=if_match,
+        revision_list = [revisions] if isinstance(revisions, int) else list(revisions)
+        body = build_model(
+            ForgetRequest, path=paths.normalize(path), revisions=revision_list, if_match=if_match,
             as_replicator=as_replicator or None,
         )  # fmt: skip
-        claim = precondition(None, lease=lease)
-        return await self._json(change("POST", "/v1/forget", asked, timeout, headers=claim), Forgotten)
+        claim = condition_headers(None, lease=lease)
+        return await self._fetch_json(json_request("POST", "/v1/forget", body, timeout, headers=claim), Forgotten)
 
     async def snapshot_create(
         self,
@@ -148,33 +150,33 @@ class HistoryCalls(ListingCalls):
         revision exists, its expiry is updated. Raises AlreadyExists if the name is in use for a different revision, and
         Pruned.
         """
-        shown = await self._find_revision(revision, at, timeout)
-        asked = made(SnapshotRequest, name=name, revision=shown, expires_s=expires_s)
-        return await self._json(change("POST", "/v1/snapshots", asked, timeout), SnapshotEntry)
+        resolved = await self._resolve_revision(revision, at, timeout)
+        body = build_model(SnapshotRequest, name=name, revision=resolved, expires_s=expires_s)
+        return await self._fetch_json(json_request("POST", "/v1/snapshots", body, timeout), SnapshotEntry)
 
     async def snapshot_list(self, *, timeout: float | None = None) -> builtins.list[SnapshotEntry]:
         """Return all snapshots, sorted by name."""
-        return (await self._json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)).snapshots
+        return (await self._fetch_json(Request("GET", "/v1/snapshots", timeout_s=timeout), SnapshotList)).snapshots
 
     async def snapshot_delete(self, name: str, *, timeout: float | None = None) -> None:
         """Delete a snapshot, and the old versions that only this snapshot retains. Raises SnapshotNotFound."""
-        await self._delete(f"/v1/snapshots/{quote(name, safe='')}", timeout)
+        await self._send_delete(f"/v1/snapshots/{quote(name, safe='')}", timeout)
 
     async def quota(self, path: StorePath = "/", *, timeout: float | None = None) -> Quota:
         """Return the number of files and bytes below a directory, and its quota limits (None means unlimited). The time
         this takes does not depend on the size of the directory. Raises NotFound, NotADirectory."""
-        return await self._json(Request("GET", f"/v1/quotas{quoted(path)}", timeout_s=timeout), Quota)
+        return await self._fetch_json(Request("GET", f"/v1/quotas{quote_path(path)}", timeout_s=timeout), Quota)
 
     async def quota_list(self, *, timeout: float | None = None) -> builtins.list[Quota]:
         """Return all directory quotas that you have permission to read, sorted by path. ``timeout`` applies to each
         page of results."""
-        found, after = list[Quota](), ""
+        quotas, after = list[Quota](), ""
         while True:
             query = {"after": after, "limit": str(limits.PAGE_ENTRIES_DEFAULT)}
-            page = await self._json(Request("GET", "/v1/quotas", query=query, timeout_s=timeout), QuotaList)
-            found += page.quotas
+            page = await self._fetch_json(Request("GET", "/v1/quotas", query=query, timeout_s=timeout), QuotaList)
+            quotas += page.quotas
             if page.next is None:
-                return found
+                return quotas
             after = page.next
 
     async def set_quota(
@@ -190,5 +192,5 @@ class HistoryCalls(ListingCalls):
         Any later change that would exceed a limit raises QuotaExceeded; existing files are not affected. Raises
         NotFound, NotADirectory.
         """
-        asked = made(QuotaRequest, files_max=files_max, bytes_max=bytes_max)
-        return await self._json(change("PUT", f"/v1/quotas{quoted(path)}", asked, timeout), Quota)
+        body = build_model(QuotaRequest, files_max=files_max, bytes_max=bytes_max)
+        return await self._fetch_json(json_request("PUT", f"/v1/quotas{quote_path(path)}", body, timeout), Quota)

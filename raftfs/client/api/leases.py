@@ -13,14 +13,14 @@ from typing import Self
 from urllib.parse import quote
 
 from raftfs import limits, paths
-from raftfs.client.api.base import Calls
-from raftfs.client.http.encoding import quoted
-from raftfs.client.http.request import Request, change
+from raftfs.client.api.base import BaseCalls
+from raftfs.client.http.encoding import quote_path
+from raftfs.client.http.request import Request, json_request
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 
-_RENEWALS = 3  # so that two renewals may fail before the lease expires
+_RENEWALS_PER_TTL = 3  # so that two renewals may fail before the lease expires
 
 
 class HeldLease:
@@ -32,14 +32,14 @@ class HeldLease:
         self.token = 0
         """The fencing token, or 0 before the lease is acquired. It increases with each new holder. Include it in
         requests to other systems, so that they can reject any token lower than the highest they have seen."""
-        self._ends_s = 0.0  # on the monotonic clock; never later than the expiry in the cluster
+        self._expires_s = 0.0  # on the monotonic clock; never later than the expiry in the cluster
         self._lost = False
-        self._cause = ""
+        self._renewal_error = ""
 
     @property
     def lost(self) -> bool:
         """True if the lease may have expired or passed to another client."""
-        return self._lost or time.monotonic() >= self._ends_s
+        return self._lost or time.monotonic() >= self._expires_s
 
     @property
     def claim(self) -> str:
@@ -62,7 +62,7 @@ class HeldLease:
         return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"
 
 
-class LeaseCalls(Calls):
+class LeaseCalls(BaseCalls):
     def lease(
         self, name: str, *, ttl_s: float = limits.LEASE_S_DEFAULT, holder: str | None = None,
         timeout: float | None = None,
@@ -88,26 +88,26 @@ class LeaseCalls(Calls):
         """Acquire a free lease for ``ttl_s`` seconds, and return it with its fencing token. ``holder`` is the same as
         for ``lease``. Raises LeaseHeld, Forbidden."""
         holder = holder or f"{socket.gethostname()}, process {os.getpid()}"
-        asked = made(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
-        return await self._json(change("POST", "/v1/leases", asked, timeout), LeaseEntry)
+        body = build_model(LeaseRequest, name=paths.normalize(name), holder=holder, ttl_s=ttl_s)
+        return await self._fetch_json(json_request("POST", "/v1/leases", body, timeout), LeaseEntry)
 
     async def lease_renew(
         self, name: str, token: int, *, ttl_s: float = limits.LEASE_S_DEFAULT, timeout: float | None = None
     ) -> LeaseEntry:
         """Renew a lease so that it expires ``ttl_s`` seconds from now. ``token`` is the fencing token returned by
         ``lease_acquire``. Raises LeaseLost."""
-        asked = made(LeaseRenewal, token=token, ttl_s=ttl_s)
-        return await self._json(change("PATCH", f"/v1/leases{quoted(name)}", asked, timeout), LeaseEntry)
+        body = build_model(LeaseRenewal, token=token, ttl_s=ttl_s)
+        return await self._fetch_json(json_request("PATCH", f"/v1/leases{quote_path(name)}", body, timeout), LeaseEntry)
 
     async def lease_release(self, name: str, token: int | None = None, *, timeout: float | None = None) -> None:
         """Release a lease. Without ``token``, the lease is revoked no matter which client holds it. Raises LeaseLost,
         and NotFound if the lease is not held."""
         query = {} if token is None else {"token": str(token)}
-        await self._delete(f"/v1/leases{quoted(name)}", timeout, query=query)
+        await self._send_delete(f"/v1/leases{quote_path(name)}", timeout, query=query)
 
     async def lease_list(self, *, timeout: float | None = None) -> list[LeaseEntry]:
         """Return all currently held leases, sorted by name."""
-        return (await self._json(Request("GET", "/v1/leases", timeout_s=timeout), LeaseList)).leases
+        return (await self._fetch_json(Request("GET", "/v1/leases", timeout_s=timeout), LeaseList)).leases
 
 
 class AsyncLease(HeldLease):
@@ -116,65 +116,65 @@ class AsyncLease(HeldLease):
     def __init__(self, calls: LeaseCalls, name: str, ttl_s: float, holder: str | None, wait_s: float | None) -> None:
         super().__init__(paths.normalize(name))
         self._calls, self._ttl_s, self._holder, self._wait_s = calls, ttl_s, holder, wait_s
-        self._renewing: asyncio.Task[None] | None = None
+        self._renewal_task: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
-        give_up_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
+        deadline_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
         while True:
             # The TTL counts from before the request, so the lease expires for this client before it does in the
             # cluster.
-            began_s = time.monotonic()
+            sent_s = time.monotonic()
             try:
-                taken = await self._calls.lease_acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
-                if time.monotonic() < began_s + self._ttl_s:
+                entry = await self._calls.lease_acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
+                if time.monotonic() < sent_s + self._ttl_s:
                     break
                 # Retries delayed the response so much that the lease may have expired. Release it, because it would
                 # otherwise block the next attempt.
                 with suppress(RaftfsError):
-                    await self._calls.lease_release(self.name, taken.token)
-                if time.monotonic() >= give_up_s:
+                    await self._calls.lease_release(self.name, entry.token)
+                if time.monotonic() >= deadline_s:
                     raise LeaseHeld(f"the lease {self.name} expired before the server responded")
             except LeaseHeld:
-                left_s = give_up_s - time.monotonic()
+                left_s = deadline_s - time.monotonic()
                 if left_s <= 0:
                     raise
-                await asyncio.sleep(min(left_s, limits.LEASE_ASK_S_MAX, self._ttl_s / _RENEWALS))
-        self.token, self._ends_s = taken.token, began_s + self._ttl_s
-        self._renewing = asyncio.create_task(self._renew(), name=f"renewal of {self.name}")
+                await asyncio.sleep(min(left_s, limits.LEASE_ASK_S_MAX, self._ttl_s / _RENEWALS_PER_TTL))
+        self.token, self._expires_s = entry.token, sent_s + self._ttl_s
+        self._renewal_task = asyncio.create_task(self._renew_until_lost(), name=f"renewal of {self.name}")
         return self
 
-    async def _renew(self) -> None:
+    async def _renew_until_lost(self) -> None:
         while not self.lost:
-            await asyncio.sleep(self._ttl_s / _RENEWALS)
-            began_s = time.monotonic()
+            await asyncio.sleep(self._ttl_s / _RENEWALS_PER_TTL)
+            sent_s = time.monotonic()
             try:
                 await self._calls.lease_renew(
-                    self.name, self.token, ttl_s=self._ttl_s, timeout=max(0.01, self._ends_s - began_s)
+                    self.name, self.token, ttl_s=self._ttl_s, timeout=max(0.01, self._expires_s - sent_s)
                 )
             except LeaseLost:
                 break
             except RaftfsError as error:
-                self._cause = self._cause or f" (it could not be renewed: {error.detail})"
+                self._renewal_error = self._renewal_error or f" (it could not be renewed: {error.detail})"
                 continue  # there may be time for another attempt
-            self._cause = ""
-            self._ends_s = began_s + self._ttl_s
+            self._renewal_error = ""
+            self._expires_s = sent_s + self._ttl_s
         self._lost = True
 
     async def wait_lost(self) -> None:
         """Wait until the lease is lost, so that the program can stop the work that the lease protects."""
-        assert self._renewing is not None, "it was not entered"
-        await asyncio.shield(self._renewing)
+        assert self._renewal_task is not None, "it was not entered"
+        await asyncio.shield(self._renewal_task)
 
     async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
-        assert self._renewing is not None, "it was not entered"
+        assert self._renewal_task is not None, "it was not entered"
         lost = self.lost
-        self._renewing.cancel()
-        await asyncio.gather(self._renewing, return_exceptions=True)
+        self._renewal_task.cancel()
+        await asyncio.gather(self._renewal_task, return_exceptions=True)
         self._lost = True
         try:
             if not lost:
                 await self._calls.lease_release(
-                    self.name, self.token, timeout=max(0.01, self._ends_s - time.monotonic())
+                    self.name, self.token, timeout=max(0.01, self._expires_s - time.monotonic())
                 )
         except LeaseLost:
             lost = True
@@ -182,21 +182,21 @@ class AsyncLease(HeldLease):
             pass  # the lease will expire anyway
         if lost and kind is None:
             raise LeaseLost(
-                f"the lease {self.name} was lost before it was released{self._cause}: another client may have "
+                f"the lease {self.name} was lost before it was released{self._renewal_error}: another client may have "
                 "held it in the meantime"
             )
 
 
-async def while_held(lease: AsyncLease, work: Coroutine[None, None, None]) -> bool:
+async def run_while_held(lease: AsyncLease, work: Coroutine[None, None, None]) -> bool:
     """Run ``work``, cancelling it if the lease is lost. Return True if it completed; its exceptions propagate."""
-    tasks = working, _ = asyncio.create_task(work), asyncio.create_task(lease.wait_lost())
+    tasks = work_task, _ = asyncio.create_task(work), asyncio.create_task(lease.wait_lost())
     try:
         await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
     finally:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-    if working.cancelled():
+    if work_task.cancelled():
         return False
-    working.result()
+    work_task.result()
     return True

@@ -11,15 +11,15 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from raftfs import limits, paths
-from raftfs.client.api.base import Calls
+from raftfs.client.api.base import BaseCalls
 from raftfs.client.http import encoding, responses
-from raftfs.client.http.download import deadline
+from raftfs.client.http.download import call_timeout
 from raftfs.client.http.request import Request
-from raftfs.client.signatures import one_by_one
+from raftfs.client.signatures import flatten_batches
 from raftfs.client.time_parsing import Moment, to_datetime
 from raftfs.errors import InvalidPath, InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.models import Consistency, Entry, EntryList, EntryType, ExportPage
-from raftfs.outgoing.sessions import Answer
+from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 
 if TYPE_CHECKING:
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_WILD: Final = re.compile(r"[*?[]")
+_WILDCARD: Final = re.compile(r"[*?[]")
 
 
-class ListingCalls(Calls):
+class ListingCalls(BaseCalls):
     async def revision(self, *, timeout: float | None = None) -> int:
         """Return the current revision of the store."""
         return (await self.list_page(paths.ROOT, limit=1, timeout=timeout)).revision
@@ -44,9 +44,11 @@ class ListingCalls(Calls):
         """
         time_ms = int(to_datetime(moment, datetime.now().astimezone()).timestamp() * 1000)
         query = {"time_ms": str(max(0, time_ms)), "limit": "1"}
-        return (await self._json(Request("GET", "/v1/dirs/", query=query, timeout_s=timeout), EntryList)).revision
+        return (await self._fetch_json(Request("GET", "/v1/dirs/", query=query, timeout_s=timeout), EntryList)).revision
 
-    async def _find_revision(self, revision: int | None, at: Moment | None, timeout: float | None = None) -> int | None:
+    async def _resolve_revision(
+        self, revision: int | None, at: Moment | None, timeout: float | None = None
+    ) -> int | None:
         """Return the revision that a call's ``revision`` or ``at`` argument selects, or None if neither is set."""
         if at is None:
             return revision
@@ -65,20 +67,22 @@ class ListingCalls(Calls):
         timeout: float | None = None,
     ) -> Entry:
         """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. Raises NotFound."""
-        revision = await self._find_revision(revision, at, timeout)
+        revision = await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
         normal = paths.normalize(path)
 
-        async def consume(response: Answer) -> Entry:
-            return responses.entry_of(normal, response.headers, str(response.url))
+        async def consume(response: NodeResponse) -> Entry:
+            return responses.parse_entry(normal, response.headers, str(response.url))
 
-        async with deadline(timeout):
-            return await self._head(normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout)
+        async with call_timeout(timeout):
+            return await self._send_head(
+                normal, consume, is_directory=normal == paths.ROOT, query=query, timeout=timeout
+            )
 
-    async def _head(
+    async def _send_head(
         self,
         path: str,
-        consume: Callable[[Answer], Awaitable[T]],
+        consume: Callable[[NodeResponse], Awaitable[T]],
         *,
         is_directory: bool,
         query: Mapping[str, str] | None = None,
@@ -108,15 +112,15 @@ class ListingCalls(Calls):
         self, path: StorePath, *, consistency: Consistency = "linearizable", timeout: float | None = None
     ) -> bool:
         """Return True if there is a directory at the path."""
-        return await self._is_type(path, "directory", consistency=consistency, timeout=timeout)
+        return await self._has_type(path, "directory", consistency=consistency, timeout=timeout)
 
     async def isfile(
         self, path: StorePath, *, consistency: Consistency = "linearizable", timeout: float | None = None
     ) -> bool:
         """Return True if there is a file at the path."""
-        return await self._is_type(path, "file", consistency=consistency, timeout=timeout)
+        return await self._has_type(path, "file", consistency=consistency, timeout=timeout)
 
-    async def _is_type(self, path: StorePath, kind: EntryType, **options: Any) -> bool:
+    async def _has_type(self, path: StorePath, kind: EntryType, **options: Any) -> bool:
         found = await self._stat_or_none(path, **options)
         return found is not None and found.type == kind
 
@@ -150,15 +154,15 @@ class ListingCalls(Calls):
         ``consistency``, ``max_staleness``, ``revision`` and ``at`` are the same as for ``read``. Raises NotFound,
         NotADirectory, InvalidRequest.
         """
-        revision = await self._find_revision(revision, at, timeout)
+        revision = await self._resolve_revision(revision, at, timeout)
         query = encoding.read_query(consistency, max_staleness, revision)
-        query |= {"limit": str(limit), **encoding.flags(recursive=recursive)}
+        query |= {"limit": str(limit), **encoding.flag_query(recursive=recursive)}
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
         request = Request("GET", encoding.directory_target(path), query=query, timeout_s=timeout)
-        with responses.helping(not_a_directory="use stat for a file"):
-            return await self._json(request, EntryList)
+        with responses.error_hints(not_a_directory="use stat for a file"):
+            return await self._fetch_json(request, EntryList)
 
-    @one_by_one
+    @flatten_batches
     async def list(
         self,
         path: StorePath = "/",
@@ -177,9 +181,9 @@ class ListingCalls(Calls):
         The arguments are the same as for ``list_page``; ``timeout`` applies to each page. Raises NotFound,
         NotADirectory, InvalidRequest.
         """
-        async for page in pages(
+        async for page in iter_pages(
             self, path, limit=page_size, recursive=recursive, glob=glob, consistency=consistency,
-            max_staleness=max_staleness, revision=await self._find_revision(revision, at, timeout), timeout=timeout,
+            max_staleness=max_staleness, revision=await self._resolve_revision(revision, at, timeout), timeout=timeout,
         ):  # fmt: skip
             yield page.entries
 
@@ -187,7 +191,7 @@ class ListingCalls(Calls):
         """Iterate over the entries of a directory. This is ``list`` without options, named as in ``pathlib``."""
         return self.list(path)
 
-    @one_by_one
+    @flatten_batches
     async def glob(
         self,
         pattern: str,
@@ -205,27 +209,27 @@ class ListingCalls(Calls):
         ``timeout`` applies to each page. Raises InvalidPath, InvalidRequest.
         """
         # With an empty NAME, /users/$NAME/* and /users/$NAME/ must not cover all users.
-        if pattern.endswith("//") or ("//" in pattern and _WILD.search(pattern)):
+        if pattern.endswith("//") or ("//" in pattern and _WILDCARD.search(pattern)):
             raise InvalidPath(f"pattern {pattern!r} has an empty component (two slashes in a row)")
-        revision = await self._find_revision(revision, at, timeout)
+        revision = await self._resolve_revision(revision, at, timeout)
         names = pattern.strip("/").split("/")
-        fixed = next((index for index, name in enumerate(names) if _WILD.search(name)), len(names) - 1)
-        folder, below = paths.normalize("/".join(names[:fixed])), names[fixed:]
+        fixed = next((index for index, name in enumerate(names) if _WILDCARD.search(name)), len(names) - 1)
+        directory, below = paths.normalize("/".join(names[:fixed])), names[fixed:]
         try:
-            if _WILD.search(pattern) is None:
-                path = paths.join(folder, below[0])
+            if _WILDCARD.search(pattern) is None:
+                path = paths.join(directory, below[0])
                 with suppress(InvalidPath):  # no file can have an invalid name
                     yield [await self.stat(path, consistency=consistency, revision=revision, timeout=timeout)]
                 return
-            async for page in pages(
-                self, folder, recursive=len(below) > 1 or below == ["**"], glob="/".join(below),
+            async for page in iter_pages(
+                self, directory, recursive=len(below) > 1 or below == ["**"], glob="/".join(below),
                 consistency=consistency, revision=revision, timeout=timeout,
             ):  # fmt: skip
                 yield [entry for entry in page.entries if entry.type == "directory" or not pattern.endswith("/")]
         except (NotFound, NotADirectory):
             return
 
-    @one_by_one
+    @flatten_batches
     async def walk(
         self,
         path: StorePath = "/",
@@ -239,19 +243,19 @@ class ListingCalls(Calls):
 
         To skip a subdirectory, remove its name from the list.
         """
-        top, revision = paths.normalize(path), await self._find_revision(revision, at)
+        top, revision = paths.normalize(path), await self._resolve_revision(revision, at)
         if revision is None:
             page = await self.list_page(top, limit=1, consistency=consistency)
             revision = page.revision
-        waiting = [top]
-        while waiting:
-            folder = waiting.pop()
+        pending = [top]
+        while pending:
+            directory = pending.pop()
             directories: builtins.list[str] = []
             files: builtins.list[str] = []
-            async for entry in self.list(folder, consistency=consistency, revision=revision):
+            async for entry in self.list(directory, consistency=consistency, revision=revision):
                 (directories if entry.type == "directory" else files).append(entry.name)
-            yield [(folder, directories, files)]  # a batch of one, because the caller may prune the list
-            waiting += [paths.join(folder, name) for name in reversed(directories)]
+            yield [(directory, directories, files)]  # a batch of one, because the caller may prune the list
+            pending += [paths.join(directory, name) for name in reversed(directories)]
 
     async def export_page(
         self,
@@ -272,7 +276,7 @@ class ListingCalls(Calls):
         request = _export_request(
             path, timeout, "linearizable", revision, cursor=cursor, data_since=data_since, limit=limit
         )
-        return await self._json(request, ExportPage)
+        return await self._fetch_json(request, ExportPage)
 
     async def export_pages(
         self,
@@ -287,24 +291,26 @@ class ListingCalls(Calls):
         one. Close the iterator (``contextlib.aclosing``) if you might stop early."""
         from raftfs.client import export_pages  # slow to import, and rarely needed
 
-        async def ask(cursor: str | None) -> tuple[bytes, str]:
-            shown = revision if cursor is None else None
-            request = _export_request(path, None, consistency, shown, cursor=cursor, data_since=data_since, limit=limit)
-            return await self._transport.send(request, _read_undecoded)
+        async def fetch_page(cursor: str | None) -> tuple[bytes, str]:
+            page_revision = revision if cursor is None else None
+            request = _export_request(
+                path, None, consistency, page_revision, cursor=cursor, data_since=data_since, limit=limit
+            )
+            return await self._transport.send(request, _read_body_and_url)
 
-        body, url = await ask(None)
+        body, url = await fetch_page(None)
         while (cursor := export_pages.next_cursor(body, url)) is not None:
-            following = asyncio.create_task(ask(cursor))
+            next_page = asyncio.create_task(fetch_page(cursor))
             try:
                 yield await asyncio.to_thread(export_pages.decode_page, body, url)
-                body, url = await following
+                body, url = await next_page
             finally:
-                following.cancel()
-                await asyncio.gather(following, return_exceptions=True)
+                next_page.cancel()
+                await asyncio.gather(next_page, return_exceptions=True)
         yield await asyncio.to_thread(export_pages.decode_page, body, url)
 
 
-async def pages(calls: ListingCalls, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
+async def iter_pages(calls: ListingCalls, path: StorePath, **options: Any) -> AsyncIterator[EntryList]:
     cursor: str | None = None
     while True:
         page = await calls.list_page(path, cursor=cursor, **options)
@@ -323,5 +329,5 @@ def _export_request(
     return Request("GET", "/v1/export", query=query, timeout_s=timeout_s)
 
 
-async def _read_undecoded(response: Answer) -> tuple[bytes, str]:
-    return await responses.read_answer(response), str(response.url)
+async def _read_body_and_url(response: NodeResponse) -> tuple[bytes, str]:
+    return await responses.read_response(response), str(response.url)

@@ -1,4 +1,4 @@
-"""The file objects of ``AsyncClient``, which ``blocking.open_files`` wraps for ``Client``.
+"""The file objects of ``AsyncClient``, which ``blocking.count_open_files`` wraps for ``Client``.
 
 A reader sees the version that was current when it was opened. A writer streams its data, which becomes visible
 atomically on close. After an exception, ``abort`` or a lost connection, nothing becomes visible.
@@ -16,15 +16,15 @@ from typing import Any, Generic, Literal, Self, TypeAlias, TypeVar, cast
 
 from raftfs import limits
 from raftfs.client.http.body import Body, Bytes, BytesBody, StreamBody
-from raftfs.client.http.download import Download, Pinned
+from raftfs.client.http.download import Download, PinnedVersion
 from raftfs.client.http.transport import Transport
 from raftfs.models import Entry
 
 BinaryMode: TypeAlias = Literal["rb", "wb", "xb", "ab"]
 TextMode: TypeAlias = Literal["r", "rt", "w", "wt", "x", "xt", "a", "at"]
-Kind: TypeAlias = Literal["r", "w", "x", "a"]
+ModeLetter: TypeAlias = Literal["r", "w", "x", "a"]
 
-_WINDOW_GROWTH = 4  # factor by which the request size grows during sequential reads
+_READAHEAD_GROWTH = 4  # factor by which the request size grows during sequential reads
 
 
 class _OpenFile:
@@ -47,13 +47,13 @@ class AsyncReader(_OpenFile):
     """A file opened for reading bytes. It supports ``read``, ``seek`` and ``tell``; ``async for`` iterates over its
     lines."""
 
-    def __init__(self, transport: Transport, pinned: Pinned) -> None:
+    def __init__(self, transport: Transport, pinned: PinnedVersion) -> None:
         self._transport = transport
         self._pinned = pinned
         self._position = 0
-        self._pieces: AsyncGenerator[bytes, None] | None = None
-        self._piece = memoryview(b"")  # the rest of the last received piece; starts at _position
-        self._window = limits.CLIENT_BLOCK_BYTES  # minimum size of the next download, in bytes
+        self._download: AsyncGenerator[bytes, None] | None = None
+        self._unread = memoryview(b"")  # the rest of the last received piece; starts at _position
+        self._readahead = limits.CLIENT_BLOCK_BYTES  # minimum size of the next download, in bytes
         self.size = pinned.size
         """The size of the file in bytes."""
         self.revision = pinned.revision
@@ -67,30 +67,30 @@ class AsyncReader(_OpenFile):
     async def read(self, size: int = -1) -> bytes:
         """Return up to ``size`` bytes, or the rest of the file if ``size`` is negative. Fewer bytes are returned only
         at the end of the file."""
-        wanted = self.size if size < 0 else size
+        remaining = self.size if size < 0 else size
         parts: list[memoryview] = []
-        while part := await self.read_some(wanted):
+        while part := await self.read_some(remaining):
             parts.append(part)
-            wanted -= len(part)
+            remaining -= len(part)
         return b"".join(parts)
 
     async def read_some(self, size: int) -> memoryview:
         """Return between 1 and ``size`` bytes as soon as any are available, or ``b""`` at the end of the file."""
         self._check_open()
-        wanted = min(size, self.size - self._position)
-        if wanted <= 0:
+        count = min(size, self.size - self._position)
+        if count <= 0:
             return memoryview(b"")
-        while not self._piece:
-            if self._pieces is None:
-                stop = min(self.size, self._position + max(wanted, self._window))
-                self._pieces = Download(self._transport, self._pinned, self._position, stop).chunks()
-            piece = await anext(self._pieces, None)
+        while not self._unread:
+            if self._download is None:
+                stop = min(self.size, self._position + max(count, self._readahead))
+                self._download = Download(self._transport, self._pinned, self._position, stop).chunks()
+            piece = await anext(self._download, None)
             if piece is None:
-                self._pieces = None  # the read is sequential, so make the next download larger
-                self._window *= _WINDOW_GROWTH
+                self._download = None  # the read is sequential, so make the next download larger
+                self._readahead *= _READAHEAD_GROWTH
             else:
-                self._piece = memoryview(piece)
-        part, self._piece = self._piece[:wanted], self._piece[wanted:]
+                self._unread = memoryview(piece)
+        part, self._unread = self._unread[:count], self._unread[count:]
         self._position += len(part)
         return part
 
@@ -104,11 +104,11 @@ class AsyncReader(_OpenFile):
         if base + offset < 0:
             raise ValueError(f"cannot seek to the negative position {base + offset}")
         step = base + offset - self._position
-        if 0 <= step <= len(self._piece):
-            self._piece = self._piece[step:]
+        if 0 <= step <= len(self._unread):
+            self._unread = self._unread[step:]
         elif step:
-            await self._end_download()
-            self._window = limits.CLIENT_BLOCK_BYTES
+            await self._close_download()
+            self._readahead = limits.CLIENT_BLOCK_BYTES
         self._position = base + offset
         return self._position
 
@@ -116,15 +116,15 @@ class AsyncReader(_OpenFile):
         """Return the position in bytes."""
         return self._position
 
-    async def _end_download(self) -> None:
-        pieces, self._pieces, self._piece = self._pieces, None, memoryview(b"")
-        if pieces is not None:
-            await pieces.aclose()
+    async def _close_download(self) -> None:
+        download, self._download, self._unread = self._download, None, memoryview(b"")
+        if download is not None:
+            await download.aclose()
 
     async def close(self) -> None:
         """Close the file, and its connection if one is in use."""
         self.closed = True
-        await self._end_download()
+        await self._close_download()
 
     def _check_open(self) -> None:
         if self.closed:
@@ -149,9 +149,9 @@ class AsyncWriter(_OpenFile):
 
     def __init__(self, upload: Callable[[Body], Coroutine[Any, Any, Entry]], position: int = 0) -> None:
         self._upload = upload
-        self._head = bytearray()  # all written data, until the upload starts
-        self._pieces: asyncio.Queue[bytes] = asyncio.Queue(4)  # data that the upload has not consumed yet
-        self._task: asyncio.Task[Entry] | None = None  # starts once more than 1 MiB is written
+        self._buffer = bytearray()  # all written data, until the upload starts
+        self._queue: asyncio.Queue[bytes] = asyncio.Queue(4)  # data that the upload has not consumed yet
+        self._upload_task: asyncio.Task[Entry] | None = None  # starts once more than 1 MiB is written
         self._position = position
         self.closed = False
         self.entry: Entry | None = None
@@ -166,32 +166,32 @@ class AsyncWriter(_OpenFile):
             raise ValueError("I/O operation on closed file")
         view = memoryview(data).cast("B")
         self._position += len(view)
-        if self._task is None and len(self._head) + len(view) <= limits.BUFFERED_BODY_BYTES_MAX:
-            self._head += view
+        if self._upload_task is None and len(self._buffer) + len(view) <= limits.BUFFERED_BODY_BYTES_MAX:
+            self._buffer += view
             return len(view)
-        if self._task is None:
-            self._task = asyncio.create_task(self._upload(StreamBody(self._written_pieces())))
-            if self._head:
-                await self._queue_piece(self._task, bytes(self._head))
-            self._head.clear()
+        if self._upload_task is None:
+            self._upload_task = asyncio.create_task(self._upload(StreamBody(self._drain_queue())))
+            if self._buffer:
+                await self._enqueue(self._upload_task, bytes(self._buffer))
+            self._buffer.clear()
         for start in range(0, len(view), limits.CLIENT_BLOCK_BYTES):
-            await self._queue_piece(self._task, bytes(view[start : start + limits.CLIENT_BLOCK_BYTES]))
+            await self._enqueue(self._upload_task, bytes(view[start : start + limits.CLIENT_BLOCK_BYTES]))
         return len(view)
 
-    async def _written_pieces(self) -> AsyncIterator[bytes]:
-        while piece := await self._pieces.get():
+    async def _drain_queue(self) -> AsyncIterator[bytes]:
+        while piece := await self._queue.get():
             yield piece
 
-    async def _queue_piece(self, task: asyncio.Task[Entry], piece: bytes) -> None:
+    async def _enqueue(self, task: asyncio.Task[Entry], piece: bytes) -> None:
         """Queue a piece (empty at EOF), waiting for free space. If the upload has failed, raise its error."""
-        if self._pieces.full():
-            putting = asyncio.ensure_future(self._pieces.put(piece))
+        if self._queue.full():
+            putting = asyncio.ensure_future(self._queue.put(piece))
             try:
                 await asyncio.wait((putting, task), return_when=asyncio.FIRST_COMPLETED)
             finally:
                 putting.cancel()
         else:
-            self._pieces.put_nowait(piece)
+            self._queue.put_nowait(piece)
         if task.done() and piece:
             self.closed = True
             await task
@@ -207,23 +207,23 @@ class AsyncWriter(_OpenFile):
         if self.closed:
             return
         self.closed = True
-        if self._task is None:
-            self.entry = await self._upload(BytesBody(self._head))
+        if self._upload_task is None:
+            self.entry = await self._upload(BytesBody(self._buffer))
             return
         try:
-            await self._queue_piece(self._task, b"")
-            self.entry = await self._task
+            await self._enqueue(self._upload_task, b"")
+            self.entry = await self._upload_task
         except BaseException:
-            self._task.cancel()
+            self._upload_task.cancel()
             raise
 
     async def abort(self) -> None:
         """Discard everything that was written. The file in the store is left unchanged."""
         self.closed = True
-        self._head.clear()
-        if self._task is not None:
-            self._task.cancel()
-            await asyncio.gather(self._task, return_exceptions=True)
+        self._buffer.clear()
+        if self._upload_task is not None:
+            self._upload_task.cancel()
+            await asyncio.gather(self._upload_task, return_exceptions=True)
 
     _close_after_error = abort
 
@@ -295,15 +295,15 @@ F = TypeVar("F", bound=_OpenFile)
 class Opening(Generic[F]):
     """The result of ``AsyncClient.open``, for ``async with fs.open(...) as file`` or ``file = await fs.open(...)``."""
 
-    def __init__(self, opening: Callable[[], Awaitable[F]]) -> None:
-        self._opening = opening
+    def __init__(self, open_file: Callable[[], Awaitable[F]]) -> None:
+        self._open_file = open_file
         self._file: F | None = None
 
     def __await__(self) -> Generator[Any, None, F]:
-        return self._opening().__await__()
+        return self._open_file().__await__()
 
     async def __aenter__(self) -> F:
-        self._file = await self._opening()
+        self._file = await self._open_file()
         return self._file
 
     async def __aexit__(self, kind: type[BaseException] | None, *rest: object) -> None:
@@ -311,7 +311,7 @@ class Opening(Generic[F]):
             await self._file.__aexit__(kind, *rest)
 
 
-def check_mode(mode: str) -> Kind:
+def parse_mode(mode: str) -> ModeLetter:
     """Return the first letter of an open mode. Raise ValueError for in-place modes, which the store lacks."""
     kind, rest = mode[:1], mode[1:]
     if kind not in ("r", "w", "x", "a") or rest not in ("", "b", "t"):
@@ -319,11 +319,11 @@ def check_mode(mode: str) -> Kind:
             f"mode must be one of rb wb xb ab r w x a, not {mode!r}: a file can be read, appended to or replaced, "
             "but not modified in place"
         )
-    return cast("Kind", kind)
+    return cast("ModeLetter", kind)
 
 
 def encoding_for_append(encoding: str) -> str:
     """Return the variant of ``encoding`` that writes no byte order mark, for appending to existing text."""
     order = "le" if sys.byteorder == "little" else "be"
-    unmarked = {"utf-8-sig": "utf-8", "utf-16": f"utf-16-{order}", "utf-32": f"utf-32-{order}"}
-    return unmarked.get(codecs.lookup(encoding).name, encoding)
+    without_bom = {"utf-8-sig": "utf-8", "utf-16": f"utf-16-{order}", "utf-32": f"utf-32-{order}"}
+    return without_bom.get(codecs.lookup(encoding).name, encoding)

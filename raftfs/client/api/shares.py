@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from raftfs import paths
-from raftfs.client.api.base import Calls
+from raftfs.client.api.base import BaseCalls
 from raftfs.client.http import encoding
-from raftfs.client.http.request import Request, change
+from raftfs.client.http.request import Request, json_request
 from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
 from raftfs.models import ShareEntry, ShareList, ShareRequest
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 from raftfs.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.paths import StorePath
 
 if TYPE_CHECKING:
     from raftfs.client.async_client import AsyncClient
 
-_LINK = "/s/"
+_SHARE_LINK_PREFIX = "/s/"
 
 
-class ShareCalls(Calls):
+class ShareCalls(BaseCalls):
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         revision: int | None = None, timeout: float | None = None,
@@ -41,9 +41,9 @@ class ShareCalls(Calls):
 
         Raises NotFound, and Forbidden if you do not have write permission on the path.
         """
-        return (await self._share(path, expires_s, password, public, revision, timeout))[0]
+        return (await self._create_share(path, expires_s, password, public, revision, timeout))[0]
 
-    async def _share(
+    async def _create_share(
         self, path: StorePath, expires_s: float | None, password: str | None, public: bool,
         revision: int | None = None, timeout: float | None = None,
     ) -> tuple[str, ShareEntry]:  # fmt: skip
@@ -51,19 +51,19 @@ class ShareCalls(Calls):
         normal, endpoint = paths.normalize(path), self.options.endpoints[0]
         secret = make_share_secret()
         digest = None if public else share_digest(secret)
-        asked = made(
+        body = build_model(
             ShareRequest, path=normal, sha256=None if digest is None else digest.hex(), public=public,
             expires_s=expires_s, password=password, revision=revision,
         )  # fmt: skip
-        entry = await self._json(change("POST", "/v1/shares", asked, timeout), ShareEntry)
-        return f"{endpoint}{encoding.file_target(normal) if public else _LINK + secret}", entry
+        entry = await self._fetch_json(json_request("POST", "/v1/shares", body, timeout), ShareEntry)
+        return f"{endpoint}{encoding.file_target(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 
     async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
         """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that
         ``token_revoke(token, shares=True)`` would revoke."""
         request = Request("GET", "/v1/shares", query={} if token is None else {"token": token}, timeout_s=timeout)
         try:
-            return (await self._json(request, ShareList)).shares
+            return (await self._fetch_json(request, ShareList)).shares
         except InvalidRequest:
             if token is None:
                 raise
@@ -74,7 +74,7 @@ class ShareCalls(Calls):
         """Revoke a share, effective from the next request. ``share`` is the link, its name as returned by ``shares``,
         or a path, which revokes all shares of that path. Raises NotFound, Forbidden."""
         text = str(share)
-        digest = share_digest(text.partition(_LINK)[2].partition("/")[0]) if "://" in text else None
+        digest = share_digest(text.partition(_SHARE_LINK_PREFIX)[2].partition("/")[0]) if "://" in text else None
         if digest is not None:
             names = [share_name(digest)]
         elif text.startswith("/"):
@@ -85,7 +85,7 @@ class ShareCalls(Calls):
         else:
             names = [text]
         for name in names:
-            await self._delete(f"/v1/shares/{quote(name, safe='')}", timeout)
+            await self._send_delete(f"/v1/shares/{quote(name, safe='')}", timeout)
 
 
 async def revoke_with_shares(client: AsyncClient, name: str) -> None:

@@ -11,24 +11,24 @@ from raftfs import limits
 from raftfs.client.api import transfer
 from raftfs.client.http.body import BytesBody, SeekableBody
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_answer
-from raftfs.client.http.resume import Upload
+from raftfs.client.http.responses import read_response
+from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.http.transport import Transport
 from raftfs.errors import DeadlineExceeded, InvalidRequest, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.net.tokens import make_upload_name, part_name
 
-_EMPTY: Final = frozenset({204})
-_SMALL_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
+_NO_CONTENT: Final = frozenset({204})
+_BATCHED_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
 
 
 @dataclass
-class _Batch:
+class _UploadBatch:
     """Small contents, with their paths, sent in one request. Each becomes an upload named after the batch."""
 
     name: str = field(default_factory=make_upload_name)
     contents: list[tuple[str, bytes]] = field(default_factory=list)
 
-    def has_room(self, data: bytes) -> bool:
+    def can_add(self, data: bytes) -> bool:
         size = len(data) + sum(len(content) for _, content in self.contents)
         return len(self.contents) < limits.UPLOADS_TOGETHER_MAX and size <= limits.UPLOADS_TOGETHER_BYTES_MAX
 
@@ -39,9 +39,9 @@ class ContentStager:
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
-        self._begun: list[str] = []
-        self._batch = _Batch()
-        self._is_understood = True  # False for servers of an older release
+        self._started_uploads: list[str] = []
+        self._batch = _UploadBatch()
+        self._supports_batches = True  # False for servers of an older release
 
     async def __aenter__(self) -> Self:
         return self
@@ -50,16 +50,16 @@ class ContentStager:
         if isinstance(error, (Unavailable, DeadlineExceeded)):
             return  # no server is reachable; the uploads will expire
         if isinstance(error, Exception) and getattr(error, "outcome", "not_applied") == "not_applied":
-            drop = partial(drop_upload, self._transport)
-            await transfer.each(self._begun, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+            drop = partial(delete_upload, self._transport)
+            await transfer.for_each(self._started_uploads, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
     async def send(self, path: str, body: SeekableBody, name: str | None = None) -> str:
         """Upload ``body`` (at the latest in ``finish``) and return the upload's name. ``name``: an upload to resume."""
-        if body.size > _SMALL_BYTES_MAX:
-            return await self._send_alone(path, body, Upload(name))
+        if body.size > _BATCHED_BYTES_MAX:
+            return await self._send_unbatched(path, body, ResumableUpload(name))
         data, full = b"".join([chunk async for chunk in body.chunks()]), None
-        if not self._batch.has_room(data):
-            full, self._batch = self._batch, _Batch()
+        if not self._batch.can_add(data):
+            full, self._batch = self._batch, _UploadBatch()
         name = part_name(self._batch.name, len(self._batch.contents))
         self._batch.contents.append((path, data))
         if full is not None:
@@ -71,43 +71,43 @@ class ContentStager:
         if self._batch.contents:
             await self._send_batch(self._batch)
 
-    async def _send_alone(self, path: str, body: SeekableBody, upload: Upload) -> str:
-        self._begun.append(upload.name)
+    async def _send_unbatched(self, path: str, body: SeekableBody, upload: ResumableUpload) -> str:
+        self._started_uploads.append(upload.name)
         request = Request(
-            "PUT", "/v1/uploads", _EMPTY, {"path": path}, {}, body, mutation=True, transfer=True, upload=upload
+            "PUT", "/v1/uploads", _NO_CONTENT, {"path": path}, {}, body, mutation=True, is_transfer=True, upload=upload
         )
         await self._send(request)
         return upload.name
 
-    async def _send_batch(self, batch: _Batch) -> None:
-        if self._is_understood:
-            self._begun.append(batch.name)
+    async def _send_batch(self, batch: _UploadBatch) -> None:
+        if self._supports_batches:
+            self._started_uploads.append(batch.name)
             sizes = ",".join(str(len(data)) for _, data in batch.contents)
             query = {"path": batch.contents[0][0], "upload": batch.name, "sizes": sizes}
             body = BytesBody(b"".join(data for _, data in batch.contents))
-            request = Request("PUT", "/v1/uploads", _EMPTY, query, {}, body, mutation=True, transfer=True)
+            request = Request("PUT", "/v1/uploads", _NO_CONTENT, query, {}, body, mutation=True, is_transfer=True)
             try:
                 return await self._send(request)
             except InvalidRequest:  # an older server rejects "sizes"; any other error will recur below
-                self._is_understood = False
+                self._supports_batches = False
 
         async def send(number: int) -> None:
-            upload = Upload()
+            upload = ResumableUpload()
             upload.name = part_name(batch.name, number)
-            await self._send_alone(batch.contents[number][0], BytesBody(batch.contents[number][1]), upload)
+            await self._send_unbatched(batch.contents[number][0], BytesBody(batch.contents[number][1]), upload)
 
-        await transfer.each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+        await transfer.for_each(range(len(batch.contents)), send, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
     async def _send(self, request: Request) -> None:
         try:
-            await self._transport.send(request, read_answer)
+            await self._transport.send(request, read_response)
         except UnknownOutcome as error:
             raise Unavailable(
                 f"nothing was changed, because the upload did not complete: {error.detail}", outcome="not_applied"
             ) from error
 
 
-async def drop_upload(transport: Transport, name: str) -> None:
+async def delete_upload(transport: Transport, name: str) -> None:
     """Delete an upload, ignoring errors: it will expire anyway."""
     with suppress(RaftfsError):
-        await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_answer)
+        await transport.send(Request("DELETE", f"/v1/uploads/{name}", mutation=True), read_response)

@@ -12,14 +12,14 @@ from typing import IO, Any, Final, ParamSpec, cast
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.api.base import Calls
+from raftfs.client.api.base import BaseCalls
 from raftfs.client.api.compose import Held, Slice, to_file_part
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding
-from raftfs.client.http.body import Bytes, SeekableBody, local_body, make_body, spooled
-from raftfs.client.http.request import change
-from raftfs.client.http.responses import helping
+from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_body, spool_to_seekable
+from raftfs.client.http.request import json_request
+from raftfs.client.http.responses import error_hints
 from raftfs.client.options import StrPath
 from raftfs.models import EntryType
 from raftfs.models.replication import MarkerChange
@@ -37,12 +37,12 @@ from raftfs.models.transactions import (
     TransactionResult,
     WriteOperation,
 )
-from raftfs.models.validation import made
+from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
 
 P = ParamSpec("P")
 
-_UPLOAD_JSON_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload
+_UPLOAD_REF_BYTES: Final = 100  # length of the JSON with which an operation refers to its upload
 
 
 class Transaction:
@@ -73,7 +73,7 @@ class Transaction:
         specified. With ``exists=False``, it must not exist. If a precondition fails, nothing is changed and the block
         raises PreconditionFailed."""
         path = paths.normalize(path)
-        self.conditions.append(made(Precondition, path=path, exists=exists, revision=revision, type=type))
+        self.conditions.append(build_model(Precondition, path=path, exists=exists, revision=revision, type=type))
 
     def write(
         self,
@@ -88,8 +88,8 @@ class Transaction:
     ) -> None:
         """Create or replace a file. The arguments are the same as for the client's ``write``, except that streams are
         not supported. A file object must be seekable and remain open until the block ends."""
-        self._write(
-            _make_seekable(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
+        self._add_write(
+            _to_seekable_body(data), path=path, if_absent=if_absent, if_match=if_match, content_type=content_type,
             metadata=metadata, parents=parents,
         )  # fmt: skip
 
@@ -107,19 +107,19 @@ class Transaction:
         """Create or replace a file with the contents of the local file ``local``, which is read when the block ends. A
         pipe or device is read until end of file. The other arguments are the same as for ``write``. Raises OSError."""
         os.stat(local)
-        self._write(
+        self._add_write(
             Path(local), path=remote, if_absent=if_absent, if_match=if_match, content_type=content_type,
             metadata=metadata, parents=parents,
         )  # fmt: skip
 
-    def _write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
-        self._add(WriteOperation, data=b"", metadata=encoding.strings(metadata), **options)
+    def _add_write(self, body: SeekableBody | Path, *, metadata: Mapping[str, str] | None, **options: Any) -> None:
+        self._add_operation(WriteOperation, data=b"", metadata=encoding.check_metadata(metadata), **options)
         self.bodies[len(self.operations) - 1] = body
 
-    def _add(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
+    def _add_operation(self, kind: Callable[P, Operation], *args: P.args, **fields: P.kwargs) -> None:
         for name in fields.keys() & {"path", "source", "target"}:
             fields[name] = paths.normalize(cast("str", fields[name]))
-        self.operations.append(made(kind, *args, **fields))
+        self.operations.append(build_model(kind, *args, **fields))
 
     def append(
         self,
@@ -133,23 +133,23 @@ class Transaction:
     ) -> None:
         """Append bytes to a file. ``create`` creates the file if it does not exist. ``offset`` is the size that the
         file must have before the append."""
-        body = _make_seekable(data)
-        self._add(
+        body = _to_seekable_body(data)
+        self._add_operation(
             AppendOperation, path=path, data=b"", offset=offset, if_match=if_match, create=create, parents=parents
         )
         self.bodies[len(self.operations) - 1] = body
 
     def mkdir(self, path: str, *, parents: bool = False, exist_ok: bool = False) -> None:
         """Create a directory."""
-        self._add(MkdirOperation, path=path, parents=parents, exist_ok=exist_ok)
+        self._add_operation(MkdirOperation, path=path, parents=parents, exist_ok=exist_ok)
 
     def rmdir(self, path: str) -> None:
         """Remove an empty directory."""
-        self._add(RemoveOperation, path=path, type="directory")
+        self._add_operation(RemoveOperation, path=path, type="directory")
 
     def remove(self, path: str, *, recursive: bool = False, if_match: int | None = None) -> None:
         """Delete a file or, with ``recursive``, a directory and its contents."""
-        self._add(
+        self._add_operation(
             RemoveOperation, path=path, type=None if recursive else "file", recursive=recursive, if_match=if_match
         )
 
@@ -157,13 +157,17 @@ class Transaction:
         self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None
     ) -> None:
         """Rename a file or directory, with the arguments of the client's ``rename``."""
-        self._add(RenameOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match)
+        self._add_operation(
+            RenameOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match
+        )
 
     def copy(
         self, source: str, target: str, *, replace: bool = False, parents: bool = False, if_match: int | None = None
     ) -> None:
         """Copy a file or directory, with the arguments of the client's ``copy``. No file contents are transferred."""
-        self._add(CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match)
+        self._add_operation(
+            CopyOperation, source=source, target=target, replace=replace, parents=parents, if_match=if_match
+        )
 
     def compose(
         self,
@@ -178,9 +182,9 @@ class Transaction:
     ) -> None:
         """Create or replace a file by concatenating ``parts``, like the client's ``compose``. Source files are read as
         they were before the transaction. New bytes are sent inline in the request and must total less than 1 MiB."""
-        self._add(
+        self._add_operation(
             ComposeOperation, path=path, parts=[to_file_part(part) for part in parts], content_type=content_type,
-            metadata=encoding.strings(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
+            metadata=encoding.check_metadata(metadata), if_match=if_match, if_absent=if_absent, parents=parents,
         )  # fmt: skip
 
     def set_metadata(
@@ -193,11 +197,13 @@ class Transaction:
     ) -> None:
         """Update metadata. A key with the value None is removed; keys that are not in ``metadata`` are left
         unchanged."""
-        changes = encoding.strings(metadata, or_none=True)
-        self._add(MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match)
+        changes = encoding.check_metadata(metadata, allow_none=True)
+        self._add_operation(
+            MetadataOperation, path=path, metadata=changes, content_type=content_type, if_match=if_match
+        )
 
 
-class TransactionCalls(Calls):
+class TransactionCalls(BaseCalls):
     @asynccontextmanager
     async def transaction(
         self, *, lease: HeldLease | None = None, timeout: float | None = None
@@ -214,7 +220,7 @@ class TransactionCalls(Calls):
         """
         asked = Transaction()
         yield asked
-        with helping(no_directory="pass parents=True to create it"):
+        with error_hints(no_directory="pass parents=True to create it"):
             await self.commit(asked, lease=lease, timeout=timeout)
 
     async def commit(
@@ -223,18 +229,18 @@ class TransactionCalls(Calls):
         """Commit a transaction that was built without a ``with`` block. The arguments and errors are the same as for
         ``transaction``."""
         # Validate first, so that a transaction with too many operations is rejected before anything is uploaded.
-        request = made(
+        request = build_model(
             TransactionRequest, conditions=asked.conditions, operations=asked.operations, marker=asked.marker
         )
-        claim = encoding.precondition(None, lease=lease)
+        claim = encoding.condition_headers(None, lease=lease)
         async with ContentStager(self._transport) as stager:
-            request = request.model_copy(update={"operations": await _add_contents(asked, request, stager)})
-            sent = change("POST", "/v1/transactions", request, timeout, headers=claim)
-            asked.result = await self._json(sent, TransactionResult)
+            request = request.model_copy(update={"operations": await _attach_contents(asked, request, stager)})
+            sent = json_request("POST", "/v1/transactions", request, timeout, headers=claim)
+            asked.result = await self._fetch_json(sent, TransactionResult)
         return asked.result
 
 
-def _make_seekable(data: Any) -> SeekableBody:
+def _to_seekable_body(data: Any) -> SeekableBody:
     if isinstance(data, str):
         raise TypeError("file contents must be bytes, not str; convert the text with text.encode()")
     body = make_body(data)
@@ -243,40 +249,40 @@ def _make_seekable(data: Any) -> SeekableBody:
     return body
 
 
-async def _add_contents(asked: Transaction, request: TransactionRequest, stager: ContentStager) -> list[Operation]:
+async def _attach_contents(tx: Transaction, request: TransactionRequest, stager: ContentStager) -> list[Operation]:
     """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
-    operations = list(asked.operations)
+    operations = list(tx.operations)
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))
     # The space left in the request for inline contents, after reserving an upload reference for each content.
-    left = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(asked.bodies) * _UPLOAD_JSON_BYTES
+    free_bytes = limits.TRANSACTION_BODY_BYTES_MAX - json_bytes - len(tx.bodies) * _UPLOAD_REF_BYTES
 
-    async def add(number: int) -> None:
-        nonlocal left
-        body = source = asked.bodies[number]
+    async def attach(number: int) -> None:
+        nonlocal free_bytes
+        body = source = tx.bodies[number]
         if isinstance(body, Path):  # opened only now, because the number of open files is limited
-            body = await spooled(await asyncio.to_thread(local_body, body))
+            body = await spool_to_seekable(await asyncio.to_thread(open_local_body, body))
         try:
             inline = None
             if body.size <= limits.INLINE_BYTES_MAX:
                 inline = _encode_inline(b"".join([chunk async for chunk in body.chunks()]))
-            if inline is not None and (inline[1] <= left + _UPLOAD_JSON_BYTES or not body.size):
+            if inline is not None and (inline[1] <= free_bytes + _UPLOAD_REF_BYTES or not body.size):
                 changes, length = inline
-                left -= length - _UPLOAD_JSON_BYTES
+                free_bytes -= length - _UPLOAD_REF_BYTES
             else:
-                name = await stager.send(asked.operations[number].path, body)  # type: ignore[union-attr]
+                name = await stager.send(tx.operations[number].path, body)  # type: ignore[union-attr]
                 changes = {"data": None, "upload": name, "size": body.size}
         finally:
             if body is not source:
                 body.close()
         operations[number] = operations[number].model_copy(update=changes)
 
-    smallest_first = await asyncio.to_thread(sorted, asked.bodies, key=lambda n: _size(asked.bodies[n]))
-    await transfer.each(smallest_first, add, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
+    smallest_first = await asyncio.to_thread(sorted, tx.bodies, key=lambda n: _content_size(tx.bodies[n]))
+    await transfer.for_each(smallest_first, attach, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
     await stager.finish()
     return operations
 
 
-def _size(body: SeekableBody | Path) -> int:
+def _content_size(body: SeekableBody | Path) -> int:
     return os.stat(body).st_size if isinstance(body, Path) else body.size
 
 

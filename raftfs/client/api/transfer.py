@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from raftfs import limits, paths
-from raftfs.client.http.body import ChangedMeanwhile, small_content
+from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
 from raftfs.client.local.files import TargetOpener
 from raftfs.disk.file_attributes import is_executable
@@ -32,14 +32,14 @@ from raftfs.errors import (
 
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
-    from raftfs.client.local.filters import Excluded
+    from raftfs.client.local.filters import ExcludeRules
 
 T = TypeVar("T")
 LocalFile: TypeAlias = tuple[Path, str, int]
 """A local file, its path in the store, and its size in bytes."""
 
 
-_ENTRY_BYTES: Final = 400  # size of a file's entry in an export page, excluding its contents
+_EXPORT_ENTRY_BYTES: Final = 400  # size of a file's entry in an export page, excluding its contents
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +108,7 @@ class BothSummary:
     """The local trash directories that hold the files which this sync replaced or deleted."""
 
 
-Keep: TypeAlias = Callable[[os.stat_result], dict[str, str]]
+MetadataFromStat: TypeAlias = Callable[[os.stat_result], dict[str, str]]
 """Returns the metadata to store with a local file, such as its mode."""
 
 OnError: TypeAlias = Callable[[Path, Exception], object]
@@ -118,82 +118,84 @@ OnError: TypeAlias = Callable[[Path, Exception], object]
 @dataclass(slots=True)
 class LocalTree:
     files: list[LocalFile]
-    empty: list[str]  # as paths in the store
-    refused: list[tuple[Path, Exception]]  # local paths that cannot be uploaded, each with the reason
-    directories: int  # including the top directory
+    empty_directories: list[str]  # as paths in the store
+    rejected: list[tuple[Path, Exception]]  # local paths that cannot be uploaded, each with the reason
+    directory_count: int  # including the top directory
 
 
-def scan(top: Path, target: str, excluded: Excluded | None = None) -> LocalTree:
+def scan_local_tree(top: Path, target: str, excluded: ExcludeRules | None = None) -> LocalTree:
     """List a local tree for upload to ``target``, a normalized path in the store. Symbolic links are followed.
 
     Symbolic link loops, broken links, special files, names that are invalid in the store and unreadable directories are
     listed as ``rejected``. Raises OSError if ``top`` itself is unreadable.
     """
     tree = LocalTree([], [], [], 0)
-    waiting: list[tuple[Path, str, frozenset[tuple[int, int]]]] = [(top, target, frozenset())]
-    while waiting:
-        folder, goal, above = waiting.pop()
+    pending: list[tuple[Path, str, frozenset[tuple[int, int]]]] = [(top, target, frozenset())]
+    while pending:
+        directory, remote, ancestors = pending.pop()
         try:
-            found = os.stat(folder)
-            identity = found.st_dev, found.st_ino
-            if identity in above:
-                raise InvalidRequest(f"{folder} is a symbolic link to a directory that contains it")
-            names = sorted(os.listdir(folder))
+            status = os.stat(directory)
+            identity = status.st_dev, status.st_ino
+            if identity in ancestors:
+                raise InvalidRequest(f"{directory} is a symbolic link to a directory that contains it")
+            names = sorted(os.listdir(directory))
         except (OSError, InvalidRequest) as error:
-            if folder is top:
+            if directory is top:
                 if isinstance(error, NotADirectoryError):
                     error.strerror = f"{error.strerror}; use put to upload a file"
                 raise
-            tree.refused.append((folder, error))
+            tree.rejected.append((directory, error))
             continue
         if excluded:
-            names = [name for name in names if not excluded.has_local(folder / name, top)]
-        tree.directories += 1
-        if not names and folder is not top:
-            tree.empty.append(goal)
+            names = [name for name in names if not excluded.excludes_local(directory / name, top)]
+        tree.directory_count += 1
+        if not names and directory is not top:
+            tree.empty_directories.append(remote)
         for name in names:
             try:
-                below, info = paths.normalize(paths.join(goal, name)), os.stat(folder / name)
+                child, info = paths.normalize(paths.join(remote, name)), os.stat(directory / name)
                 if stat_flags.S_ISDIR(info.st_mode):
-                    waiting.append((folder / name, below, above | {identity}))
+                    pending.append((directory / name, child, ancestors | {identity}))
                 elif stat_flags.S_ISREG(info.st_mode):
-                    tree.files.append((folder / name, below, info.st_size))
+                    tree.files.append((directory / name, child, info.st_size))
                 else:
-                    raise InvalidRequest(f"{folder / name} is neither a file nor a directory")
+                    raise InvalidRequest(f"{directory / name} is neither a file nor a directory")
             except (OSError, InvalidRequest) as error:
-                tree.refused.append((folder / name, error))
+                tree.rejected.append((directory / name, error))
     return tree
 
 
-UNMET: Final = (PreconditionFailed, AlreadyExists, Conflict, IsADirectory, NotADirectory)
+CONDITION_ERRORS: Final = (PreconditionFailed, AlreadyExists, Conflict, IsADirectory, NotADirectory)
 """The errors with which a conditional write fails if its path has changed in the store."""
 
 
-def is_about_local(error: Exception) -> bool:
+def is_local_error(error: Exception) -> bool:
     """Return True if an upload failed because the local file is unreadable or was modified."""
-    return isinstance(error, ChangedMeanwhile) or (isinstance(error, OSError) and not isinstance(error, RaftfsError))
+    return isinstance(error, LocalFileModified) or (isinstance(error, OSError) and not isinstance(error, RaftfsError))
 
 
-def make_folders(folders: Iterable[Path]) -> None:
-    for folder in folders:
-        folder.mkdir(parents=True, exist_ok=True)
+def create_directories(directories: Iterable[Path]) -> None:
+    for directory in directories:
+        directory.mkdir(parents=True, exist_ok=True)
 
 
-async def save(download: Download, local: Path, moved: Callable[[int], None], changed_ns: int | None = None) -> None:
+async def save_to_path(
+    download: Download, local: Path, on_progress: Callable[[int], None], changed_ns: int | None = None
+) -> None:
     """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
     with TargetOpener(local, is_executable=download.pinned.is_executable, changed_ns=changed_ns) as opener:
-        place = await asyncio.to_thread(opener.run)
-        with place.file:
-            await write_download(download, place.file, moved)
-        await asyncio.to_thread(place.finish)
+        target = await asyncio.to_thread(opener.open_target)
+        with target.file:
+            await save_to_file(download, target.file, on_progress)
+        await asyncio.to_thread(target.finish)
 
 
-async def write_download(download: Download, file: IO[bytes], moved: Callable[[int], None]) -> None:
+async def save_to_file(download: Download, file: IO[bytes], on_progress: Callable[[int], None]) -> None:
     done = 0
     async for block in _group_chunks(download.chunks()):
         await asyncio.to_thread(_write_all, file, block)
         done += sum(map(len, block))
-        moved(done)
+        on_progress(done)
     await asyncio.to_thread(file.flush)
 
 
@@ -218,7 +220,7 @@ def _write_all(file: IO[bytes], block: Iterable[bytes]) -> None:
             view = view[file.write(view) or 0 :]
 
 
-async def each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
+async def for_each(items: Iterable[T], work: Callable[[T], Awaitable[object]], concurrency: int) -> None:
     """Run ``work`` on each item, up to ``concurrency`` at a time. The first error cancels the rest and is raised."""
     if not 1 <= concurrency <= limits.CLIENT_TRANSFERS_AT_ONCE_MAX:
         raise InvalidRequest(f"concurrency must be from 1 to {limits.CLIENT_TRANSFERS_AT_ONCE_MAX}, not {concurrency}")
@@ -242,55 +244,55 @@ def _first_error(failed: BaseException) -> BaseException:
     return failed
 
 
-class Bundles:
+class FileBatcher:
     """Groups consecutive small files into batches that share a request. Each large file is a batch of its own."""
 
     def __init__(self, files: Iterable[LocalFile]) -> None:
         self._files = files
-        self._bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
+        self._batch_bytes_max = limits.CLIENT_BUNDLE_BYTES_MIN
 
     def __iter__(self) -> Iterator[list[LocalFile]]:
-        together: list[LocalFile] = []
+        batch: list[LocalFile] = []
         size = 0
         for file in self._files:
             if file[2] > limits.INLINE_BYTES_MAX:
                 yield [file]
                 continue
-            if together and (len(together) == limits.CLIENT_BUNDLE_FILES_MAX or size + file[2] > self._bytes_max):
-                yield together
-                together, size = [], 0
-            together.append(file)
+            if batch and (len(batch) == limits.CLIENT_BUNDLE_FILES_MAX or size + file[2] > self._batch_bytes_max):
+                yield batch
+                batch, size = [], 0
+            batch.append(file)
             size += file[2]
-        if together:
-            yield together
+        if batch:
+            yield batch
 
-    def adapt(self, seconds: float) -> None:
+    def adapt_batch_size(self, seconds: float) -> None:
         """Adjust the batch size to the last batch's duration, so that batches meet the deadline on slow connections."""
         if seconds < limits.CLIENT_BUNDLE_S_MIN:
-            self._bytes_max = min(2 * self._bytes_max, limits.CLIENT_BUNDLE_BYTES_MAX)
+            self._batch_bytes_max = min(2 * self._batch_bytes_max, limits.CLIENT_BUNDLE_BYTES_MAX)
         elif seconds > limits.CLIENT_BUNDLE_S_MAX:
-            self._bytes_max = max(self._bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
+            self._batch_bytes_max = max(self._batch_bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
 
 
-def page_entries(sizes: list[int]) -> int:
+def entries_per_page(sizes: list[int]) -> int:
     """Return the export page size at which small files of these sizes fill about one batch."""
-    return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _ENTRY_BYTES)
+    return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
 
 
-def read_contents(files: list[LocalFile], keep: Keep) -> dict[str, tuple[bytes, dict[str, str]]]:
+def read_small_files(files: list[LocalFile], get_metadata: MetadataFromStat) -> dict[str, tuple[bytes, dict[str, str]]]:
     """Return the contents and metadata of each readable file that can be batched, by store path. Blocks briefly."""
-    found = {}
+    contents = {}
     for path, name, _ in files:
         with suppress(OSError, InvalidRequest):
-            kept = keep(os.stat(path))
-            data = small_content(path)
+            metadata = get_metadata(os.stat(path))
+            data = read_if_small(path)
             if data is not None:
-                found[name] = data, kept
-    return found
+                contents[name] = data, metadata
+    return contents
 
 
-def write_contents(
-    entries: list[TreeEntry], place: Callable[[str], Path], changed_ns: Mapping[str, int]
+def write_small_files(
+    entries: list[TreeEntry], local_path: Callable[[str], Path], changed_ns: Mapping[str, int]
 ) -> list[tuple[str, int]]:
     """Write the files whose contents are inline in ``entries``, and return the path and size of each written file.
 
@@ -299,16 +301,16 @@ def write_contents(
     """
     saved = []
     for entry in entries:
-        local = place(entry.path)
+        local = local_path(entry.path)
         with suppress(FileNotFoundError):
             if not stat_flags.S_ISREG(os.stat(local).st_mode):
                 continue
         data = entry.data or b""
         time_ns = changed_ns.get(entry.path)
         with TargetOpener(local, is_executable=is_executable(entry.metadata), changed_ns=time_ns) as opener:
-            found = opener.run()
-            with found.file:
-                _write_all(found.file, [data])
-            found.finish()
+            target = opener.open_target()
+            with target.file:
+                _write_all(target.file, [data])
+            target.finish()
         saved.append((entry.path, len(data)))
     return saved

@@ -12,13 +12,13 @@ from raftfs import limits, paths
 from raftfs.client.api.listing import ListingCalls
 from raftfs.client.http import encoding, responses
 from raftfs.client.http.request import Request
-from raftfs.client.signatures import one_by_one
+from raftfs.client.signatures import flatten_batches
 from raftfs.errors import BadAnswer, Diverged, NoSuchRoute, UpgradeUnfinished
 from raftfs.models import Bookmark, WatchEvent
-from raftfs.outgoing.sessions import Answer
+from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 
-_BROKEN = (aiohttp.ClientError, OSError, TimeoutError)
+_CONNECTION_ERRORS = (aiohttp.ClientError, OSError, TimeoutError)
 
 
 class WatchCalls(ListingCalls):
@@ -31,7 +31,9 @@ class WatchCalls(ListingCalls):
         ``timeline`` detects this only while the store's revision is lower than the bookmark's.
         """
         try:
-            return await self._json(Request("GET", "/v1/bookmark", query=_resuming(after), timeout_s=timeout), Bookmark)
+            return await self._fetch_json(
+                Request("GET", "/v1/bookmark", query=_resume_query(after), timeout_s=timeout), Bookmark
+            )
         except NoSuchRoute:
             if after is not None and after.timeline is not None:
                 raise UpgradeUnfinished(
@@ -46,14 +48,14 @@ class WatchCalls(ListingCalls):
     async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
         """Return the bookmark of a past revision. Raises like ``bookmark``, also if the store lacks that revision."""
         try:
-            query = {"at": str(revision), **_resuming(after)}
-            return await self._json(Request("GET", "/v1/bookmark", query=query), Bookmark)
+            query = {"at": str(revision), **_resume_query(after)}
+            return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), Bookmark)
         except NoSuchRoute:
             await self.bookmark(after)
             await self.bookmark(found := Bookmark(revision=revision))
             return found
 
-    @one_by_one
+    @flatten_batches
     async def watch(
         self, path: StorePath = "/", *, since: int | Bookmark | None = None
     ) -> AsyncIterator[list[WatchEvent]]:
@@ -70,12 +72,12 @@ class WatchCalls(ListingCalls):
         resume from the revision of that listing. Raises Forbidden, and Unavailable if no server is reachable within the
         client's deadline.
         """
-        async with aclosing(self._watch_positions(path, since)) as steps:
+        async with aclosing(self._watch_bookmarks(path, since)) as steps:
             async for _, events in steps:
                 if events:
                     yield events
 
-    async def _watch_positions(
+    async def _watch_bookmarks(
         self, path: StorePath, since: int | Bookmark | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
         """Yield (bookmark, events), where ``events`` are all changes between the previous bookmark and this one.
@@ -86,7 +88,7 @@ class WatchCalls(ListingCalls):
         while True:
             if isinstance(since, Bookmark) and since.timeline is None:
                 await self.bookmark(since)  # the watch itself verifies only a bookmark with a timeline
-            async with aclosing(self._watch_once(path, since, progress=progress)) as steps:
+            async with aclosing(self._watch_until_disconnect(path, since, progress=progress)) as steps:
                 async for since, events in steps:
                     yield since, events
             await asyncio.sleep(limits.CLIENT_RETRY_DELAY_S_MIN)
@@ -95,59 +97,59 @@ class WatchCalls(ListingCalls):
         self, path: StorePath, since: int | None = None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[int, list[WatchEvent]], None]:
         """Like ``_watch_bookmarks``, but yield revisions, for callers that do not save their position."""
-        async with aclosing(self._watch_positions(path, since, progress=progress)) as steps:
+        async with aclosing(self._watch_bookmarks(path, since, progress=progress)) as steps:
             async for position, events in steps:
                 yield position.revision, events
 
-    async def _watch_once(
+    async def _watch_until_disconnect(
         self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
-        query = {"prefix": paths.normalize(path), **encoding.flags(progress=progress), **_resuming(since)}
-        response = await self._transport.send(Request("GET", "/v1/watch", query=query), _opened)
+        query = {"prefix": paths.normalize(path), **encoding.flag_query(progress=progress), **_resume_query(since)}
+        response = await self._transport.send(Request("GET", "/v1/watch", query=query), _leave_unread)
         url = str(response.url)
         try:
-            async with aclosing(_blocks(response)) as groups:
+            async with aclosing(_read_sse_blocks(response)) as groups:
                 async for blocks in groups:
                     events, position = [], None
                     for fields in blocks:
-                        position = responses.number_of(fields, "id", url), fields.get("timeline")
+                        position = responses.parse_int_header(fields, "id", url), fields.get("timeline")
                         if "data" in fields and "event" not in fields:
-                            events.append(responses.parse(WatchEvent, fields["data"].encode(), url))
+                            events.append(responses.parse_model(WatchEvent, fields["data"].encode(), url))
                             position = position[0], events[-1].timeline
                     if position is not None:
                         yield Bookmark(revision=position[0], timeline=position[1]), events
-        except _BROKEN:
+        except _CONNECTION_ERRORS:
             pass
         finally:
             response.close()
 
 
-def _resuming(since: int | Bookmark | None) -> dict[str, str]:
+def _resume_query(since: int | Bookmark | None) -> dict[str, str]:
     if not isinstance(since, Bookmark):
         return {} if since is None else {"since": str(since)}
     return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})
 
 
-async def _opened(response: Answer) -> Answer:
+async def _leave_unread(response: NodeResponse) -> NodeResponse:
     """Return the response as it is, so that the caller can stream its body."""
     return response
 
 
-async def _blocks(response: Answer) -> AsyncGenerator[list[dict[str, str]], None]:
+async def _read_sse_blocks(response: NodeResponse) -> AsyncGenerator[list[dict[str, str]], None]:
     """Parse server-sent events, and yield the fields of all blocks that arrive together. Raises TimeoutError if the
     server, which should report its revision periodically, is silent for ``WATCH_SILENCE_S_MAX``."""
-    kept = b""
+    incomplete = b""
     while True:
         async with asyncio.timeout(limits.WATCH_SILENCE_S_MAX):
             piece = await response.content.readany()
         if not piece:
             return
-        *blocks, kept = (kept + piece).split(b"\n\n")
-        if len(kept) > limits.CLIENT_ANSWER_BYTES_MAX:
+        *blocks, incomplete = (incomplete + piece).split(b"\n\n")
+        if len(incomplete) > limits.CLIENT_ANSWER_BYTES_MAX:
             raise BadAnswer(f"{response.url} sent an event that exceeds the size limit")
-        yield [_fields(block) for block in blocks]
+        yield [_parse_sse_fields(block) for block in blocks]
 
 
-def _fields(block: bytes) -> dict[str, str]:
+def _parse_sse_fields(block: bytes) -> dict[str, str]:
     lines = (line.partition(":") for line in block.decode("utf-8", "replace").split("\n"))
     return {name: value.removeprefix(" ") for name, _, value in lines if name}

@@ -14,14 +14,14 @@ from typing import Any, Concatenate, Literal, ParamSpec, Self, TypeVar, cast, ge
 
 from raftfs import limits
 from raftfs.client.api.leases import AsyncLease, HeldLease
-from raftfs.client.api.open_files import BinaryMode, TextMode, check_mode, encoding_for_append
+from raftfs.client.api.open_files import BinaryMode, TextMode, encoding_for_append, parse_mode
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.blocking.open_files import RawReader, RawWriter, WritableFile, WritableTextFile
-from raftfs.client.http.responses import helping
+from raftfs.client.http.responses import error_hints
 from raftfs.client.options import Configured, Options
-from raftfs.client.signatures import look_like, started
+from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.models import Entry
 from raftfs.paths import StorePath
 
@@ -36,51 +36,51 @@ def blocking(
     """Wrap a coroutine method of ``AsyncClient`` as a blocking method with the same signature and docstring."""
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return client._run(lambda c: started(call, c, *args, **kwargs))
+        return client._run_on_loop(lambda c: call_with_usage_hint(call, c, *args, **kwargs))
 
     # Not functools.wraps: frameworks would follow __wrapped__, take this for a coroutine function and await it.
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
-    look_like(run, call)
+    copy_signature(run, call)
     return run
 
 
-def iterating(
+def lazy_iterator_method(
     call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
     """Wrap an ``AsyncClient`` method that returns an iterator. For speed, items cross threads in batches."""
     groups = inspect.unwrap(call)
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        for group in client._iterate(lambda c: started(groups, c, *args, **kwargs)):
+        for group in client._iterate_on_loop(lambda c: call_with_usage_hint(groups, c, *args, **kwargs)):
             yield from group
 
-    return _named_after(run, call)
+    return _copy_signature(run, call)
 
 
-def iterating_at_once(
+def eager_iterator_method(
     call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
     """Like ``lazy_iterator_method``, but fetch the first batch during the call, so that errors are raised there."""
     groups = inspect.unwrap(call)
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
-        following = client._iterate(lambda c: started(groups, c, *args, **kwargs))
-        return chained(next(following, ()), following)
+        remaining = client._iterate_on_loop(lambda c: call_with_usage_hint(groups, c, *args, **kwargs))
+        return chain_groups(next(remaining, ()), remaining)
 
-    def chained(first: Iterable[T], following: Iterator[Iterable[T]]) -> Iterator[T]:
+    def chain_groups(first: Iterable[T], remaining: Iterator[Iterable[T]]) -> Iterator[T]:
         yield from first
-        for group in following:
+        for group in remaining:
             yield from group
 
-    return _named_after(run, call)
+    return _copy_signature(run, call)
 
 
-def _named_after(
+def _copy_signature(
     run: Callable[Concatenate[Client, P], Iterator[T]], call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]]
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
     run.__name__, run.__qualname__ = call.__name__, f"Client.{call.__name__}"
     (item,) = get_args(inspect.signature(call).return_annotation)
-    look_like(run, call, Iterator[item])  # type: ignore[valid-type]
+    copy_signature(run, call, Iterator[item])  # type: ignore[valid-type]
     return run
 
 
@@ -92,7 +92,7 @@ def with_docstring_of(original: Callable[..., Any]) -> Callable[[C], C]:
     return decorate
 
 
-class Core:
+class ClientRuntime:
     """The per-process state of a ``Client``: its event loop thread and its ``AsyncClient``."""
 
     def __init__(self, options: Options) -> None:
@@ -111,7 +111,7 @@ class Core:
 
 _lock = threading.Lock()  # held while a client starts or is closed
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()  # clients that have been started
-_abandoned: list[Core] = []
+_inherited_runtimes: list[ClientRuntime] = []
 """In a forked child, the parent's runtimes. Never finalized, because that would close the parent's sockets."""
 
 
@@ -121,50 +121,50 @@ class Client(Configured):
     )
 
     _closed = False
-    _core: Core | None = None
-    _finalizer: weakref.finalize[[Core], Client] | None = None
+    _runtime: ClientRuntime | None = None
+    _finalizer: weakref.finalize[[ClientRuntime], Client] | None = None
 
     def close(self) -> None:
         """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
         with _lock:
-            self._closed, self._core = True, None
+            self._closed, self._runtime = True, None
         if self._finalizer is not None:
             self._finalizer()
 
     def __enter__(self) -> Self:
-        self._get_core()
+        self._get_runtime()
         return self
 
     def __exit__(self, *exc: object) -> None:
         self.close()
 
-    def _get_core(self) -> Core:
+    def _get_runtime(self) -> ClientRuntime:
         """Return the runtime, starting it on first use: a client that was only created or unpickled has no thread."""
         with _lock:
             if self._closed:
                 raise RuntimeError("this raftfs client is closed; connect again")
-            if self._core is None:
+            if self._runtime is None:
                 _clients.add(self)
-                self._core = Core(self.options)
-                self._finalizer = weakref.finalize(self, Core.stop, self._core)
-            return self._core
+                self._runtime = ClientRuntime(self.options)
+                self._finalizer = weakref.finalize(self, ClientRuntime.stop, self._runtime)
+            return self._runtime
 
-    def _run(self, call: Callable[[AsyncClient], Coroutine[Any, Any, T]]) -> T:
-        core = self._get_core()
-        return core.thread.run(call(core.client))
+    def _run_on_loop(self, call: Callable[[AsyncClient], Coroutine[Any, Any, T]]) -> T:
+        runtime = self._get_runtime()
+        return runtime.thread.run(call(runtime.client))
 
-    def _iterate(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
-        core = self._get_core()
-        source = cast("AsyncGenerator[T, None]", call(core.client))
+    def _iterate_on_loop(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
+        runtime = self._get_runtime()
+        source = cast("AsyncGenerator[T, None]", call(runtime.client))
 
         async def step() -> T | None:
             return await anext(source, None)
 
         try:
-            while (found := core.thread.run(step())) is not None:
-                yield found
+            while (item := runtime.thread.run(step())) is not None:
+                yield item
         finally:
-            core.thread.post(source.aclose())
+            runtime.thread.spawn(source.aclose())
 
     read = blocking(AsyncClient.read)
     stat = blocking(AsyncClient.stat)
@@ -196,11 +196,11 @@ class Client(Configured):
     revision = blocking(AsyncClient.revision)
     revision_at = blocking(AsyncClient.revision_at)
 
-    list = iterating_at_once(AsyncClient.list)
-    glob = iterating(AsyncClient.glob)
-    walk = iterating(AsyncClient.walk)
+    list = eager_iterator_method(AsyncClient.list)
+    glob = lazy_iterator_method(AsyncClient.glob)
+    walk = lazy_iterator_method(AsyncClient.walk)
     bookmark = blocking(AsyncClient.bookmark)
-    watch = iterating(AsyncClient.watch)
+    watch = lazy_iterator_method(AsyncClient.watch)
 
     @with_docstring_of(AsyncClient.iterdir)
     def iterdir(self, path: StorePath = "/") -> Iterator[Entry]:
@@ -247,15 +247,15 @@ class Client(Configured):
         parents: bool = False,
         lease: HeldLease | None = None,
     ) -> io.BufferedReader | WritableFile | io.TextIOWrapper:
-        kind = check_mode(mode)
-        thread = self._get_core().thread
+        kind = parse_mode(mode)
+        thread = self._get_runtime().thread
         if kind == "r":
-            raw = RawReader(thread, self._run(lambda c: c.open_reader(path)), str(path))
+            raw = RawReader(thread, self._run_on_loop(lambda c: c.open_reader(path)), str(path))
             file: io.BufferedReader = io.BufferedReader(raw, limits.CLIENT_BLOCK_BYTES)
             if "b" in mode:
                 return file
             return io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=newline)
-        writer = self._run(lambda c: c.open_writer(path, kind, parents=parents, lease=lease))
+        writer = self._run_on_loop(lambda c: c.open_writer(path, kind, parents=parents, lease=lease))
         writable = WritableFile(RawWriter(thread, writer, str(path)))
         if "b" in mode:
             return writable
@@ -270,9 +270,9 @@ class Client(Configured):
         async def enter(client: AsyncClient) -> AsyncLease:
             return await client.lease(name, ttl_s=ttl_s, holder=holder, timeout=timeout).__aenter__()
 
-        held = self._run(enter)
+        held = self._run_on_loop(enter)
         with ExitStack() as stack:
-            stack.push(lambda *error: self._run(lambda _: held.__aexit__(*error)))
+            stack.push(lambda *error: self._run_on_loop(lambda _: held.__aexit__(*error)))
             yield held
 
     lease_acquire = blocking(AsyncClient.lease_acquire)
@@ -283,10 +283,10 @@ class Client(Configured):
     @contextmanager
     @with_docstring_of(AsyncClient.transaction)
     def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
-        asked = Transaction()
-        yield asked
-        with helping(no_directory="pass parents=True to create it"):
-            self._run(lambda c: c.commit(asked, lease=lease, timeout=timeout))
+        tx = Transaction()
+        yield tx
+        with error_hints(no_directory="pass parents=True to create it"):
+            self._run_on_loop(lambda c: c.commit(tx, lease=lease, timeout=timeout))
 
     history = blocking(AsyncClient.history)
     removed = blocking(AsyncClient.removed)
@@ -325,38 +325,38 @@ class Client(Configured):
     whoami = blocking(AsyncClient.whoami)
 
 
-def _after_fork() -> None:
+def _reset_after_fork() -> None:
     """Reset all clients in a forked child, where the parent's threads do not exist and cannot release the lock."""
     global _lock
     _lock = threading.Lock()
     for client in list(_clients):
-        if client._core is not None:
-            _abandoned.append(client._core)
-            client._core = None
+        if client._runtime is not None:
+            _inherited_runtimes.append(client._runtime)
+            client._runtime = None
         if client._finalizer is not None:
             client._finalizer.detach()
 
 
 if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_after_fork)
+    os.register_at_fork(after_in_child=_reset_after_fork)
 
 
-def _with_arguments_of(made: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:
+def _with_signature_of(factory: Callable[P, T]) -> Callable[[Callable[..., T]], Callable[P, T]]:
     """Give the decorated function the parameters of the class ``factory``, and that class as its return type."""
 
     def decorate(call: Callable[..., T]) -> Callable[P, T]:
-        signature = inspect.signature(made, eval_str=True).replace(return_annotation=made)
+        signature = inspect.signature(factory, eval_str=True).replace(return_annotation=factory)
         call.__signature__ = signature  # type: ignore[attr-defined]
         return call
 
     return decorate
 
 
-@_with_arguments_of(Client)
+@_with_signature_of(Client)
 def connect(*arguments: Any, **options: Any) -> Client:
     """Return a blocking client: ``with raftfs.connect("http://10.0.0.1:7400") as fs: ...``.
 
     The arguments are the same as for ``Client``. The client connects on its first call, so ``connect`` succeeds even if
     no server is running. Raises ConfigError for an invalid URL or option.
     """
-    return started(Client, *arguments, **options)
+    return call_with_usage_hint(Client, *arguments, **options)

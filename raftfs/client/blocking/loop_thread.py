@@ -11,7 +11,7 @@ from typing import Any, Final, TypeVar
 
 T = TypeVar("T")
 
-_WAIT_S: Final = 0.2
+_INTERRUPT_POLL_S: Final = 0.2
 
 
 class LoopThread:
@@ -22,10 +22,10 @@ class LoopThread:
         # Reentrant, because the garbage collector may call ``spawn`` on a thread that is inside ``_submit``.
         self._lock = threading.RLock()
         self._stopped = False
-        self._thread = threading.Thread(target=self._main, name="raftfs-client", daemon=True)
+        self._thread = threading.Thread(target=self._run_loop, name="raftfs-client", daemon=True)
         self._thread.start()
 
-    def _main(self) -> None:
+    def _run_loop(self) -> None:
         with asyncio.Runner(loop_factory=lambda: self._loop):  # cancels the remaining tasks on exit
             self._loop.run_forever()
 
@@ -43,7 +43,7 @@ class LoopThread:
             raise RuntimeError("this raftfs client is closed; connect again")
         try:
             while sys.platform == "win32" and not future.done():  # on Windows, Ctrl-C does not interrupt a wait
-                concurrent.futures.wait([future], _WAIT_S)
+                concurrent.futures.wait([future], _INTERRUPT_POLL_S)
             return future.result()
         except concurrent.futures.CancelledError:
             raise RuntimeError(
@@ -53,7 +53,7 @@ class LoopThread:
             future.cancel()
             raise
 
-    def post(self, work: Coroutine[Any, Any, object]) -> None:
+    def spawn(self, work: Coroutine[Any, Any, object]) -> None:
         """Start a coroutine from any thread, without waiting for it. Does nothing if the loop has been stopped."""
         self._submit(work)
 

@@ -55,7 +55,7 @@ class RawReader(io.RawIOBase):
     def close(self) -> None:
         if not self.closed:
             # Do not wait, because the garbage collector may call this on any thread.
-            self._thread.post(self._reader.close())
+            self._thread.spawn(self._reader.close())
         super().close()
 
 
@@ -99,7 +99,7 @@ class RawWriter(io.RawIOBase):
         if wait:
             self._thread.run(self._writer.abort())
         else:
-            self._thread.post(self._writer.abort())
+            self._thread.spawn(self._writer.abort())
 
     def __del__(self) -> None:
         _discard_unclosed(self, self)
@@ -117,7 +117,7 @@ def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
         )
 
 
-class _WrittenFile(io.IOBase):
+class _AtomicWriteMixin(io.IOBase):
     """A mixin for Python's writable file classes that prevents an incomplete file from becoming visible."""
 
     _below: RawWriter | WritableFile
@@ -151,7 +151,7 @@ class _WrittenFile(io.IOBase):
         _discard_unclosed(self, getattr(below, "_below", below))
 
 
-class WritableFile(_WrittenFile, io.BufferedWriter):
+class WritableFile(_AtomicWriteMixin, io.BufferedWriter):
     """A file opened with "wb", "xb" or "ab". Use it as a context manager: the data becomes visible when the file is
     closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 
@@ -160,7 +160,7 @@ class WritableFile(_WrittenFile, io.BufferedWriter):
         self._below = raw
 
 
-class WritableTextFile(_WrittenFile, io.TextIOWrapper):
+class WritableTextFile(_AtomicWriteMixin, io.TextIOWrapper):
     """A file opened with "w", "x" or "a". Use it as a context manager: the text becomes visible when the file is
     closed, and ``entry`` then holds the new entry. ``abort()`` discards everything that was written."""
 

@@ -30,16 +30,16 @@ from raftfs.errors import InvalidRequest
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX, CLIENT_BLOCK_BYTES, INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from raftfs.client.http.resume import Upload
+    from raftfs.client.http.resume import ResumableUpload
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
 
-_BLOCKS_FOR_A_BYTE: Final = 64
-_SIZE_IN_DOUBT_MAX: Final = mmap.PAGESIZE  # files in /proc and /sys report 0 or one page as their size
-_END = object()  # not None, which a faulty producer may yield
+_BLOCKS_PER_KEEPALIVE: Final = 64
+_UNRELIABLE_SIZE_MAX: Final = mmap.PAGESIZE  # files in /proc and /sys report 0 or one page as their size
+_END_OF_STREAM = object()  # not None, which a faulty producer may yield
 
 
-class ChangedMeanwhile(InvalidRequest):
+class LocalFileModified(InvalidRequest):
     """A local file changed after some of its bytes were sent."""
 
 
@@ -54,11 +54,11 @@ class Body(ABC):
 
     size: int | None = None
     mode = 0
-    moved: Callable[[int], None] = staticmethod(lambda done: None)
-    upload: Upload | None = None
+    on_progress: Callable[[int], None] = staticmethod(lambda done: None)
+    upload: ResumableUpload | None = None
 
     @property
-    def can_start(self) -> bool:
+    def can_replay(self) -> bool:
         """True if ``chunks()`` can still produce the whole body."""
         return True
 
@@ -74,10 +74,10 @@ class SeekableBody(Body):
     size: int
 
     def chunks(self) -> AsyncIterator[bytes]:
-        return self.since(0)
+        return self.chunks_from(0)
 
     @abstractmethod
-    def since(self, start: int) -> AsyncIterator[bytes]:
+    def chunks_from(self, start: int) -> AsyncIterator[bytes]:
         """Yield the body from the offset ``start``."""
 
 
@@ -85,19 +85,19 @@ Source: TypeAlias = Bytes | IO[bytes] | Iterable[bytes] | AsyncIterable[bytes] |
 """The data that ``write`` accepts: bytes, a binary file, a (possibly asynchronous) iterable of bytes, or a ``Body``."""
 
 
-class FixedBody(SeekableBody):
+class BufferBody(SeekableBody):
     """A body that refers to a buffer instead of copying it. The buffer must not change until it has been sent."""
 
     def __init__(self, data: Bytes) -> None:
         self._view = memoryview(data)
         self.size = len(data)
 
-    async def since(self, start: int) -> AsyncIterator[bytes]:
+    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
         for begin in range(start, self.size, CLIENT_BLOCK_BYTES):
             yield bytes(self._view[begin : begin + CLIENT_BLOCK_BYTES])
 
 
-class BytesBody(FixedBody):
+class BytesBody(BufferBody):
     def __init__(self, data: Bytes) -> None:
         self.data = data if isinstance(data, bytes) else bytes(data)
         super().__init__(self.data)
@@ -112,69 +112,69 @@ class PathBody(SeekableBody):
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.fspath(path)
-        self._fd = portability.open_to_read(self._path)
-        self._closing = weakref.finalize(self, os.close, self._fd)
-        self.first_identity = self.identity()
-        self.size = self.first_identity[2]
-        self._sums: dict[int, tuple[int, int]] = {}  # block offset → (length, CRC) when first read
+        self._fd = portability.open_read_only(self._path)
+        self._finalizer = weakref.finalize(self, os.close, self._fd)
+        self.initial_identity = self.stat_identity()
+        self.size = self.initial_identity[2]
+        self._checksums: dict[int, tuple[int, int]] = {}  # block offset → (length, CRC) when first read
         if self.size:  # until all is read, the first and last block distinguish a growing log from a rewritten file
             for start in {0, (self.size - 1) // CLIENT_BLOCK_BYTES * CLIENT_BLOCK_BYTES}:
-                self._read(start)
+                self._read_block(start)
         self._read_bytes = 0  # the highest offset that this process has read
-        self._is_continued = False  # another process sent the start of the file
+        self._is_resumed = False  # another process sent the start of the file
 
     def __repr__(self) -> str:
         return f"<PathBody of {self._path!r}, {self.size} bytes>"
 
     def close(self) -> None:
-        self._closing()
+        self._finalizer()
 
-    def identity(self) -> tuple[int, ...]:
+    def stat_identity(self) -> tuple[int, ...]:
         """Return the device, inode, size, mtime and ctime (in ns), which change whenever the file does."""
         stat = os.fstat(self._fd)
         return stat.st_dev, stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns
 
-    async def since(self, start: int) -> AsyncIterator[bytes]:
-        self._is_continued |= start > self._read_bytes
+    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
+        self._is_resumed |= start > self._read_bytes
         while start < self.size:
-            block = await asyncio.to_thread(self._read, start)
+            block = await asyncio.to_thread(self._read_block, start)
             start += len(block)
             self._read_bytes = max(self._read_bytes, start)
             # The server may commit when it has the last byte, so nothing may fail after that.
-            if start == self.size and self.identity() != self.first_identity:
-                async for piece in self._compared(block):
+            if start == self.size and self.stat_identity() != self.initial_identity:
+                async for piece in self._verify_then_yield(block):
                     yield piece
             else:
                 yield block
 
-    def short(self) -> bytes:
+    def read_single_block(self) -> bytes:
         """Read a file of at most one block. Blocks briefly. Raises LocalFileModified."""
-        block = self._read(0)
-        return block if self.identity() == self.first_identity else self._read(0)
+        block = self._read_block(0)
+        return block if self.stat_identity() == self.initial_identity else self._read_block(0)
 
-    def _read(self, start: int) -> bytes:
+    def _read_block(self, start: int) -> bytes:
         """Return the block at the offset ``start``. Raises LocalFileModified if it differs from an earlier read."""
-        known = self._sums.get(start)
+        known = self._checksums.get(start)
         length = known[0] if known else min(self.size - start, CLIENT_BLOCK_BYTES)
         block = portability.read_at(self._fd, length, start)
-        found = len(block), zlib.crc32(block)
-        if not block or self._sums.setdefault(start, found) != found:
-            raise self._changed()
+        checksum = len(block), zlib.crc32(block)
+        if not block or self._checksums.setdefault(start, checksum) != checksum:
+            raise self._modified_error()
         return block
 
-    async def _compared(self, last: bytes) -> AsyncIterator[bytes]:
+    async def _verify_then_yield(self, last: bytes) -> AsyncIterator[bytes]:
         """Verify that no block has changed, then yield ``last``. Single bytes go ahead to keep the connection alive."""
-        if self._is_continued:
-            raise self._changed()
-        for number, start in enumerate(list(self._sums), 1):
-            await asyncio.to_thread(self._read, start)
-            if number % _BLOCKS_FOR_A_BYTE == 0 and len(last) > 1:
+        if self._is_resumed:
+            raise self._modified_error()
+        for number, start in enumerate(list(self._checksums), 1):
+            await asyncio.to_thread(self._read_block, start)
+            if number % _BLOCKS_PER_KEEPALIVE == 0 and len(last) > 1:
                 yield last[:1]
                 last = last[1:]
         yield last
 
-    def _changed(self) -> ChangedMeanwhile:
-        return ChangedMeanwhile(f"{self._path} was modified during the upload", outcome="not_applied")
+    def _modified_error(self) -> LocalFileModified:
+        return LocalFileModified(f"{self._path} was modified during the upload", outcome="not_applied")
 
 
 class FileBody(SeekableBody):
@@ -186,7 +186,7 @@ class FileBody(SeekableBody):
         self.size = max(0, file.seek(0, os.SEEK_END) - self._start)
         file.seek(self._start)
 
-    async def since(self, start: int) -> AsyncIterator[bytes]:
+    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
         self._file.seek(self._start + start)
         left = self.size - start
         while left > 0 and (block := await asyncio.to_thread(self._file.read, min(left, CLIENT_BLOCK_BYTES))):
@@ -204,38 +204,38 @@ class StreamBody(Body):
 
     def __init__(self, source: AsyncIterator[bytes], size: int | None = None) -> None:
         self._source = source
-        self._head: list[bytes] = []  # all bytes so far; cleared when they exceed the limit
-        self._pulled = 0
-        self._ended = False
-        self._broken = False  # a read failed or was cancelled, so bytes may be lost
+        self._replay_buffer: list[bytes] = []  # all bytes so far; cleared when they exceed the limit
+        self._read_bytes = 0
+        self._is_exhausted = False
+        self._is_broken = False  # a read failed or was cancelled, so bytes may be lost
         self.size = size
 
     def __repr__(self) -> str:
-        return f"<StreamBody, {self._pulled} bytes read>"
+        return f"<StreamBody, {self._read_bytes} bytes read>"
 
     @property
-    def can_start(self) -> bool:
-        return self._pulled <= BUFFERED_BODY_BYTES_MAX and not self._broken
+    def can_replay(self) -> bool:
+        return self._read_bytes <= BUFFERED_BODY_BYTES_MAX and not self._is_broken
 
     async def chunks(self) -> AsyncIterator[bytes]:
-        if not self.can_start:
+        if not self.can_replay:
             raise RuntimeError("a partially uploaded stream cannot be retried")
-        for chunk in list(self._head):
+        for chunk in list(self._replay_buffer):
             yield chunk
-        while not self._ended:
+        while not self._is_exhausted:
             # A generator that fails or is cancelled during a step would afterwards look as if it had ended normally.
-            self._broken = True
-            pulled = await anext(self._source, _END)
-            self._broken = False
-            if pulled is _END:
-                self._ended = True
+            self._is_broken = True
+            pulled = await anext(self._source, _END_OF_STREAM)
+            self._is_broken = False
+            if pulled is _END_OF_STREAM:
+                self._is_exhausted = True
                 return
             chunk = _as_bytes(pulled)
-            self._pulled += len(chunk)
-            if self._pulled <= BUFFERED_BODY_BYTES_MAX:
-                self._head.append(chunk)
+            self._read_bytes += len(chunk)
+            if self._read_bytes <= BUFFERED_BODY_BYTES_MAX:
+                self._replay_buffer.append(chunk)
             else:
-                self._head.clear()
+                self._replay_buffer.clear()
             if chunk:
                 yield chunk
 
@@ -250,21 +250,21 @@ def make_body(data: Source) -> Body:
     if isinstance(source, AsyncIterable):
         return StreamBody(aiter(source))
     if isinstance(source, (str, io.TextIOBase)) or not (isinstance(source, Iterable) or hasattr(source, "read")):
-        raise TypeError(f"file contents must be bytes, not {type(source).__name__}{_way_to_bytes(source)}")
+        raise TypeError(f"file contents must be bytes, not {type(source).__name__}{_type_error_hint(source)}")
     if not hasattr(source, "read"):
-        return StreamBody(_in_thread(iter(cast("Iterable[bytes]", source))))
+        return StreamBody(_iterate_in_thread(iter(cast("Iterable[bytes]", source))))
     file = cast("IO[bytes]", source)
     if not (hasattr(file, "seekable") and file.seekable()):
         # Polling the descriptor of a buffered file would miss bytes that are already in Python's buffer.
-        return StreamBody(_as_it_comes(file) if type(file) is io.FileIO else _in_thread(_blocks(file)))
+        return StreamBody(_stream_pipe(file) if type(file) is io.FileIO else _iterate_in_thread(_read_blocks(file)))
     with contextlib.suppress(OSError):  # some kernel files cannot seek to their end
         body = FileBody(file)
-        if body.size > _SIZE_IN_DOUBT_MAX:
+        if body.size > _UNRELIABLE_SIZE_MAX:
             return body
-    return _read_ahead(_blocks(file))
+    return _body_of_unknown_size(_read_blocks(file))
 
 
-def _way_to_bytes(source: object) -> str:
+def _type_error_hint(source: object) -> str:
     if isinstance(source, str):
         return "; use write_text, or convert the text with text.encode()"
     if isinstance(source, io.TextIOBase):
@@ -272,31 +272,31 @@ def _way_to_bytes(source: object) -> str:
     return "; use put to upload a local file" if isinstance(source, os.PathLike) else ""
 
 
-def local_body(path: str | os.PathLike[str]) -> Body:
+def open_local_body(path: str | os.PathLike[str]) -> Body:
     """Return a body for a local path, which the caller must ``close``. Blocks briefly. Raises OSError."""
     path = os.fspath(path)
     stat = os.stat(path)
     if stat_flags.S_ISDIR(stat.st_mode):
         raise IsADirectoryError(errno.EISDIR, f"{os.strerror(errno.EISDIR)}; use put_tree to upload a directory", path)
     if not stat_flags.S_ISREG(stat.st_mode):
-        return StreamBody(_opened_as_it_comes(path))
-    body = PathBody(path) if stat.st_size > _SIZE_IN_DOUBT_MAX else _read_ahead(_opened_blocks(path))
+        return StreamBody(_open_and_stream_pipe(path))
+    body = PathBody(path) if stat.st_size > _UNRELIABLE_SIZE_MAX else _body_of_unknown_size(_read_path_blocks(path))
     body.mode = stat.st_mode
     return body
 
 
-def small_content(path: str | os.PathLike[str]) -> bytes | None:
+def read_if_small(path: str | os.PathLike[str]) -> bytes | None:
     """Return a local file's contents, or None if they are too large to be stored inline. Blocks briefly."""
-    body = local_body(path)
+    body = open_local_body(path)
     try:
         if body.size is None or body.size > INLINE_BYTES_MAX:
             return None
-        return body.data if isinstance(body, BytesBody) else cast("PathBody", body).short()
+        return body.data if isinstance(body, BytesBody) else cast("PathBody", body).read_single_block()
     finally:
         body.close()
 
 
-async def spooled(body: Body) -> SeekableBody:
+async def spool_to_seekable(body: Body) -> SeekableBody:
     """Return ``body`` if it is seekable; otherwise copy the whole stream to a temporary file."""
     if isinstance(body, SeekableBody):
         return body
@@ -307,29 +307,29 @@ async def spooled(body: Body) -> SeekableBody:
     return _SpooledBody(file)
 
 
-def _read_ahead(blocks: Iterator[bytes]) -> Body:
+def _body_of_unknown_size(blocks: Iterator[bytes]) -> Body:
     """Read a file that may hold more than its reported size. Return it in memory if small, otherwise as a stream."""
     head: list[bytes] = []
     for block in blocks:
         head.append(block)
         if sum(map(len, head)) > BUFFERED_BODY_BYTES_MAX:
-            return StreamBody(_in_thread(chain(head, blocks)))
+            return StreamBody(_iterate_in_thread(chain(head, blocks)))
     return BytesBody(b"".join(head))
 
 
-def _opened_blocks(path: str) -> Iterator[bytes]:
+def _read_path_blocks(path: str) -> Iterator[bytes]:
     with open_local(path, "rb") as file:
-        yield from _blocks(file)
+        yield from _read_blocks(file)
 
 
-def _blocks(file: IO[bytes]) -> Iterator[bytes]:
+def _read_blocks(file: IO[bytes]) -> Iterator[bytes]:
     # read1 returns what a pipe currently holds; read would wait for a full block.
     read = getattr(file, "read1", file.read)
-    while block := read(CLIENT_BLOCK_BYTES) or (_wait(file) and read(CLIENT_BLOCK_BYTES)):
+    while block := read(CLIENT_BLOCK_BYTES) or (_poll_if_nonblocking(file) and read(CLIENT_BLOCK_BYTES)):
         yield block
 
 
-def _wait(file: IO[bytes]) -> bool:
+def _poll_if_nonblocking(file: IO[bytes]) -> bool:
     """Wait until a non-blocking file has data or EOF. Return False for a blocking file: its empty read was EOF."""
     if sys.platform == "win32":
         return False
@@ -338,32 +338,35 @@ def _wait(file: IO[bytes]) -> bool:
             return False
     except (AttributeError, OSError):  # no file descriptor
         return False
-    waiting = select.poll()
-    waiting.register(file.fileno(), select.POLLIN)
-    waiting.poll()
+    poller = select.poll()
+    poller.register(file.fileno(), select.POLLIN)
+    poller.poll()
     return True
 
 
-async def _opened_as_it_comes(path: str) -> AsyncIterator[bytes]:
+async def _open_and_stream_pipe(path: str) -> AsyncIterator[bytes]:
     with await asyncio.to_thread(open_local, path, "rb") as file:
-        async for block in _as_it_comes(file):
+        async for block in _stream_pipe(file):
             yield block
 
 
-async def _as_it_comes(file: io.FileIO) -> AsyncIterator[bytes]:
+async def _stream_pipe(file: io.FileIO) -> AsyncIterator[bytes]:
     """Yield a pipe's data as it arrives. A thread blocked in ``read`` cannot be interrupted, so poll first."""
-    blocks = _blocks(file)
-    while await _readable(file) and (block := await asyncio.to_thread(next, blocks, _END)) is not _END:
+    blocks = _read_blocks(file)
+    while (
+        await _wait_readable(file)
+        and (block := await asyncio.to_thread(next, blocks, _END_OF_STREAM)) is not _END_OF_STREAM
+    ):
         yield cast("bytes", block)
 
 
-async def _readable(file: io.FileIO) -> bool:
+async def _wait_readable(file: io.FileIO) -> bool:
     """Wait until a file has data or reaches EOF. Windows cannot poll pipes, so there the reading thread blocks."""
     if sys.platform == "win32":
         return True
-    now = select.poll()
-    now.register(file.fileno(), select.POLLIN)
-    if not now.poll(0):
+    poller = select.poll()
+    poller.register(file.fileno(), select.POLLIN)
+    if not poller.poll(0):
         loop, ready = asyncio.get_running_loop(), asyncio.Event()
         watched = os.dup(file.fileno())  # the loop may watch the original for another reader
         try:
@@ -375,8 +378,8 @@ async def _readable(file: io.FileIO) -> bool:
     return True
 
 
-async def _in_thread(source: Iterator[bytes]) -> AsyncIterator[bytes]:
-    while (chunk := await asyncio.to_thread(next, source, _END)) is not _END:
+async def _iterate_in_thread(source: Iterator[bytes]) -> AsyncIterator[bytes]:
+    while (chunk := await asyncio.to_thread(next, source, _END_OF_STREAM)) is not _END_OF_STREAM:
         yield cast("bytes", chunk)
 
 

@@ -9,7 +9,7 @@ import asyncio
 import math
 from collections import deque
 
-from raftfs.client.http.retry import Budget
+from raftfs.client.http.retry import CallDeadline
 from raftfs.errors import DeadlineExceeded
 
 
@@ -17,46 +17,46 @@ class NoFreeConnection(DeadlineExceeded):
     """The deadline passed while the call was waiting for a connection, so this attempt sent nothing."""
 
 
-class ConnectionSlots:
+class ConnectionLimiter:
     """A FIFO semaphore for connections, bound to one event loop."""
 
-    def __init__(self, places: int) -> None:
-        self._places = self._free = places
-        self._waiting: deque[asyncio.Future[None]] = deque()
-        self.moved_s = -math.inf
+    def __init__(self, permits: int) -> None:
+        self._permits = self._free = permits
+        self._waiters: deque[asyncio.Future[None]] = deque()
+        self.last_activity_s = -math.inf
 
     @property
-    def all_taken(self) -> bool:
+    def is_exhausted(self) -> bool:
         return not self._free
 
-    async def acquire(self, budget: Budget) -> None:
+    async def acquire(self, deadline: CallDeadline) -> None:
         """Wait for a permit and hold it until ``release``. Raises NoFreeConnection."""
         if self._free:
             self._free -= 1
             return
         loop = asyncio.get_running_loop()
-        began_s = loop.time()
-        turn: asyncio.Future[None] = loop.create_future()
-        self._waiting.append(turn)
+        started_s = loop.time()
+        waiter: asyncio.Future[None] = loop.create_future()
+        self._waiters.append(waiter)
         try:
-            while (left_s := budget.waits_until_s(self.moved_s) - loop.time()) > 0 and not turn.done():
-                await asyncio.wait([turn], timeout=left_s)
+            while (left_s := deadline.queue_deadline_s(self.last_activity_s) - loop.time()) > 0 and not waiter.done():
+                await asyncio.wait([waiter], timeout=left_s)
             if left_s <= 0:
                 raise NoFreeConnection(
-                    f"timed out waiting for a free connection: all {self._places} connections of this client were "
+                    f"timed out waiting for a free connection: all {self._permits} connections of this client were "
                     "in use by other calls"
                 )
         except BaseException:
-            if turn.done():
+            if waiter.done():
                 self.release()
             else:
-                self._waiting.remove(turn)
+                self._waiters.remove(waiter)
             raise
-        budget.waited(loop.time() - began_s)
+        deadline.exclude_queue_time(loop.time() - started_s)
 
     def release(self) -> None:
         """Return a permit, handing it to the call that has waited longest."""
-        if self._waiting:
-            self._waiting.popleft().set_result(None)
+        if self._waiters:
+            self._waiters.popleft().set_result(None)
         else:
             self._free += 1

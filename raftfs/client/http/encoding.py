@@ -23,22 +23,22 @@ if TYPE_CHECKING:
 
 V = TypeVar("V")
 
-_KEY_UNSAFE = re.compile(r"[^a-z0-9._-]")
-_SAY_THEIR_ENCODING = frozenset({"text/css", "text/html", "text/xml"})
+_UNSAFE_KEY_CHARS = re.compile(r"[^a-z0-9._-]")
+_TYPES_WITH_OWN_CHARSET = frozenset({"text/css", "text/html", "text/xml"})
 _CONSISTENCIES = ("linearizable", "bounded", "stale")
 
 
 def file_target(path: StorePath) -> str:
     """Return the request target of a file. Raises InvalidPath."""
-    return "/v1/files" + quoted(path)
+    return "/v1/files" + quote_path(path)
 
 
 def directory_target(path: StorePath) -> str:
-    return "/v1/dirs" + quoted(path)
+    return "/v1/dirs" + quote_path(path)
 
 
-def quoted(path: StorePath) -> str:
-    if isinstance(path, str) and paths.is_usual(path):
+def quote_path(path: StorePath) -> str:
+    if isinstance(path, str) and paths.is_simple(path):
         return path
     return quote(paths.normalize(path), safe="/")
 
@@ -59,7 +59,7 @@ def read_query(consistency: Consistency, max_staleness: float | None, revision: 
     return query
 
 
-def flags(**values: bool) -> dict[str, str]:
+def flag_query(**values: bool) -> dict[str, str]:
     return {name: "true" for name, value in values.items() if value}
 
 
@@ -69,12 +69,12 @@ def ack_query(ack: Ack) -> dict[str, str]:
     return {} if ack == "quorum" else {"ack": ack}
 
 
-def precondition(if_match: int | None, if_absent: bool = False, lease: HeldLease | None = None) -> dict[str, str]:
+def condition_headers(if_match: int | None, if_absent: bool = False, lease: HeldLease | None = None) -> dict[str, str]:
     """Return the headers for a write's preconditions. Raises LeaseLost if the lease is known to be lost."""
     if lease is not None:
         if not hasattr(lease, "claim"):
             raise TypeError(f"lease must be the object from `with fs.lease(name) as lease`, not {lease!r}")
-        return {"Raftfs-Lease": lease.claim} | precondition(if_match, if_absent)
+        return {"Raftfs-Lease": lease.claim} | condition_headers(if_match, if_absent)
     if if_absent and if_match is not None:
         raise InvalidRequest("if_absent and if_match are mutually exclusive")
     if if_absent:
@@ -86,7 +86,7 @@ def precondition(if_match: int | None, if_absent: bool = False, lease: HeldLease
     return {"If-Match": f'"r{if_match}"'}
 
 
-def content(content_type: str | None, metadata: Mapping[str, str] | None) -> dict[str, str]:
+def content_headers(content_type: str | None, metadata: Mapping[str, str] | None) -> dict[str, str]:
     """Return the headers for a file's content type and metadata. Unsafe characters are percent-encoded."""
     headers: dict[str, str] = {}
     if content_type is not None:
@@ -95,9 +95,9 @@ def content(content_type: str | None, metadata: Mapping[str, str] | None) -> dic
         ):
             raise InvalidRequest(f"content_type must be printable ASCII, not {content_type!r}")
         headers["Content-Type"] = content_type
-    for key, value in strings(metadata).items():
+    for key, value in check_metadata(metadata).items():
         try:
-            headers["Raftfs-Meta-" + _KEY_UNSAFE.sub(_escape, key)] = quote(value, safe="")
+            headers["Raftfs-Meta-" + _UNSAFE_KEY_CHARS.sub(_percent_encode, key)] = quote(value, safe="")
         except UnicodeEncodeError as error:
             raise InvalidRequest(f"metadata {key!r} is not valid UTF-8: {error.reason}") from None
         if not key:
@@ -105,39 +105,43 @@ def content(content_type: str | None, metadata: Mapping[str, str] | None) -> dic
     return headers
 
 
-def strings(metadata: Mapping[str, V] | None, *, or_none: bool = False) -> dict[str, V]:
+def check_metadata(metadata: Mapping[str, V] | None, *, allow_none: bool = False) -> dict[str, V]:
     """Return a copy of ``metadata``. Raises TypeError unless its keys and values are strings (or permitted None)."""
     if metadata is not None and not isinstance(metadata, Mapping):
         raise TypeError(f"metadata must be a dict such as {{'author': 'ann'}}, not {metadata!r}")
     for key, value in (metadata or {}).items():
-        if not isinstance(key, str) or not (isinstance(value, str) or (or_none and value is None)):
-            way_out = "omit the key" if value is None else "convert it to str"
-            raise TypeError(f"metadata keys and values must be strings, not {{{key!r}: {value!r}}}; {way_out}")
+        if not isinstance(key, str) or not (isinstance(value, str) or (allow_none and value is None)):
+            hint = "omit the key" if value is None else "convert it to str"
+            raise TypeError(f"metadata keys and values must be strings, not {{{key!r}: {value!r}}}; {hint}")
     return dict(metadata or {})
 
 
-def guess_type(path: str) -> str | None:
+def guess_content_type(path: str) -> str | None:
     """Guess the content type from a normalized path's extension, or return None. Browsers need the type to display
     pages and images. Text types get ``charset=utf-8``, because browsers otherwise assume a legacy encoding."""
-    found, compression = _known_types().guess_type(path, strict=False)
-    if found is None or compression is not None:
+    mime_type, compression = _builtin_mime_types().guess_type(path, strict=False)
+    if mime_type is None or compression is not None:
         return None
-    return f"{found}; charset=utf-8" if found.startswith("text/") and found not in _SAY_THEIR_ENCODING else found
+    return (
+        f"{mime_type}; charset=utf-8"
+        if mime_type.startswith("text/") and mime_type not in _TYPES_WITH_OWN_CHARSET
+        else mime_type
+    )
 
 
 @functools.cache
-def _known_types() -> MimeTypes:
+def _builtin_mime_types() -> MimeTypes:
     """Return Python's built-in table, so that a file's type does not depend on the machine that uploads it."""
     import mimetypes
 
     return mimetypes.MimeTypes()
 
 
-def _escape(match: re.Match[str]) -> str:
+def _percent_encode(match: re.Match[str]) -> str:
     return "".join(f"%{byte:02x}" for byte in match[0].encode())
 
 
-async def digest(chunks: AsyncIterator[bytes]) -> dict[str, str]:
+async def digest_header(chunks: AsyncIterator[bytes]) -> dict[str, str]:
     """Read a body and return its ``Repr-Digest`` header (RFC 9530)."""
     sha = hashlib.sha256()
     async for chunk in chunks:

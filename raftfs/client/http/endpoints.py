@@ -23,25 +23,25 @@ from raftfs.client.options import Options
 from raftfs.errors import BadAnswer, ConfigError
 from raftfs.models import LeaderStatus, MemberAddress
 from raftfs.net.addresses import in_the_clear
-from raftfs.outgoing.backoff import Rest
-from raftfs.outgoing.sessions import Answer
+from raftfs.outgoing.backoff import Backoff
+from raftfs.outgoing.sessions import NodeResponse
 
-Ask = Callable[[str], Awaitable[LeaderStatus | None]]
+LeaderQuery = Callable[[str], Awaitable[LeaderStatus | None]]
 """Queries the server at a URL for the leader. Returns None if the server does not respond."""
 
-Found: TypeAlias = Literal["root", "below", "other"]
+UrlKind: TypeAlias = Literal["root", "below", "other"]
 """A raftfs server's root, a path below that root, or anything else, such as a proxy that forwards only some paths."""
 
-QUESTION: Final = Request("GET", "/v1/cluster/leader", frozenset({200, *range(400, 500)}) - {429})
+LEADER_REQUEST: Final = Request("GET", "/v1/cluster/leader", frozenset({200, *range(400, 500)}) - {429})
 """The leader query. It needs no token, so no token is sent to a URL that may belong to another server."""
 
 
-async def judge(response: Answer) -> Found:
+async def classify_url(response: NodeResponse) -> UrlKind:
     """Classify a URL by its response to ``LEADER_REQUEST``."""
-    body = await responses.read_answer(response)
+    body = await responses.read_response(response)
     if response.status == 200:
         try:
-            responses.parse(LeaderStatus, body, str(response.url))
+            responses.parse_model(LeaderStatus, body, str(response.url))
         except BadAnswer:
             pass
         else:
@@ -49,115 +49,126 @@ async def judge(response: Answer) -> Found:
     return "below" if "Raftfs-Error" in response.headers or "Raftfs-Revision" in response.headers else "other"
 
 
-async def check_folder(endpoint: str, look: Callable[[str], Awaitable[Found]]) -> None:
+async def check_endpoint_path(endpoint: str, probe: Callable[[str], Awaitable[UrlKind]]) -> None:
     """Raise ConfigError, naming the correct endpoint, if ``endpoint`` is a path below the root of a raftfs server.
     ``probe`` sends ``LEADER_REQUEST`` to a URL; its errors propagate."""
     url = URL(endpoint)
-    if url.path == "/" or await look(endpoint) != "below":
+    if url.path == "/" or await probe(endpoint) != "below":
         return
     while url.path != "/":
         url = url.parent
-        meant = str(url).rstrip("/")
-        if await look(meant) == "root":
-            raise ConfigError(f"use {meant} as the endpoint, not {endpoint}, which is a path within that server")
+        candidate = str(url).rstrip("/")
+        if await probe(candidate) == "root":
+            raise ConfigError(f"use {candidate} as the endpoint, not {endpoint}, which is a path within that server")
 
 
-_READS: Final = "/v1/files/"  # not listings, which may exceed the timeout of a direct request
-_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
+_DIRECT_READS: Final = "/v1/files/"  # not listings, which may exceed the timeout of a direct request
+_DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/compose")
 
 
-class Shortcuts:
+class DirectRouter:
     """Discovers and caches the members to which a client sends requests directly. Bound to one event loop.
     ``leader_reads``: send reads to the leader too, because any other member would have to query it."""
 
-    def __init__(self, options: Options, ask: Ask, rng: random.Random, *, reads_lead: bool = False) -> None:
-        self._options, self._ask, self._rng, self._reads_lead = options, ask, rng, reads_lead
-        self._writes: str | None = None  # the leader
-        self._reads: str | None = None  # None: reads go to the endpoints
-        self._known = False
-        self._looking = False
-        self._waited = 0  # since the routes were last cleared
-        self._since_s = 0.0  # event loop time
-        self._rest = Rest(limits.CLIENT_SHORTCUT_REST_S_MIN, limits.CLIENT_SHORTCUT_REST_S_MAX)
+    def __init__(self, options: Options, query: LeaderQuery, rng: random.Random, *, leader_reads: bool = False) -> None:
+        self._options, self._query_leader, self._rng, self._leader_reads = options, query, rng, leader_reads
+        self._write_url: str | None = None  # the leader
+        self._read_url: str | None = None  # None: reads go to the endpoints
+        self._has_routes = False
+        self._is_discovering = False
+        self._unrouted_requests = 0  # since the routes were last cleared
+        self._discovered_s = 0.0  # event loop time
+        self._backoff = Backoff(limits.CLIENT_SHORTCUT_REST_S_MIN, limits.CLIENT_SHORTCUT_REST_S_MAX)
 
     def __repr__(self) -> str:
-        return f"<Shortcuts, writes to {self._writes}, reads from {self._reads}>"
+        return f"<DirectRouter, writes to {self._write_url}, reads from {self._read_url}>"
 
-    async def find(self, request: Request, endpoint: str) -> str | None:
+    async def choose_member(self, request: Request, endpoint: str) -> str | None:
         """Return the URL of the member to try first, or None to use ``endpoint``."""
-        if not (self._options.direct and _fits(request)):
+        if not (self._options.direct and _can_route_directly(request)):
             return None
-        if not self._known:
-            self._waited += 1
-            if self._is_due(request):
-                await self._look(endpoint)
-        elif self._reads_lead and not self._looking and self._is_old():
-            await self._look(endpoint)  # a former leader still serves reads, but has to query the new leader
-        return self._writes if request.mutation else self._reads
+        if not self._has_routes:
+            self._unrouted_requests += 1
+            if self._should_discover(request):
+                await self._discover_members(endpoint)
+        elif self._leader_reads and not self._is_discovering and self._routes_are_stale():
+            await self._discover_members(
+                endpoint
+            )  # a former leader still serves reads, but has to query the new leader
+        return self._write_url if request.mutation else self._read_url
 
     @property
-    def reader(self) -> str | None:
+    def cached_read_url(self) -> str | None:
         """The URL of the member that serves reads, or None if ``choose_member`` may have to discover it first."""
-        return None if self._reads is None or (self._is_old() and not self._looking) else self._reads
+        return (
+            None
+            if self._read_url is None or (self._routes_are_stale() and not self._is_discovering)
+            else self._read_url
+        )
 
-    def failed(self) -> None:
+    def record_failure(self) -> None:
         """Clear the routes and use only the endpoints for a backoff period that grows with consecutive failures."""
-        if self._known and self._is_old():
-            self._rest.end()
-        if not self._rest.lasts:  # of several concurrent failures, only the first counts
-            self._rest.begin()
-        self._writes = self._reads = None
-        self._known, self._waited = False, 0
+        if self._has_routes and self._routes_are_stale():
+            self._backoff.reset()
+        if not self._backoff.is_active:  # of several concurrent failures, only the first counts
+            self._backoff.start()
+        self._write_url = self._read_url = None
+        self._has_routes, self._unrouted_requests = False, 0
 
-    def _is_old(self) -> bool:
+    def _routes_are_stale(self) -> bool:
         """Return True if the routes are older than the maximum backoff."""
-        return asyncio.get_running_loop().time() - self._since_s > limits.CLIENT_SHORTCUT_REST_S_MAX
+        return asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
-    def _is_due(self, request: Request) -> bool:
+    def _should_discover(self, request: Request) -> bool:
         """Return True for a large upload, or after several requests: discovery would only delay a single small one."""
-        if self._looking or self._rest.lasts:
+        if self._is_discovering or self._backoff.is_active:
             return False
-        return request.upload is not None or self._waited >= limits.CLIENT_SHORTCUT_REQUESTS
+        return request.upload is not None or self._unrouted_requests >= limits.CLIENT_SHORTCUT_REQUESTS
 
-    async def _look(self, endpoint: str) -> None:
-        self._looking = True
+    async def _discover_members(self, endpoint: str) -> None:
+        self._is_discovering = True
         try:
-            told = await self._ask(endpoint)
-            if told is None or told.leader is None or not told.members:
-                return self.failed()
-            leader = MemberAddress(id=told.leader.id, url=told.leader.url)
+            status = await self._query_leader(endpoint)
+            if status is None or status.leader is None or not status.members:
+                return self.record_failure()
+            leader = MemberAddress(id=status.leader.id, url=status.leader.url)
             # A node that is a configured endpoint serves reads itself. Behind a frontend, each client picks a member.
-            named = any(member.url.rstrip("/") == endpoint for member in told.members)
-            reader = leader if self._reads_lead else None if named else self._rng.choice(told.members)
-            confirmed = [self._confirm(told, leader, leads=True)]
+            is_member = any(member.url.rstrip("/") == endpoint for member in status.members)
+            reader = leader if self._leader_reads else None if is_member else self._rng.choice(status.members)
+            confirmed = [self._verify_member(status, leader, must_lead=True)]
             if reader not in (None, leader):
-                confirmed.append(self._confirm(told, reader, leads=False))
+                confirmed.append(self._verify_member(status, reader, must_lead=False))
             if not all(await asyncio.gather(*confirmed)):
-                return self.failed()
-            self._writes, self._reads = leader.url.rstrip("/"), None if reader is None else reader.url.rstrip("/")
-            self._known, self._since_s = True, asyncio.get_running_loop().time()
+                return self.record_failure()
+            self._write_url, self._read_url = leader.url.rstrip("/"), None if reader is None else reader.url.rstrip("/")
+            self._has_routes, self._discovered_s = True, asyncio.get_running_loop().time()
         finally:
-            self._looking = False
+            self._is_discovering = False
 
-    async def _confirm(self, told: LeaderStatus, member: MemberAddress, *, leads: bool) -> bool:
+    async def _verify_member(self, status: LeaderStatus, member: MemberAddress, *, must_lead: bool) -> bool:
         """Return True if ``member`` responds at its URL, and that URL is at least as secure as the endpoints."""
         secure = any(endpoint.startswith("https://") for endpoint in self._options.endpoints)
         if secure and not member.url.startswith("https://"):
             return False
         if self._options.token is not None and in_the_clear(member.url):
             return False
-        own = await self._ask(member.url.rstrip("/"))
-        if own is None or (own.cluster_id, own.node) != (told.cluster_id, member.id):
+        reported = await self._query_leader(member.url.rstrip("/"))
+        if reported is None or (reported.cluster_id, reported.node) != (status.cluster_id, member.id):
             return False
-        if told.identity not in (None, own.identity):  # from here, the URL leads to another cluster with the same ID
+        if status.identity not in (
+            None,
+            reported.identity,
+        ):  # from here, the URL leads to another cluster with the same ID
             return False
-        return not leads or (own.leader is not None and own.leader.id == member.id)
+        return not must_lead or (reported.leader is not None and reported.leader.id == member.id)
 
 
-def _fits(request: Request) -> bool:
+def _can_route_directly(request: Request) -> bool:
     """Return True if a request may bypass the endpoints. Server-specific and slow requests may not, nor may streamed
     bodies, because a frontend buffers more of a stream for retries than the client does."""
     if request.mutation:
-        return request.target.startswith(_WRITES) and (request.body is None or isinstance(request.body, SeekableBody))
+        return request.target.startswith(_DIRECT_WRITES) and (
+            request.body is None or isinstance(request.body, SeekableBody)
+        )
     is_entry = request.method == "HEAD" and request.target.startswith("/v1/dirs/")
-    return (is_entry or request.target.startswith(_READS)) and "consistency" not in request.query
+    return (is_entry or request.target.startswith(_DIRECT_READS)) and "consistency" not in request.query

@@ -18,110 +18,119 @@ from yarl import URL
 
 from raftfs import limits
 from raftfs.client.http.body import BytesBody
-from raftfs.client.http.pending_read import BegunRead, Tell
+from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.request import Request
-from raftfs.client.http.retry import Budget
-from raftfs.client.http.send_watchdog import Sending
-from raftfs.client.http.transport import Transport, judge_answer, judge_loss
+from raftfs.client.http.retry import CallDeadline
+from raftfs.client.http.send_watchdog import BodySender
+from raftfs.client.http.transport import Transport, classify_connection_error, classify_error_response
 from raftfs.errors import RaftfsError
 from raftfs.http.multiplexed_connection import encode_headers
 from raftfs.net.sockets import end_when_unacked
 from raftfs.outgoing.liveness import PROBE_TARGET
-from raftfs.outgoing.multiplexing import Deadline, Links
-from raftfs.outgoing.sessions import Answer
+from raftfs.outgoing.multiplexing import MultiplexedPool, ResponseDeadline
+from raftfs.outgoing.sessions import NodeResponse
 
 T = TypeVar("T")
-_LINKED: Final = ("/v1/files/", "/v1/dirs/")
+_MULTIPLEXED_ROUTES: Final = ("/v1/files/", "/v1/dirs/")
 
 
-class LinkedTransport(Transport):
-    _reads_lead = True
+class MultiplexedTransport(Transport):
+    _leader_reads = True
 
-    def _reset(self) -> None:
-        super()._reset()
-        self._links = Links(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
-        self._usual: msgspec.Raw | None = None  # for a read with the full default deadline
+    def _reset_loop_state(self) -> None:
+        super()._reset_loop_state()
+        self._pool = MultiplexedPool(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
+        self._cached_headers: msgspec.Raw | None = None  # for a read with the full default deadline
 
-    def begin(self, target: str, tell: Tell) -> BegunRead | None:
+    def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
         """Send a GET for a file to the leader immediately, for use as ``Request.pending_read``. Return None if that
         would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
-        leader = self._shortcuts.reader
-        link = None if leader is None else self._links.get(leader, self._context(leader))
-        return None if link is None or not link.takes_whole else BegunRead(link, target, self._usual_headers(), tell)
+        leader = self._router.cached_read_url
+        connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
+        return (
+            None
+            if connection is None or not connection.supports_raw
+            else PendingRead(connection, target, self._default_read_headers(), on_response)
+        )
 
-    def _usual_headers(self) -> msgspec.Raw:
+    def _default_read_headers(self) -> msgspec.Raw:
         token = self.options.token
-        if self._usual is None or (token is not None and token.startswith("@")):  # the token file may have changed
+        if self._cached_headers is None or (
+            token is not None and token.startswith("@")
+        ):  # the token file may have changed
             deadline_s, now_s = self.options.deadline_s, asyncio.get_running_loop().time()
-            left = Budget(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
-            headers = {**self._headers(Request("GET", "")), "Raftfs-Timeout": self._server_time(left, mutation=False)}
-            self._usual = encode_headers(list(headers.items()))
-        return self._usual
+            deadline = CallDeadline(total_s=deadline_s, idle_s=deadline_s, now_s=now_s)
+            headers = {
+                **self._build_headers(Request("GET", "")),
+                "Raftfs-Timeout": self._timeout_header(deadline, mutation=False),
+            }
+            self._cached_headers = encode_headers(list(headers.items()))
+        return self._cached_headers
 
     async def _attempt(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, budget: Budget,
-        consume: Callable[[Answer], Awaitable[T]], *, direct: bool = False,
+        self, request: Request, headers: Mapping[str, str], endpoint: str, budget: CallDeadline,
+        consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
-        begun = None if request.begun is None or request.begun.is_used else request.begun
-        link, data = None, _short_body(request)
+        pending = None if request.pending_read is None or request.pending_read.is_claimed else request.pending_read
+        connection, data = None, _body_for_frame(request)
         if data is not None:
-            self.session()  # raises RuntimeError if the client is closed; drops another event loop's connections
-            link = self._links.get(endpoint, self._context(endpoint))
-        if data is None or (link is None and begun is None):
+            self.get_session()  # raises RuntimeError if the client is closed; drops another event loop's connections
+            connection = self._pool.get(endpoint, self._tls_context(endpoint))
+        if data is None or (connection is None and pending is None):
             return await super()._attempt(request, headers, endpoint, budget, consume, direct=direct)
-        slots, answer = self._turns[False], None
-        await slots.acquire(budget)
+        limiter, response = self._limiters[False], None
+        await limiter.acquire(budget)
         sent = headers
-        if not request.transfer or request.timeout_s is not None:
-            sent = {**headers, "Raftfs-Timeout": self._server_time(budget, mutation=request.mutation)}
-        idle_s = self._idle_s(request, direct=direct)
-        deadline = Deadline(min(asyncio.get_running_loop().time() + idle_s, budget.end_s), budget.end_s)
+        if not request.is_transfer or request.timeout_s is not None:
+            sent = {**headers, "Raftfs-Timeout": self._timeout_header(budget, mutation=request.mutation)}
+        idle_s = self._idle_timeout_s(request, direct=direct)
+        timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, budget.end_s), budget.end_s)
         try:
-            with self._heartbeat(request, endpoint, idle_s, budget, deadline.extend):
-                if begun is not None:
-                    answer = await begun.answer(deadline)
-                elif link is not None:
-                    answer = await link.ask(
-                        request.method, request.full_target(direct=direct), sent, data, None, deadline
+            with self._wait_while_alive(request, endpoint, idle_s, budget, timeout.extend):
+                if pending is not None:
+                    response = await pending.wait(timeout)
+                elif connection is not None:
+                    response = await connection.request(
+                        request.method, request.full_target(direct=direct), sent, data, None, timeout
                     )
         except (aiohttp.ClientError, OSError) as error:
-            raise judge_loss(error, None, endpoint, request.mutation) from error
+            raise classify_connection_error(error, None, endpoint, request.mutation) from error
         finally:
-            slots.release()
-        if answer is None:
+            limiter.release()
+        if response is None:
             return await super()._attempt(request, headers, endpoint, budget, consume, direct=direct)
         try:
-            result = await self._accept(request, answer, endpoint, consume, direct=direct)
+            result = await self._handle_response(request, response, endpoint, consume, direct=direct)
         except RaftfsError as error:
-            raise judge_answer(error, request, None) from None
+            raise classify_error_response(error, request, None) from None
         if request.body is not None:
-            request.body.moved(len(data))
+            request.body.on_progress(len(data))
         return result
 
-    async def _probe(self, endpoint: str) -> Answer:
-        link = self._links.get(endpoint, self._context(endpoint))
-        answer = None if link is None else await link.ask("GET", PROBE_TARGET, {}, b"")
-        return answer or await super()._probe(endpoint)
+    async def _probe_liveness(self, endpoint: str) -> NodeResponse:
+        connection = self._pool.get(endpoint, self._tls_context(endpoint))
+        response = None if connection is None else await connection.request("GET", PROBE_TARGET, {}, b"")
+        return response or await super()._probe_liveness(endpoint)
 
-    async def _exchange(
-        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | Sending | None
-    ) -> Answer:
-        answer = await super()._exchange(endpoint, method, url, headers, data)
+    async def _send_http(
+        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | BodySender | None
+    ) -> NodeResponse:
+        response = await super()._send_http(endpoint, method, url, headers, data)
         # An endpoint with a path is a proxy, whose root may belong to another server.
-        if not isinstance(data, Sending) and url.raw_path.startswith(_LINKED):
-            self._links.want(endpoint, self._context(endpoint))
-        return answer
+        if not isinstance(data, BodySender) and url.raw_path.startswith(_MULTIPLEXED_ROUTES):
+            self._pool.connect_in_background(endpoint, self._tls_context(endpoint))
+        return response
 
     async def aclose(self) -> None:
         await super().aclose()
-        if self._is_at_home():
-            await self._links.close()
+        if self._owns_sessions():
+            await self._pool.close()
 
 
-def _short_body(request: Request) -> bytes | None:
+def _body_for_frame(request: Request) -> bytes | None:
     """Return the request's body, or None if the request cannot use a multiplexed connection."""
     body = request.body
-    if request.upload is not None or not request.target.startswith(_LINKED):
+    if request.upload is not None or not request.target.startswith(_MULTIPLEXED_ROUTES):
         return None
     if body is None:
         return b""

@@ -21,16 +21,16 @@ from raftfs.client.http.encoding import directory_target, file_target
 from raftfs.net.tokens import read_token
 
 _ENDPOINT: Final = re.compile(r"http://(([a-z0-9][a-z0-9.-]*):([0-9]{1,5}))/?")
-_THIS_MACHINE: Final = ("127.0.0.1", "localhost")  # tokens are never sent to other hosts without TLS
-_OF_TLS: Final = (environment.CA_VARIABLE, environment.CERT_VARIABLE, environment.KEY_VARIABLE)
+_LOOPBACK_HOSTS: Final = ("127.0.0.1", "localhost")  # tokens are never sent to other hosts without TLS
+_TLS_VARIABLES: Final = (environment.CA_VARIABLE, environment.CERT_VARIABLE, environment.KEY_VARIABLE)
 _HEADER: Final = re.compile(rb"([A-Za-z0-9-]+): ([ -~]*)")
-_OF_ALL: Final = {b"content-length": rb"[0-9]{1,9}", b"raftfs-revision": rb"[0-9]+"}
-_OF_A_FILE: Final = {**_OF_ALL, b"etag": rb'"r[0-9]+"'}
-_OF_A_LIST: Final = {**_OF_ALL, b"content-type": rb"application/json"}
-_ENCODED: Final = {b"content-encoding", b"transfer-encoding"}
+_REQUIRED_HEADERS: Final = {b"content-length": rb"[0-9]{1,9}", b"raftfs-revision": rb"[0-9]+"}
+_FILE_HEADERS: Final = {**_REQUIRED_HEADERS, b"etag": rb'"r[0-9]+"'}
+_LISTING_HEADERS: Final = {**_REQUIRED_HEADERS, b"content-type": rb"application/json"}
+_ENCODING_HEADERS: Final = {b"content-encoding", b"transfer-encoding"}
 
 
-class Listed(NamedTuple):
+class ListedEntry(NamedTuple):
     """The subset of ``Entry`` that a short listing displays."""
 
     path: str
@@ -38,48 +38,48 @@ class Listed(NamedTuple):
     type: str
 
 
-def read(path: str, endpoints: str | None = None) -> bytes | None:
+def try_read(path: str, endpoints: str | None = None) -> bytes | None:
     """Return the result of ``AsyncClient(endpoints).read(path)``, or None if one simple request is not enough."""
-    return _get(file_target, path, "", _OF_A_FILE, endpoints)
+    return _try_get(file_target, path, "", _FILE_HEADERS, endpoints)
 
 
-def entries(path: str, endpoints: str | None = None) -> list[Listed] | None:
+def try_list(path: str, endpoints: str | None = None) -> list[ListedEntry] | None:
     """Return the result of ``AsyncClient(endpoints).list(path)``, or None if one simple request is not enough."""
-    body = _get(directory_target, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _OF_A_LIST, endpoints)
+    body = _try_get(directory_target, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _LISTING_HEADERS, endpoints)
     if body is None:
         return None
     try:
         page = json.loads(body)
-        found = [Listed(entry["path"], entry["name"], entry["type"]) for entry in page["entries"]]
-        whole = page["next"] is None and all(isinstance(text, str) for entry in found for text in entry)
+        listed = [ListedEntry(entry["path"], entry["name"], entry["type"]) for entry in page["entries"]]
+        is_complete = page["next"] is None and all(isinstance(text, str) for entry in listed for text in entry)
     except (LookupError, RecursionError, TypeError, ValueError):
         return None
-    return found if whole else None
+    return listed if is_complete else None
 
 
-def _get(
-    to_target: Callable[[str], str], path: str, query: str, needed: Mapping[bytes, bytes], endpoints: str | None
+def _try_get(
+    to_target: Callable[[str], str], path: str, query: str, required: Mapping[bytes, bytes], endpoints: str | None
 ) -> bytes | None:
     """Return the response body, or None. ``required``: the headers that must be present, with their patterns."""
     endpoints = endpoints or os.environ.get(environment.ENDPOINTS_VARIABLE) or environment.ENDPOINT_DEFAULT
     parts = endpoints.split(",")
     servers = [match for part in parts if (match := _ENDPOINT.fullmatch(part.strip()))]
     token = os.environ.get(environment.TOKEN_VARIABLE)
-    exposed = token and any(server[2] not in _THIS_MACHINE for server in servers)
-    if len(servers) < len(parts) or exposed or any(map(os.environ.get, _OF_TLS)):
+    exposed = token and any(server[2] not in _LOOPBACK_HOSTS for server in servers)
+    if len(servers) < len(parts) or exposed or any(map(os.environ.get, _TLS_VARIABLES)):
         return None
     address, host, port = servers[0].groups()
     try:
-        head = _request(to_target(path) + query, address, read_token(token) if token else None)
+        head = _encode_request(to_target(path) + query, address, read_token(token) if token else None)
         with socket.create_connection((host, int(port)), limits.CLIENT_PLAIN_S_MAX) as connection:
             ends_s = time.monotonic() + limits.CLIENT_PLAIN_S_MAX  # only now, because DNS may have been slow
             connection.sendall(head)
-            return _body(connection, needed, ends_s)
+            return _receive_body(connection, required, ends_s)
     except (OSError, OverflowError, ValueError):  # ValueError: an invalid path, port or token
         return None
 
 
-def _request(target: str, address: str, token: str | None) -> bytes:
+def _encode_request(target: str, address: str, token: str | None) -> bytes:
     """Encode the request as ``Transport`` would send it."""
     lines = [
         f"GET {target} HTTP/1.1",
@@ -94,7 +94,7 @@ def _request(target: str, address: str, token: str | None) -> bytes:
     return "\r\n".join([*lines, "", ""]).encode("ascii")
 
 
-def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: float) -> bytes | None:
+def _receive_body(connection: socket.socket, required: Mapping[bytes, bytes], ends_s: float) -> bytes | None:
     """Return the response body, or None. Raises OSError if it is truncated or late."""
     received = bytearray()
     size: int | None = None
@@ -106,7 +106,7 @@ def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: floa
             raise ConnectionError("the response was truncated")
         received += piece
         if size is None and (end := received.find(b"\r\n\r\n")) >= 0:
-            size, start = _size(bytes(received[:end]), needed), end + 4
+            size, start = _parse_body_length(bytes(received[:end]), required), end + 4
             if size is None:
                 return None
         elif size is None and len(received) > limits.ANSWER_HEAD_BYTES_MAX:
@@ -114,14 +114,14 @@ def _body(connection: socket.socket, needed: Mapping[bytes, bytes], ends_s: floa
     return bytes(received[start:]) if len(received) == start + size else None
 
 
-def _size(head: bytes, needed: Mapping[bytes, bytes]) -> int | None:
+def _parse_body_length(head: bytes, required: Mapping[bytes, bytes]) -> int | None:
     """Return the Content-Length, or None unless ``head`` starts a small, simple response."""
     status, *lines = head.split(b"\r\n")
     fields = [match.groups() for line in lines if (match := _HEADER.fullmatch(line))]
     headers = {name.lower(): value for name, value in fields}
-    if status != b"HTTP/1.1 200 OK" or len(headers) < len(lines) or headers.keys() & _ENCODED:
+    if status != b"HTTP/1.1 200 OK" or len(headers) < len(lines) or headers.keys() & _ENCODING_HEADERS:
         return None
-    if not all(re.fullmatch(form, headers.get(name, b"")) for name, form in needed.items()):
+    if not all(re.fullmatch(form, headers.get(name, b"")) for name, form in required.items()):
         return None
     size = int(headers[b"content-length"])
     return size if size <= limits.CLIENT_PLAIN_BYTES_MAX else None

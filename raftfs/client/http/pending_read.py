@@ -8,40 +8,42 @@ from typing import TypeAlias
 
 import msgspec
 
-from raftfs.http.multiplexed_connection import FramedAnswer
-from raftfs.outgoing.multiplexing import Deadline, Link, WholeAnswer
+from raftfs.http.multiplexed_connection import FramedResponse
+from raftfs.outgoing.multiplexing import BufferedResponse, MultiplexedConnection, ResponseDeadline
 
-Tell: TypeAlias = Callable[[FramedAnswer | Exception], None]
+ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]
 
 
-class BegunRead:
+class PendingRead:
     """A GET in flight on a multiplexed connection, sent at ``sent_s`` (event loop time). ``on_response`` receives the
     response or aiohttp.ClientConnectionError, unless ``wait`` takes over first."""
 
-    __slots__ = ("_found", "_link", "_number", "_target", "_tell", "is_used", "sent_s")
+    __slots__ = ("_connection", "_on_response", "_request_id", "_result", "_target", "is_claimed", "sent_s")
 
-    def __init__(self, link: Link, target: str, headers: msgspec.Raw, tell: Tell) -> None:
-        self._link, self._target, self._tell = link, target, tell
-        self._found: FramedAnswer | Exception | None = None
+    def __init__(
+        self, connection: MultiplexedConnection, target: str, headers: msgspec.Raw, on_response: ResponseCallback
+    ) -> None:
+        self._connection, self._target, self._on_response = connection, target, on_response
+        self._result: FramedResponse | Exception | None = None
         self.sent_s = asyncio.get_running_loop().time()
-        self.is_used = False  # True once ``wait`` has been called
-        number = link.begin("GET", target, headers, b"", self._note)
-        assert number is not None, "a GET fits into a frame"
-        self._number = number
+        self.is_claimed = False  # True once ``wait`` has been called
+        request_id = connection.start_request("GET", target, headers, b"", self._deliver)
+        assert request_id is not None, "a GET fits into a frame"
+        self._request_id = request_id
 
     def __repr__(self) -> str:
-        return f"<BegunRead of {self._target} from {self._link.node}, {'open' if self._found is None else 'answered'}>"
+        return f"<PendingRead of {self._target} from {self._connection.node}, {'open' if self._result is None else 'answered'}>"
 
-    def _note(self, found: FramedAnswer | Exception) -> None:
-        self._found = found
-        self._tell(found)
+    def _deliver(self, result: FramedResponse | Exception) -> None:
+        self._result = result
+        self._on_response(result)
 
-    async def answer(self, deadline: Deadline) -> WholeAnswer | None:
+    async def wait(self, deadline: ResponseDeadline) -> BufferedResponse | None:
         """Take over the read, and return or raise as an ordinary request on the multiplexed connection would."""
-        self.is_used = True
-        found = self._found
-        if found is None:
-            found = await self._link.wait(self._number, self.sent_s, deadline)
-        if isinstance(found, Exception):
-            raise found
-        return WholeAnswer.read(self._link.node, "GET", self._target, found)
+        self.is_claimed = True
+        result = self._result
+        if result is None:
+            result = await self._connection.response_future(self._request_id, self.sent_s, deadline)
+        if isinstance(result, Exception):
+            raise result
+        return BufferedResponse.from_frame(self._connection.node, "GET", self._target, result)

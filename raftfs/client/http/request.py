@@ -12,14 +12,14 @@ from pydantic import BaseModel
 from yarl import URL
 
 from raftfs.client.http.body import Body, BytesBody
-from raftfs.client.http.resume import Upload
+from raftfs.client.http.resume import ResumableUpload
 from raftfs.limits import INLINE_BYTES_MAX
 
 if TYPE_CHECKING:
-    from raftfs.client.http.pending_read import BegunRead
+    from raftfs.client.http.pending_read import PendingRead
 
-_USUAL: Final = {"GET": frozenset({200}), "HEAD": frozenset({200}), "DELETE": frozenset({204})}
-_WRITTEN: Final = frozenset({200, 201})
+_SUCCESS_BY_METHOD: Final = {"GET": frozenset({200}), "HEAD": frozenset({200}), "DELETE": frozenset({204})}
+_WRITE_SUCCESS: Final = frozenset({200, 201})
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,24 +35,24 @@ class Request:
 
     method: str
     target: str
-    expect: frozenset[int] = frozenset()
+    ok_statuses: frozenset[int] = frozenset()
     query: Mapping[str, str] = field(default_factory=dict)
     headers: Mapping[str, str] = field(default_factory=dict)
     body: Body | None = None
     mutation: bool = False
-    transfer: bool = False
+    is_transfer: bool = False
     timeout_s: float | None = None
-    upload: Upload | None = None
-    begun: BegunRead | None = None
+    upload: ResumableUpload | None = None
+    pending_read: PendingRead | None = None
     on_retry: Callable[[str], None] | None = None
 
-    def is_answered_by(self, status: int) -> bool:
-        return status in (self.expect or _USUAL.get(self.method, _WRITTEN))
+    def expects_status(self, status: int) -> bool:
+        return status in (self.ok_statuses or _SUCCESS_BY_METHOD.get(self.method, _WRITE_SUCCESS))
 
     @property
     def is_small(self) -> bool:
         """True if the request concerns one small file or entry, which a server handles immediately."""
-        return not self.transfer and not self.target.startswith("/v1/transactions")
+        return not self.is_transfer and not self.target.startswith("/v1/transactions")
 
     @property
     def may_write_chunks(self) -> bool:
@@ -74,15 +74,15 @@ class Request:
         return URL(endpoint + self.full_target(direct=direct), encoded=True)
 
 
-def change(
-    method: str, target: str, asked: BaseModel | Mapping[str, Any], timeout: float | None, *,
+def json_request(
+    method: str, target: str, payload: BaseModel | Mapping[str, Any], timeout: float | None, *,
     query: Mapping[str, str] | None = None, headers: Mapping[str, str] | None = None,
 ) -> Request:  # fmt: skip
     """Build a write request with a JSON body. A mapping is sent as a merge patch (RFC 7396)."""
-    if isinstance(asked, BaseModel):
-        kind, text = "json", asked.model_dump_json(by_alias=True, exclude_none=True)
+    if isinstance(payload, BaseModel):
+        kind, text = "json", payload.model_dump_json(by_alias=True, exclude_none=True)
     else:
-        kind, text = "merge-patch+json", json.dumps(dict(asked))
+        kind, text = "merge-patch+json", json.dumps(dict(payload))
     sent = {"Content-Type": f"application/{kind}", **(headers or {})}
     body = BytesBody(text.encode())
     return Request(method, target, query=query or {}, headers=sent, body=body, mutation=True, timeout_s=timeout)

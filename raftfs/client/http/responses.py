@@ -15,19 +15,19 @@ from pydantic import BaseModel, ValidationError
 from raftfs import errors, paths
 from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFailed, RaftfsError, RangeNotSatisfiable
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
-from raftfs.models import Entry, Problem, wrong_fields
-from raftfs.models.validation import reason
+from raftfs.models import Entry, Problem, describe_errors
+from raftfs.models.validation import error_reason
 from raftfs.net.headers import ENTRY_HEADERS
-from raftfs.outgoing.sessions import Answer, read_body
+from raftfs.outgoing.sessions import NodeResponse, read_body
 
 Model = TypeVar("Model", bound=BaseModel)
 
 _ETAG = re.compile(r'"r([0-9]+)"')
-_META: Final = "raftfs-meta-"
-_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
-_SIZE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
+_METADATA_PREFIX: Final = "raftfs-meta-"
+_ENTRY_FIELDS: Final = tuple((field, istr(name)) for field, name in ENTRY_HEADERS.items())  # istr is faster
+_UNSATISFIED_RANGE: Final = re.compile(r"bytes \*/([0-9]{1,18})")
 
-_BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
+_ERRORS_BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
     error.status: error
     for error in (
         errors.InvalidRequest, errors.Unauthorized, errors.Forbidden, errors.NotFound, errors.Conflict, errors.Pruned,
@@ -40,72 +40,80 @@ _BY_STATUS: Final[Mapping[int, type[RaftfsError]]] = {
 }  # fmt: skip
 
 
-async def read_answer(response: Answer) -> bytes:
+async def read_response(response: NodeResponse) -> bytes:
     """Return the response body. Raises BadAnswer if it exceeds the size limit."""
     return await read_body(response, CLIENT_ANSWER_BYTES_MAX, BadAnswer)
 
 
-async def read_model(model: type[Model], response: Answer) -> Model:
-    return parse(model, await read_answer(response), str(response.url))
+async def read_model(model: type[Model], response: NodeResponse) -> Model:
+    return parse_model(model, await read_response(response), str(response.url))
 
 
-def parse(model: type[Model], body: bytes, url: str) -> Model:
+def parse_model(model: type[Model], body: bytes, url: str) -> Model:
     """Parse a response body as ``model``. Raises BadAnswer, which describes the first mismatch."""
     try:
         return model.model_validate_json(body)
     except ValidationError as error:
         first = error.errors()[0]
         where = ".".join(map(str, first["loc"])) or "body"
-        raise BadAnswer(f"the response from {url} is not a valid {model.__name__} ({where}: {reason(first)})") from None
+        raise BadAnswer(
+            f"the response from {url} is not a valid {model.__name__} ({where}: {error_reason(first)})"
+        ) from None
 
 
-def error_of(status: int, headers: Mapping[str, str], body: bytes, url: str) -> RaftfsError:
+def parse_error(status: int, headers: Mapping[str, str], body: bytes, url: str) -> RaftfsError:
     """Return the exception for an error response, chosen by its problem ``code`` or, failing that, by its status."""
-    finer_ms = _retry_after_s(headers.get("Raftfs-Retry-After-Ms"))
-    retry_after_s = _retry_after_s(headers.get("Retry-After")) if finer_ms is None else finer_ms / 1000
+    retry_after_ms = _parse_retry_after(headers.get("Raftfs-Retry-After-Ms"))
+    retry_after_s = _parse_retry_after(headers.get("Retry-After")) if retry_after_ms is None else retry_after_ms / 1000
     try:
         problem = Problem.model_validate_json(body)
     except ValidationError:
         if status < 400:
             return BadAnswer(f"{url} returned the unexpected status {status}: is this the URL of a raftfs server?")
-        if (ours := errors.BY_CODE.get(headers.get("Raftfs-Error", ""))) is not None:
+        if (error_class := errors.BY_CODE.get(headers.get("Raftfs-Error", ""))) is not None:
             # A HEAD response has no body, so its error code is in a header.
             path = unquote(urlsplit(url).path.partition("/v1/files")[2])
-            what = f"{ours.title}: {path}" if path and status < 500 else f"{ours.title} ({url} returned HTTP {status})"
-            return ours(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
-        known = _BY_STATUS.get(status, RaftfsError)
-        return known(f"{url} returned HTTP {status}{_hint(headers, body)}", retry_after_s=retry_after_s)
-    known = errors.BY_CODE.get(problem.code) or _BY_STATUS.get(problem.status, RaftfsError)
+            what = (
+                f"{error_class.title}: {path}"
+                if path and status < 500
+                else f"{error_class.title} ({url} returned HTTP {status})"
+            )
+            return error_class(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
+        known = _ERRORS_BY_STATUS.get(status, RaftfsError)
+        return known(f"{url} returned HTTP {status}{_body_excerpt(headers, body)}", retry_after_s=retry_after_s)
+    known = errors.BY_CODE.get(problem.code) or _ERRORS_BY_STATUS.get(problem.status, RaftfsError)
     error = known(problem.detail or problem.title, outcome=problem.outcome, retry_after_s=retry_after_s)
-    if isinstance(error, RangeNotSatisfiable) and (match := _SIZE.fullmatch(headers.get("Content-Range", ""))):
+    if isinstance(error, RangeNotSatisfiable) and (
+        match := _UNSATISFIED_RANGE.fullmatch(headers.get("Content-Range", ""))
+    ):
         error.size = int(match[1])
     return error
 
 
 @contextmanager
-def absence_required(is_required: bool) -> Iterator[None]:
+def map_already_exists(if_absent: bool) -> Iterator[None]:
     """With ``if_absent``, convert a PreconditionFailed in the block into AlreadyExists (a FileExistsError)."""
     try:
         yield
     except PreconditionFailed as error:
-        if not is_required or isinstance(error, LeaseLost):
+        if not if_absent or isinstance(error, LeaseLost):
             raise
         raise AlreadyExists(error.detail, outcome=error.outcome) from None
 
 
 @contextmanager
-def helping(**ways_out: str) -> Iterator[None]:
+def error_hints(**hints: str) -> Iterator[None]:
     """Attach a Python-specific hint to an error raised in the block, because server messages address all clients.
     ``hints`` is keyed by error code; the key ``no_directory`` applies to a missing parent directory."""
     try:
         yield
     except RaftfsError as error:
         missing = "there is no directory" in error.detail
-        error.way_out = ways_out.get("no_directory" if missing else error.code) or error.way_out
+        error.way_out = hints.get("no_directory" if missing else error.code) or error.way_out
         raise
 
 
-def _hint(headers: Mapping[str, str], body: bytes) -> str:
+def _body_excerpt(headers: Mapping[str, str], body: bytes) -> str:
     """Return the start of a plain-text body, which helps to identify a server other than raftfs."""
     if not body or not headers.get("Content-Type", "text/plain").startswith("text/plain"):
         return ""
@@ -113,7 +121,7 @@ def _hint(headers: Mapping[str, str], body: bytes) -> str:
     return f": {text}" if text else ""
 
 
-def _retry_after_s(value: str | None) -> float | None:
+def _parse_retry_after(value: str | None) -> float | None:
     """Return the number in a Retry-After header. A date is ignored, because the clocks may differ."""
     if value is None:
         return None
@@ -124,7 +132,7 @@ def _retry_after_s(value: str | None) -> float | None:
     return seconds if 0 <= seconds < 86_400 else None
 
 
-def number_of(headers: Mapping[str, str], name: str, url: str) -> int:
+def parse_int_header(headers: Mapping[str, str], name: str, url: str) -> int:
     """Return a header as a non-negative integer. Raises BadAnswer if it is missing or malformed."""
     value = headers.get(name, "")
     if not value.isascii() or not value.isdecimal():
@@ -132,7 +140,7 @@ def number_of(headers: Mapping[str, str], name: str, url: str) -> int:
     return int(value)
 
 
-def etag_of(headers: Mapping[str, str], url: str) -> str:
+def parse_etag(headers: Mapping[str, str], url: str) -> str:
     """Return the strong ``ETag`` of a response. Raises BadAnswer if there is none."""
     value = headers.get("ETag", "")
     if len(value) < 3 or not (value.startswith('"') and value.endswith('"')):
@@ -140,11 +148,11 @@ def etag_of(headers: Mapping[str, str], url: str) -> str:
     return value
 
 
-def entry_of(path: str, headers: Mapping[str, str], url: str, size: int | None = None) -> Entry:
+def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | None = None) -> Entry:
     """Build an ``Entry`` from response headers, or raise BadAnswer. ``size``: the file size, for a range response."""
     kind = headers.get("Raftfs-Type")
     try:
-        revision = _ETAG.fullmatch(etag_of(headers, url))
+        revision = _ETAG.fullmatch(parse_etag(headers, url))
         if revision is None:
             raise ValueError("ETag")
         return Entry(
@@ -154,24 +162,24 @@ def entry_of(path: str, headers: Mapping[str, str], url: str, size: int | None =
             size=0 if kind == "directory" else int(headers["Content-Length"]) if size is None else size,
             revision=int(revision[1]),
             content_type=None if kind == "directory" else headers.get("Content-Type"),
-            metadata=_metadata_of(headers),
-            **{field: value for field, name in _FIELDS if (value := headers.get(name)) is not None},
+            metadata=_parse_metadata(headers),
+            **{field: value for field, name in _ENTRY_FIELDS if (value := headers.get(name)) is not None},
         )
     except (KeyError, ValueError) as error:
-        wrong = wrong_fields(error, Entry) if isinstance(error, ValidationError) else error
-        raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({wrong})") from None
+        problem = describe_errors(error, Entry) if isinstance(error, ValidationError) else error
+        raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({problem})") from None
 
 
-kept_entry_of: Final = lru_cache(1024)(entry_of)
+parse_entry_cached: Final = lru_cache(1024)(parse_entry)
 """A cached ``parse_entry`` for the interned headers of multiplexed responses. Callers must not modify the entry."""
 
 
-def _metadata_of(headers: Mapping[str, str]) -> dict[str, str]:
-    return {key: unquote(value) for name, value in headers.items() if (key := _key_of(name)) is not None}
+def _parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
+    return {key: unquote(value) for name, value in headers.items() if (key := _metadata_key(name)) is not None}
 
 
 @lru_cache(1024)
-def _key_of(header: str) -> str | None:
+def _metadata_key(header: str) -> str | None:
     """Return the metadata key encoded in a header name, or None for other headers."""
-    begin = len(_META)
-    return unquote(header[begin:].lower()) if header[:begin].lower() == _META else None
+    start = len(_METADATA_PREFIX)
+    return unquote(header[start:].lower()) if header[:start].lower() == _METADATA_PREFIX else None

@@ -25,14 +25,14 @@ from raftfs import limits
 from raftfs.client.environment import LEASE_VARIABLE
 from raftfs.client.http import responses
 from raftfs.client.http.body import BytesBody
-from raftfs.client.http.connection_limit import ConnectionSlots, NoFreeConnection
-from raftfs.client.http.endpoints import QUESTION, Shortcuts, check_folder, judge
+from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
+from raftfs.client.http.endpoints import LEADER_REQUEST, DirectRouter, check_endpoint_path, classify_url
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_answer
-from raftfs.client.http.resume import Upload
-from raftfs.client.http.retry import Budget, Failure, Retries
-from raftfs.client.http.send_watchdog import Sending, Watchdog
-from raftfs.client.options import Options, check_time
+from raftfs.client.http.responses import read_response
+from raftfs.client.http.resume import ResumableUpload
+from raftfs.client.http.retry import AttemptFailure, CallDeadline, RetryState
+from raftfs.client.http.send_watchdog import BodySender, IdleWatchdog
+from raftfs.client.options import Options, check_duration
 from raftfs.errors import (
     BadAnswer,
     ConfigError,
@@ -45,22 +45,29 @@ from raftfs.errors import (
 )
 from raftfs.models import LeaderStatus
 from raftfs.net.sockets import end_when_unacked
-from raftfs.net.tls import client_context, explain, name_fault, refused_by_server
+from raftfs.net.tls import client_context, explain, explain_certificate_error, refused_by_server
 from raftfs.net.tokens import make_key
-from raftfs.outgoing.liveness import PROBE_TARGET, Health, Heartbeat, Liveness
-from raftfs.outgoing.retry_rule import REPEATED_BY_CLIENTS, REPEATED_FOR_UPLOADS, Next, answered, decide, lost
-from raftfs.outgoing.sessions import CONNECT_ERRORS, Answer, Connector, new_session
+from raftfs.outgoing.liveness import PROBE_TARGET, LivenessProber, LivenessWatch, ProbeResult
+from raftfs.outgoing.retry_rule import (
+    RETRIED_BY_CLIENTS,
+    RETRIED_FOR_UPLOADS,
+    RetryDecision,
+    classify_no_response,
+    classify_response,
+    decide_retry,
+)
+from raftfs.outgoing.sessions import CONNECT_ERRORS, NodeConnector, NodeResponse, new_session
 from raftfs.outgoing.uploads import durable_bytes
 
 T = TypeVar("T")
-_NOT_LEADING: Final = 307  # a follower's response to a write that it may not forward
-_NOT_SENT: Final = lost(connected=False, sent=False)
-_NOT_UNDER_A_LEASE = ("/v1/cluster/members", "/v1/cluster/leader")  # servers reject a lease on these
-_abandoned: list[aiohttp.ClientSession] = []
+_NOT_LEADER_STATUS: Final = 307  # a follower's response to a write that it may not forward
+_NOT_SENT: Final = classify_no_response(connected=False, sent=False)
+_ROUTES_WITHOUT_LEASE = ("/v1/cluster/members", "/v1/cluster/leader")  # servers reject a lease on these
+_orphaned_sessions: list[aiohttp.ClientSession] = []
 """Sessions of a parent process or a closed event loop. Never closed, because that would affect the parent's sockets."""
 
 
-def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
+def _socket_with_ack_timeout(address: aiohttp.AddrInfoType) -> socket.socket:
     """Create a socket that detects a dead peer: a machine that loses power does not close its connections."""
     family, kind, protocol, _, _ = address
     sock = socket.socket(family, kind, protocol)
@@ -71,25 +78,25 @@ def _watched_socket(address: aiohttp.AddrInfoType) -> socket.socket:
 class Transport:
     """Sends one client's requests. Bound to one event loop at a time; a new process or loop gets new sessions."""
 
-    _reads_lead: ClassVar[bool] = False
+    _leader_reads: ClassVar[bool] = False
 
     def __init__(self, options: Options) -> None:
         self.options = options
         self._rng = random.Random()
-        self._preferred = 0  # the endpoint that the next request tries first
+        self._endpoint_index = 0  # the endpoint that the next request tries first
         self._sessions: dict[bool, aiohttp.ClientSession] = {}  # keyed by whether the request body is long
-        self._reset()
+        self._reset_loop_state()
         # The process ID and event loop that own the sessions; None before the first request.
         self._owner: tuple[int, asyncio.AbstractEventLoop] | None = None
         self._closed = False
-        self._tls: ssl.SSLContext | None = None  # None: the PEM files must be (re)loaded
-        self._shortcuts = Shortcuts(options, self._ask_leader, self._rng, reads_lead=self._reads_lead)
-        self._checked: set[str] = set()  # their paths passed check_endpoint_path
+        self._cached_tls: ssl.SSLContext | None = None  # None: the PEM files must be (re)loaded
+        self._router = DirectRouter(options, self._query_leader, self._rng, leader_reads=self._leader_reads)
+        self._checked_endpoints: set[str] = set()  # their paths passed check_endpoint_path
 
     def __repr__(self) -> str:
         return f"<Transport to {', '.join(self.options.endpoints)}>"
 
-    async def send(self, request: Request, consume: Callable[[Answer], Awaitable[T]]) -> T:
+    async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
         """Send a request, retrying until an expected response arrives, and return the result of ``consume`` for it.
 
         Raises the server's error; Unavailable, DeadlineExceeded or UnknownOutcome at the deadline; BadAnswer; or the
@@ -98,26 +105,26 @@ class Transport:
         loop = asyncio.get_running_loop()
         options = self.options
         total_s = request.timeout_s
-        if total_s is None and not request.transfer:
+        if total_s is None and not request.is_transfer:
             total_s = options.deadline_s
         if request.timeout_s is not None:
-            check_time("timeout", request.timeout_s)
-        budget = Budget(total_s=total_s, idle_s=options.deadline_s, now_s=loop.time())
-        retries = Retries(mutation=request.mutation, endpoints=len(options.endpoints), rng=self._rng)
-        headers = self._headers(request)
-        last: Failure | None = None
-        shortcut = await self._shortcuts.find(request, options.endpoints[self._preferred])
-        while budget.left_s(loop.time()) > 0:
-            index = self._preferred
-            endpoint = shortcut or options.endpoints[index]
+            check_duration("timeout", request.timeout_s)
+        deadline = CallDeadline(total_s=total_s, idle_s=options.deadline_s, now_s=loop.time())
+        retries = RetryState(mutation=request.mutation, endpoints=len(options.endpoints), rng=self._rng)
+        headers = self._build_headers(request)
+        last: AttemptFailure | None = None
+        member_url = await self._router.choose_member(request, options.endpoints[self._endpoint_index])
+        while deadline.left_s(loop.time()) > 0:
+            index = self._endpoint_index
+            endpoint = member_url or options.endpoints[index]
             try:
-                if shortcut is None and endpoint not in self._checked:
-                    await self._check_folder(request, endpoint, budget)
-                return await self._attempt(request, headers, endpoint, budget, consume, direct=shortcut is not None)
-            except Failure as failure:
+                if member_url is None and endpoint not in self._checked_endpoints:
+                    await self._check_endpoint(request, endpoint, deadline)
+                return await self._attempt(request, headers, endpoint, deadline, consume, direct=member_url is not None)
+            except AttemptFailure as failure:
                 last = failure.with_traceback(None)  # the traceback would keep this frame, and thus the body, alive
             except NoFreeConnection as error:
-                raise retries.verdict(Failure(error, _NOT_SENT)) from None
+                raise retries.final_error(AttemptFailure(error, _NOT_SENT)) from None
             except Exception as error:  # the body's producer failed; an earlier attempt may have been applied
                 if retries.maybe_applied:
                     raise UnknownOutcome(
@@ -125,43 +132,45 @@ class Transport:
                     ) from error
                 raise
             # The endpoints may succeed where the directly addressed member failed.
-            elsewhere = last.attempt._replace(passes=last.attempt.passes or last.error.status >= 500)
-            if shortcut is not None and decide(elsewhere) is Next.RETRY:
-                retries.failed(last, beside=True)
-                self._shortcuts.failed()
-                shortcut = None
+            fallback = last.attempt._replace(retryable=last.attempt.retryable or last.error.status >= 500)
+            if member_url is not None and decide_retry(fallback) is RetryDecision.RETRY:
+                retries.record_failure(last, direct=True)
+                self._router.record_failure()
+                member_url = None
                 continue
-            retries.failed(last)
-            delay_s = retries.delay_s()
-            can_start = request.body is None or request.body.can_start
-            repeatable = can_start and not retries.exhausted and delay_s < budget.left_s(loop.time())
-            if decide(last.attempt, repeatable=repeatable) is not Next.RETRY:
-                raise retries.verdict(last) from last.__cause__
-            if self._preferred == index:  # unless another call has already advanced it
-                self._preferred = (index + 1) % len(options.endpoints)
+            retries.record_failure(last)
+            delay_s = retries.next_delay_s()
+            can_replay = request.body is None or request.body.can_replay
+            repeatable = can_replay and not retries.is_exhausted and delay_s < deadline.left_s(loop.time())
+            if decide_retry(last.attempt, repeatable=repeatable) is not RetryDecision.RETRY:
+                raise retries.final_error(last) from last.__cause__
+            if self._endpoint_index == index:  # unless another call has already advanced it
+                self._endpoint_index = (index + 1) % len(options.endpoints)
             if request.on_retry is not None:
                 request.on_retry(last.error.detail)
             await asyncio.sleep(delay_s)
         late = DeadlineExceeded("the deadline passed before the request was sent")
-        raise retries.verdict(last or Failure(late, _NOT_SENT))
+        raise retries.final_error(last or AttemptFailure(late, _NOT_SENT))
 
-    async def _check_folder(self, request: Request, endpoint: str, budget: Budget) -> None:
+    async def _check_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
         """Raise AttemptFailure if the endpoint's path is below the root of a raftfs server."""
         try:
-            await check_folder(endpoint, lambda url: self._attempt(QUESTION, {}, url, budget, judge))
+            await check_endpoint_path(
+                endpoint, lambda url: self._attempt(LEADER_REQUEST, {}, url, deadline, classify_url)
+            )
         except ConfigError as error:
             error.outcome = "not_applied" if request.mutation else None
-            raise Failure(error, _NOT_SENT._replace(passes=False)) from None
-        self._checked.add(endpoint)
+            raise AttemptFailure(error, _NOT_SENT._replace(retryable=False)) from None
+        self._checked_endpoints.add(endpoint)
 
-    def _headers(self, request: Request) -> dict[str, str]:
+    def _build_headers(self, request: Request) -> dict[str, str]:
         # Request the bytes as they are stored: a compressed response would break ranges and lengths.
         headers = {"Accept-Encoding": "identity", **request.headers}
         if (token := self.options.read_token()) is not None:
             headers["Authorization"] = f"Bearer {token}"
         if request.mutation:
             headers.setdefault("Idempotency-Key", make_key())
-            if (claim := os.environ.get(LEASE_VARIABLE)) and not request.target.startswith(_NOT_UNDER_A_LEASE):
+            if (claim := os.environ.get(LEASE_VARIABLE)) and not request.target.startswith(_ROUTES_WITHOUT_LEASE):
                 headers.setdefault("Raftfs-Lease", claim)
         if request.body is not None:
             headers.setdefault("Content-Type", "application/octet-stream")
@@ -174,168 +183,175 @@ class Transport:
         request: Request,
         headers: Mapping[str, str],
         endpoint: str,
-        budget: Budget,
-        consume: Callable[[Answer], Awaitable[T]],
+        budget: CallDeadline,
+        consume: Callable[[NodeResponse], Awaitable[T]],
         *,
         direct: bool = False,
     ) -> T:
         """Send a request once. ``direct``: to a discovered member, with a shorter timeout and no write forwarding."""
         if request.upload is not None:
-            await self._find_offset(request, request.upload, endpoint, budget, direct=direct)
+            await self._query_upload_offset(request, request.upload, endpoint, budget, direct=direct)
         start = 0 if request.upload is None else request.upload.offset
         body = request.body
-        sending = None
-        data: bytes | Sending | None = None
+        sender = None
+        data: bytes | BodySender | None = None
         if isinstance(body, BytesBody) and len(body.data) <= limits.BUFFERED_BODY_BYTES_MAX and not start:
             data, body = body.data, None
         long_body = body is not None
-        self.session(long_body=long_body)
-        slots = self._turns[long_body]
-        idle_s = self._idle_s(request, direct=direct)
-        watchdog = Watchdog(idle_s, budget, slots)
+        self.get_session(long_body=long_body)
+        limiter = self._limiters[long_body]
+        idle_s = self._idle_timeout_s(request, direct=direct)
+        watchdog = IdleWatchdog(idle_s, budget, limiter)
         if body is not None:
-            data = sending = Sending(body, watchdog, start)
+            data = sender = BodySender(body, watchdog, start)
             if start and body.size is not None:
                 headers = {**headers, "Content-Length": str(body.size - start)}
-        await slots.acquire(budget)
-        if not request.transfer or request.timeout_s is not None:
-            headers = {**headers, "Raftfs-Timeout": self._server_time(budget, mutation=request.mutation)}
+        await limiter.acquire(budget)
+        if not request.is_transfer or request.timeout_s is not None:
+            headers = {**headers, "Raftfs-Timeout": self._timeout_header(budget, mutation=request.mutation)}
         try:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    with self._heartbeat(request, endpoint, idle_s, budget, watchdog.extend, watchdog):
-                        response = await self._exchange(endpoint, request.method, url, headers, data)
+                    with self._wait_while_alive(request, endpoint, idle_s, budget, watchdog.extend, watchdog):
+                        response = await self._send_http(endpoint, request.method, url, headers, data)
                 except BaseException:
-                    slots.release()
+                    limiter.release()
                     raise
-                if response.connection is None or _is_long(response):
-                    slots.release()
+                if response.connection is None or _has_long_body(response):
+                    limiter.release()
                 else:
-                    response.connection.add_callback(slots.release)
+                    response.connection.add_callback(limiter.release)
                 try:
-                    result = await self._accept(request, response, endpoint, consume, direct=direct)
+                    result = await self._handle_response(request, response, endpoint, consume, direct=direct)
                 except BaseException:
                     response.close()
                     raise
         except (RaftfsError, aiohttp.ClientError, OSError, asyncio.IncompleteReadError) as error:
-            if sending is not None and sending.error is not None:
-                raise sending.error  # noqa: B904  # the caller gets its producer's exception unchanged
+            if sender is not None and sender.error is not None:
+                raise sender.error  # noqa: B904  # the caller gets its producer's exception unchanged
             if isinstance(error, RaftfsError):
-                raise judge_answer(error, request, sending) from None
-            failure = judge_loss(error, sending, endpoint, request.mutation)
+                raise classify_error_response(error, request, sender) from None
+            failure = classify_connection_error(error, sender, endpoint, request.mutation)
             if isinstance(failure.error, NotTrusted):
-                self._tls = None  # the files may have been renewed since they were read
+                self._cached_tls = None  # the files may have been renewed since they were read
             raise failure from error
         if isinstance(data, bytes) and request.body is not None:
-            request.body.moved(len(data))
+            request.body.on_progress(len(data))
         return result
 
-    def _idle_s(self, request: Request, *, direct: bool) -> float:
+    def _idle_timeout_s(self, request: Request, *, direct: bool) -> float:
         """Return how long an attempt may go without sending or receiving anything."""
         if not direct:
             return self.options.attempt_s
-        most_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
-        return min(self.options.attempt_s, most_s)
+        max_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
+        return min(self.options.attempt_s, max_s)
 
-    def _heartbeat(
-        self, request: Request, endpoint: str, idle_s: float, budget: Budget, extend: Callable[[float], None],
-        watchdog: Watchdog | None = None,
+    def _wait_while_alive(
+        self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
+        watchdog: IdleWatchdog | None = None,
     ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
         """Return a context that extends an attempt beyond ``idle_s``: a read while its server is alive, and a write
         while its server is replicating chunks. A HEAD is never slow, so its silence means a stalled connection."""
         if request.may_write_chunks:
-            return Heartbeat(
-                self._liveness, endpoint, idle_s, Health.TRANSFERRING, budget.end_s, extend,
-                on_transfer=partial(self._note_transfer, request, budget),
-                moved_s=lambda: 0.0 if watchdog is None else watchdog.moved_s,
+            return LivenessWatch(
+                self._liveness, endpoint, idle_s, ProbeResult.TRANSFERRING, deadline.end_s, extend,
+                on_transfer=partial(self._record_replication, request, deadline),
+                moved_s=lambda: 0.0 if watchdog is None else watchdog.last_progress_s,
             )  # fmt: skip
-        if request.mutation or request is QUESTION or request.method == "HEAD":
+        if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
             return contextlib.nullcontext()
-        needed = Health.RUNNING if request.query.get("consistency") in ("stale", "bounded") else Health.READY
-        on_transfer = partial(self._note_transfer, request, budget) if request.target.startswith("/v1/files/") else None
-        return Heartbeat(self._liveness, endpoint, idle_s, needed, budget.end_s, extend, on_transfer=on_transfer)
+        needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
+        on_transfer = (
+            partial(self._record_replication, request, deadline) if request.target.startswith("/v1/files/") else None
+        )
+        return LivenessWatch(self._liveness, endpoint, idle_s, needed, deadline.end_s, extend, on_transfer=on_transfer)
 
-    def _note_transfer(self, request: Request, budget: Budget) -> None:
+    def _record_replication(self, request: Request, deadline: CallDeadline) -> None:
         """Count chunk transfers between members as progress, for this call and for calls waiting for a connection."""
-        now_s = self._turns[True].moved_s = asyncio.get_running_loop().time()
+        now_s = self._limiters[True].last_activity_s = asyncio.get_running_loop().time()
         if request.timeout_s is None:
-            budget.server_transfers(now_s)
+            deadline.extend_for_replication(now_s)
 
-    async def _probe(self, endpoint: str) -> Answer:
+    async def _probe_liveness(self, endpoint: str) -> NodeResponse:
         """Send a liveness probe. It bypasses the connection limit, because waiting reads may hold all permits."""
-        return await self._exchange(endpoint, "GET", URL(endpoint + PROBE_TARGET, encoded=True), {}, None)
+        return await self._send_http(endpoint, "GET", URL(endpoint + PROBE_TARGET, encoded=True), {}, None)
 
     @staticmethod
-    async def _accept(
-        request: Request, response: Answer, endpoint: str, consume: Callable[[Answer], Awaitable[T]], *, direct: bool
+    async def _handle_response(
+        request: Request,
+        response: NodeResponse,
+        endpoint: str,
+        consume: Callable[[NodeResponse], Awaitable[T]],
+        *,
+        direct: bool,
     ) -> T:
         """Return the result of ``consume`` for a response. Raises RaftfsError if its status is unexpected."""
-        if direct and response.status == _NOT_LEADING:
+        if direct and response.status == _NOT_LEADER_STATUS:
             raise Unavailable(f"{endpoint} is no longer the leader", outcome="not_applied")
-        if not request.is_answered_by(response.status):
-            raise await _answered(response, endpoint)
+        if not request.expects_status(response.status):
+            raise await _read_error(response, endpoint)
         return await consume(response)
 
-    async def _exchange(
-        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | Sending | None
-    ) -> Answer:
+    async def _send_http(
+        self, endpoint: str, method: str, url: URL, headers: Mapping[str, str], data: bytes | BodySender | None
+    ) -> NodeResponse:
         """Send a request, and return once the response headers have arrived. Raises aiohttp.ClientError, OSError."""
-        return await self.session(long_body=isinstance(data, Sending)).request(
-            method, url, headers=headers, data=data, allow_redirects=False, ssl=self._context(endpoint)
+        return await self.get_session(long_body=isinstance(data, BodySender)).request(
+            method, url, headers=headers, data=data, allow_redirects=False, ssl=self._tls_context(endpoint)
         )
 
-    async def _find_offset(
-        self, request: Request, upload: Upload, endpoint: str, budget: Budget, *, direct: bool
+    async def _query_upload_offset(
+        self, request: Request, upload: ResumableUpload, endpoint: str, deadline: CallDeadline, *, direct: bool
     ) -> None:
         """Set the upload's offset to the number of bytes that the store holds durably. Raises AttemptFailure."""
-        if not upload.begun:
-            upload.begun, upload.on_found = True, None
+        if not upload.is_started:
+            upload.is_started, upload.on_resume = True, None
             return
 
-        async def consume(response: Answer) -> int:
+        async def consume(response: NodeResponse) -> int:
             return durable_bytes(response.headers)
 
-        question = Request("HEAD", upload.target)
+        head = Request("HEAD", upload.target)
         try:
-            held = await self._attempt(question, self._headers(question), endpoint, budget, consume, direct=direct)
-        except Failure as failure:
-            if failure.attempt.passes:
+            offset = await self._attempt(head, self._build_headers(head), endpoint, deadline, consume, direct=direct)
+        except AttemptFailure as failure:
+            if failure.attempt.retryable:
                 raise
-            held = 0  # no such upload, or an error that the PUT will report with its outcome
-        upload.note(held)
+            offset = 0  # no such upload, or an error that the PUT will report with its outcome
+        upload.set_offset(offset)
         if request.body is not None:
-            request.body.moved(held)
+            request.body.on_progress(offset)
 
-    async def _ask_leader(self, url: str) -> LeaderStatus | None:
+    async def _query_leader(self, url: str) -> LeaderStatus | None:
         """Query a server for the leader. No token is sent, because the URL may belong to another server."""
-        budget = Budget(total_s=limits.CLIENT_LOOK_S_MAX, idle_s=0.0, now_s=asyncio.get_running_loop().time())
+        deadline = CallDeadline(total_s=limits.CLIENT_LOOK_S_MAX, idle_s=0.0, now_s=asyncio.get_running_loop().time())
         try:
-            return await self._attempt(QUESTION, {}, url, budget, partial(responses.read_model, LeaderStatus))
-        except (Failure, NoFreeConnection):
+            return await self._attempt(LEADER_REQUEST, {}, url, deadline, partial(responses.read_model, LeaderStatus))
+        except (AttemptFailure, NoFreeConnection):
             return None
 
-    def _context(self, endpoint: str) -> ssl.SSLContext | bool:
+    def _tls_context(self, endpoint: str) -> ssl.SSLContext | bool:
         """Return the TLS context for an endpoint, loading the PEM files on first use. Raises ConfigError."""
         if not endpoint.startswith("https://"):
             return True
-        if self._tls is None:
+        if self._cached_tls is None:
             names = (self.options.ca, self.options.cert, self.options.key)
             ca, cert, key = (None if name is None else Path(name) for name in names)
             try:
-                self._tls = client_context(ca, cert, key)
+                self._cached_tls = client_context(ca, cert, key)
             except OSError as error:  # includes ssl.SSLError
-                raise ConfigError(name_fault(error, cert, key, ca)) from error
-        return self._tls
+                raise ConfigError(explain_certificate_error(error, cert, key, ca)) from error
+        return self._cached_tls
 
-    def _server_time(self, budget: Budget, *, mutation: bool) -> str:
+    def _timeout_header(self, deadline: CallDeadline, *, mutation: bool) -> str:
         """Return the Raftfs-Timeout value: slightly less than the client's limit, so that the response arrives in time.
         A single attempt of a read may use all of the call's remaining time."""
-        most_s = self.options.attempt_s if mutation else limits.REQUEST_DEADLINE_S_MAX
-        left_s = min(budget.left_s(asyncio.get_running_loop().time()), most_s)
+        max_s = self.options.attempt_s if mutation else limits.REQUEST_DEADLINE_S_MAX
+        left_s = min(deadline.left_s(asyncio.get_running_loop().time()), max_s)
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
-    def session(self, *, long_body: bool = False) -> aiohttp.ClientSession:
+    def get_session(self, *, long_body: bool = False) -> aiohttp.ClientSession:
         """Return this process's and loop's session. Raises RuntimeError after ``aclose`` or on a second open loop."""
         if self._closed:
             raise RuntimeError("this raftfs client is closed; connect again")
@@ -343,26 +359,26 @@ class Transport:
         if self._owner is not None and self._owner != owner:
             if self._owner[0] == owner[0] and not self._owner[1].is_closed():
                 raise RuntimeError("this raftfs client belongs to another event loop that is still open")
-            _abandoned.extend(self._sessions.values())
+            _orphaned_sessions.extend(self._sessions.values())
             self._sessions = {}
-            self._reset()
+            self._reset_loop_state()
         self._owner = owner
         if long_body not in self._sessions:
             self._sessions[long_body] = self._new_session(long_body)
         return self._sessions[long_body]
 
-    def _reset(self) -> None:
+    def _reset_loop_state(self) -> None:
         """Create new limiters. Long bodies and downloads have their own, so that small requests never wait for them."""
-        self._turns = {long_body: ConnectionSlots(limits.CLIENT_CONNECTIONS_MAX) for long_body in (False, True)}
-        self.downloads = ConnectionSlots(limits.CLIENT_CONNECTIONS_MAX)
-        self._liveness = Liveness(self._probe)
+        self._limiters = {long_body: ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX) for long_body in (False, True)}
+        self.download_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
+        self._liveness = LivenessProber(self._probe_liveness)
 
     def _new_session(self, long_body: bool) -> aiohttp.ClientSession:
         # Linux also applies the ACK timeout when a live but busy server's buffer stays full. Resending the whole body
         # would add to its load, so long bodies rely on the watchdog alone.
-        socket_factory = None if long_body else _watched_socket
+        socket_factory = None if long_body else _socket_with_ack_timeout
         return new_session(
-            Connector(limit=0, socket_factory=socket_factory),  # ConnectionLimiter enforces the limit
+            NodeConnector(limit=0, socket_factory=socket_factory),  # ConnectionLimiter enforces the limit
             self.options.connect_s,
             read_bufsize=limits.CLIENT_BLOCK_BYTES,
             headers={"User-Agent": "raftfs-python"},
@@ -372,17 +388,17 @@ class Transport:
         """Close the connections. Idempotent, and safe in a forked child, where the parent's connections stay open."""
         self._closed = True
         sessions, self._sessions = list(self._sessions.values()), {}
-        if not self._is_at_home():
-            _abandoned.extend(sessions)
+        if not self._owns_sessions():
+            _orphaned_sessions.extend(sessions)
             return
         await self._liveness.close()
         for session in sessions:
             await session.close()
 
-    def _is_at_home(self) -> bool:
+    def _owns_sessions(self) -> bool:
         return self._owner == (os.getpid(), asyncio.get_running_loop())
 
-    def abandon(self) -> None:
+    def close_from_finalizer(self) -> None:
         """Run ``aclose`` from any thread. Waits, for a limited time, only if that cannot deadlock."""
         pid, loop = self._owner or (None, None)
         if loop is None or pid != os.getpid() or not loop.is_running():
@@ -393,43 +409,47 @@ class Transport:
                 closing.result(limits.CLIENT_LET_GO_S_MAX)
 
 
-def _is_long(response: Answer) -> bool:
+def _has_long_body(response: NodeResponse) -> bool:
     """Return True if the body may take long to read, as for a watch or a large file."""
     return response.content_length is None or response.content_length > limits.CLIENT_BLOCK_BYTES
 
 
-async def _answered(response: Answer, endpoint: str) -> RaftfsError:
+async def _read_error(response: NodeResponse, endpoint: str) -> RaftfsError:
     if response.method == "HEAD":  # no body names the path, so report the whole URL
-        return responses.error_of(response.status, response.headers, b"", response.url.human_repr())
-    return responses.error_of(response.status, response.headers, await read_answer(response), endpoint)
+        return responses.parse_error(response.status, response.headers, b"", response.url.human_repr())
+    return responses.parse_error(response.status, response.headers, await read_response(response), endpoint)
 
 
-def judge_answer(error: RaftfsError, request: Request, sending: Sending | None) -> Failure:
+def classify_error_response(error: RaftfsError, request: Request, sender: BodySender | None) -> AttemptFailure:
     if isinstance(error, BadAnswer) and request.mutation:
         error.outcome = error.outcome or "unknown"
-    repeated = REPEATED_BY_CLIENTS if request.upload is None else REPEATED_FOR_UPLOADS
-    attempt = answered(error.status, error.code, error.outcome, repeated=repeated, write=request.mutation)
-    return Failure(error, attempt, sending.sent_bytes if sending else 0, from_server=True)
+    retried_codes = RETRIED_BY_CLIENTS if request.upload is None else RETRIED_FOR_UPLOADS
+    attempt = classify_response(error.status, error.code, error.outcome, retried=retried_codes, write=request.mutation)
+    return AttemptFailure(error, attempt, sender.sent_bytes if sender else 0, from_server=True)
 
 
-def judge_loss(error: Exception, sending: Sending | None, endpoint: str, mutation: bool) -> Failure:
+def classify_connection_error(
+    error: Exception, sender: BodySender | None, endpoint: str, mutation: bool
+) -> AttemptFailure:
     not_connected = isinstance(error, CONNECT_ERRORS)
-    attempt = lost(connected=not not_connected, sent=sending is None or sending.complete, write=mutation)
-    sent_bytes = sending.sent_bytes if sending else 0
+    attempt = classify_no_response(
+        connected=not not_connected, sent=sender is None or sender.is_complete, write=mutation
+    )
+    sent_bytes = sender.sent_bytes if sender else 0
     if isinstance(error, aiohttp.ClientResponseError):
-        why = f"{endpoint} sent an invalid HTTP response: {error.message or error}"
-        outcome: Outcome | None = None if not mutation else "unknown" if attempt.doubtful else "not_applied"
-        return Failure(BadAnswer(why, outcome=outcome), attempt._replace(passes=False))
-    found: RaftfsError
-    distrust = explain(error) if endpoint.startswith("https://") else None
-    if distrust is not None and (not_connected or refused_by_server(error)):
-        return Failure(NotTrusted(f"cannot reach {endpoint}: {distrust}"), _NOT_SENT)
+        detail = f"{endpoint} sent an invalid HTTP response: {error.message or error}"
+        outcome: Outcome | None = None if not mutation else "unknown" if attempt.maybe_applied else "not_applied"
+        return AttemptFailure(BadAnswer(detail, outcome=outcome), attempt._replace(retryable=False))
+    result: RaftfsError
+    tls_problem = explain(error) if endpoint.startswith("https://") else None
+    if tls_problem is not None and (not_connected or refused_by_server(error)):
+        return AttemptFailure(NotTrusted(f"cannot reach {endpoint}: {tls_problem}"), _NOT_SENT)
     if isinstance(error, TimeoutError) and not not_connected:
-        found = DeadlineExceeded(f"{endpoint} did not respond in time")
+        result = DeadlineExceeded(f"{endpoint} did not respond in time")
     elif not_connected:
         number = error.errno if isinstance(error, aiohttp.ClientConnectorError) else None
         # The system's message is clearer than aiohttp's. A DNS failure has a negative errno.
-        found = Unavailable(f"cannot reach {endpoint}: {os.strerror(number) if number and number > 0 else error}")
+        result = Unavailable(f"cannot reach {endpoint}: {os.strerror(number) if number and number > 0 else error}")
     else:
-        found = Unavailable(f"lost the connection to {endpoint}: {error}")
-    return Failure(found, attempt, sent_bytes)
+        result = Unavailable(f"lost the connection to {endpoint}: {error}")
+    return AttemptFailure(result, attempt, sent_bytes)

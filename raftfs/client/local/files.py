@@ -30,9 +30,11 @@ from raftfs.disk import portability
 from raftfs.errors import RaftfsError
 from raftfs.limits import CLIENT_BLOCK_BYTES
 
-_LINKS_MAX: Final = 40
-_NO_RENAME: Final = frozenset((errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EXDEV, errno.ENOENT))
-_CAPABILITIES: Final = "security.capability"  # a program's capabilities must not pass to its replacement
+_SYMLINK_DEPTH_MAX: Final = 40
+_CANNOT_RENAME_ERRNOS: Final = frozenset(
+    (errno.EACCES, errno.EPERM, errno.EROFS, errno.EBUSY, errno.EXDEV, errno.ENOENT)
+)
+_CAPABILITIES_XATTR: Final = "security.capability"  # a program's capabilities must not pass to its replacement
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,22 +44,22 @@ class DownloadTarget:
     target: Path
     file: IO[bytes]  # receives the data
     temporary: Path | None = None  # the path of ``file`` until ``finish`` renames it; None if ``file`` is the target
-    changed_ns: int | None = None  # the modification time to set; None for the current time
+    mtime_ns: int | None = None  # the modification time to set; None for the current time
     mode: int | None = None  # the mode to set in ``finish``; None if it is already set
 
     def finish(self) -> None:
         """Move the file into place. Call this after all data is written and ``file`` is closed. Raises OSError."""
         if self.temporary is None:
             return
-        if self.changed_ns is not None:
-            os.utime(self.temporary, ns=(self.changed_ns, self.changed_ns))
+        if self.mtime_ns is not None:
+            os.utime(self.temporary, ns=(self.mtime_ns, self.mtime_ns))
         if self.mode is not None:
             with suppress(OSError):  # some file systems have no modes
                 self.temporary.chmod(self.mode)
         try:
             os.replace(self.temporary, self.target)
         except OSError as error:
-            if error.errno not in _NO_RENAME or not self.target.is_file():
+            if error.errno not in _CANNOT_RENAME_ERRNOS or not self.target.is_file():
                 raise
             with self.temporary.open("rb") as new, open_local(str(self.target), "wb") as old:
                 shutil.copyfileobj(new, old, CLIENT_BLOCK_BYTES)
@@ -76,10 +78,10 @@ class TargetOpener:
 
     def __init__(self, local: Path, *, is_executable: bool = False, changed_ns: int | None = None) -> None:
         """With ``is_executable``, a newly created file is made executable."""
-        self._changed_ns = changed_ns
+        self._mtime_ns = changed_ns
         self._local, self._mode = local, 0o777 if is_executable else 0o666
         self._lock = threading.Lock()
-        self._found: DownloadTarget | None = None
+        self._target: DownloadTarget | None = None
         self._is_discarded = False
 
     def __enter__(self) -> Self:
@@ -92,11 +94,11 @@ class TargetOpener:
         if isinstance(error, OSError) and not isinstance(error, RaftfsError) and error.filename is None:
             error.filename = str(self._local)  # the error of a failed write names no file
 
-    def run(self) -> DownloadTarget:
+    def open_target(self) -> DownloadTarget:
         """Open the download target. Blocks. Raises OSError."""
-        found = replace(find_target(self._local, self._mode), changed_ns=self._changed_ns)
+        found = replace(open_download_target(self._local, self._mode), mtime_ns=self._mtime_ns)
         with self._lock:
-            self._found = found
+            self._target = found
             if self._is_discarded:
                 found.discard()
         return found
@@ -105,38 +107,38 @@ class TargetOpener:
         """Delete the unfinished file, either now or as soon as it is created."""
         with self._lock:
             self._is_discarded = True
-            if self._found is not None:
-                self._found.discard()
+            if self._target is not None:
+                self._target.discard()
 
 
-def find_target(local: Path, mode: int = 0o666) -> DownloadTarget:
+def open_download_target(local: Path, mode: int = 0o666) -> DownloadTarget:
     """Open the file that a download to ``local`` is written to. A new file gets ``mode`` minus the umask. For a named
     pipe, block until another process opens it for reading. Raises OSError."""
-    if descriptor(str(local)) is not None:
+    if descriptor_for_path(str(local)) is not None:
         return DownloadTarget(local, open_local(str(local), "wb"))
     try:
         old = os.stat(local)
     except FileNotFoundError:
-        made = Path(os.path.realpath(local)) if local.is_symlink() else local
-        return _new_file(made, made.parent, mode)
+        created = Path(os.path.realpath(local)) if local.is_symlink() else local
+        return _create_temporary(created, created.parent, mode)
     target = Path(os.path.realpath(local))
     if not stat_flags.S_ISREG(old.st_mode) or not target.exists():  # the latter: an open file that was deleted
         return DownloadTarget(local, open_local(str(local), "wb"))
     try:
-        place = _new_file(target, target.parent, 0o600)
+        download = _create_temporary(target, target.parent, 0o600)
     except OSError as error:
-        if error.errno not in _NO_RENAME:
+        if error.errno not in _CANNOT_RENAME_ERRNOS:
             raise
         os.close(os.open(target, os.O_WRONLY))  # fail before the download if overwriting is impossible as well
-        return _new_file(target, Path(tempfile.gettempdir()), 0o600)
-    keep_rights(place.file.fileno(), target, old)
-    return replace(place, mode=None)
+        return _create_temporary(target, Path(tempfile.gettempdir()), 0o600)
+    copy_permissions(download.file.fileno(), target, old)
+    return replace(download, mode=None)
 
 
-def _new_file(target: Path, folder: Path, mode: int) -> DownloadTarget:
+def _create_temporary(target: Path, directory: Path, mode: int) -> DownloadTarget:
     """Create the temporary file for a download. Only its owner can read the file until it is complete."""
     # A name is limited to 255 bytes, and a character takes up to 4.
-    temporary = folder / f".{target.name[:50]}.{secrets.token_hex(6)}.part"
+    temporary = directory / f".{target.name[:50]}.{secrets.token_hex(6)}.part"
     try:
         file = open(temporary, "xb", opener=lambda path, flags: os.open(path, flags, mode))  # noqa: SIM115 - see finish
     except OSError as error:
@@ -150,42 +152,42 @@ def _new_file(target: Path, folder: Path, mode: int) -> DownloadTarget:
 
 def default_mode(target: Path) -> int:
     """Return the mode that the umask or default ACL gives a new file in the target's directory. Raises OSError."""
-    probe = _new_file(target, target.parent, 0o666)
+    probe = _create_temporary(target, target.parent, 0o666)
     probe.discard()
     assert probe.mode is not None
     return probe.mode
 
 
-def keep_rights(new: int, target: Path, old: os.stat_result) -> None:
+def copy_permissions(new: int, target: Path, old: os.stat_result) -> None:
     """Copy the old file's owner, group, mode and ACLs to the descriptor ``new``, as far as this process is permitted.
     The new file is never readable by a user who could not read the old one."""
     if sys.platform == "win32":  # the new file inherits the permissions of its directory
         return
-    rights = old.st_mode & 0o777
+    mode = old.st_mode & 0o777
     try:
         os.fchown(new, old.st_uid, old.st_gid)
     except OSError:
         try:
             os.fchown(new, -1, old.st_gid)
         except OSError:  # the group differs, so it gets the permissions of "others"
-            rights = rights & 0o707 | (rights & 0o007) << 3
+            mode = mode & 0o707 | (mode & 0o007) << 3
     if sys.platform == "linux":
         with suppress(OSError):
-            for name in set(os.listxattr(target)) - {_CAPABILITIES}:
+            for name in set(os.listxattr(target)) - {_CAPABILITIES_XATTR}:
                 with suppress(OSError):  # only root may set some of them
                     os.setxattr(new, name, os.getxattr(target, name))
-    portability.set_mode(new, rights)  # last, or the group would get the ACL's permissions
+    portability.set_mode(new, mode)  # last, or the group would get the ACL's permissions
 
 
 def open_local(path: str, mode: Literal["rb", "wb"]) -> io.FileIO:
     """Open an existing path unbuffered. Opening a named pipe for writing blocks until it is read. Raises OSError."""
-    number = descriptor(path)
+    number = descriptor_for_path(path)
     if number is not None:
         return open(os.dup(number), mode, buffering=0)
-    return open(path, mode, buffering=0, opener=_open)
+    return open(path, mode, buffering=0, opener=_open_existing)
 
 
-def _open(path: str, flags: int) -> int:
+def _open_existing(path: str, flags: int) -> int:
     # With O_CREAT, Linux rejects opening another user's existing file in a directory such as /tmp.
     flags &= ~os.O_CREAT
     if sys.platform == "win32" or flags & os.O_WRONLY or not stat_flags.S_ISFIFO(os.stat(path).st_mode):
@@ -196,15 +198,15 @@ def _open(path: str, flags: int) -> int:
     return number
 
 
-def descriptor(path: str) -> int | None:
+def descriptor_for_path(path: str) -> int | None:
     """Return this process's file descriptor that a path such as /dev/stdin refers to, or None."""
-    for _ in range(_LINKS_MAX):
-        folder, name = os.path.split(path)
-        if name.isdecimal() and os.path.realpath(folder) in (f"/proc/{os.getpid()}/fd", "/dev/fd"):  # Linux, macOS
+    for _ in range(_SYMLINK_DEPTH_MAX):
+        directory, name = os.path.split(path)
+        if name.isdecimal() and os.path.realpath(directory) in (f"/proc/{os.getpid()}/fd", "/dev/fd"):  # Linux, macOS
             return int(name)
         try:
             link = os.readlink(path)
         except OSError:
             return None
-        path = os.path.join(os.path.realpath(folder), link)
+        path = os.path.join(os.path.realpath(directory), link)
     return None

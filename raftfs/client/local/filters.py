@@ -11,7 +11,7 @@ from raftfs.disk import text_files
 from raftfs.errors import InvalidRequest
 
 
-class Excluded:
+class ExcludeRules:
     """The patterns that exclude paths from both sides of a sync. A pattern that starts with ``+`` and a space includes
     instead, and the first match wins. The contents of an excluded directory are never examined."""
 
@@ -19,34 +19,34 @@ class Excluded:
         """Raises InvalidRequest for a pattern that cannot match anything."""
         if isinstance(patterns, str):
             raise TypeError(f"exclude must be a list of patterns, such as [{patterns!r}], not a str")
-        self._rules = [_parse(pattern) for pattern in patterns]
+        self._rules = [_compile_rule(pattern) for pattern in patterns]
 
-    def after(self, patterns: Iterable[str]) -> Excluded:
+    def preceded_by(self, patterns: Iterable[str]) -> ExcludeRules:
         """Return these rules with ``patterns`` prepended, so that no existing rule can override them."""
-        combined = Excluded(patterns)
+        combined = ExcludeRules(patterns)
         combined._rules += self._rules
         return combined
 
     def __bool__(self) -> bool:
         return bool(self._rules)
 
-    def has(self, name: str, *, is_directory: bool) -> bool:
+    def excludes(self, name: str, *, is_directory: bool) -> bool:
         """Return True if the rules exclude this path (relative to the sync root), ignoring its parent directories."""
         shown = f"/{name}/" if is_directory else f"/{name}"
-        return next((leaves_out for fits, leaves_out in self._rules if fits.fullmatch(shown)), False)
+        return next((is_excluded for regex, is_excluded in self._rules if regex.fullmatch(shown)), False)
 
-    def has_local(self, path: Path, top: Path) -> bool:
+    def excludes_local(self, path: Path, top: Path) -> bool:
         """Like ``excludes``, for a local path below ``top``. A symbolic link has the type of its target."""
-        return self.has(path.relative_to(top).as_posix(), is_directory=path.is_dir())
+        return self.excludes(path.relative_to(top).as_posix(), is_directory=path.is_dir())
 
-    def find(self, entries: Mapping[str, bool]) -> set[str]:
+    def find_excluded(self, entries: Mapping[str, bool]) -> set[str]:
         """Return the excluded paths and their descendants. ``entries`` maps every path in a tree to "is a
         directory"."""
         found: set[str] = set()
         if self:
             for name in sorted(entries):  # a directory sorts before its entries
-                above = name.rpartition("/")[0]
-                if above in found or self.has(name, is_directory=entries[name]):
+                parent = name.rpartition("/")[0]
+                if parent in found or self.excludes(name, is_directory=entries[name]):
                     found.add(name)
         return found
 
@@ -56,7 +56,7 @@ def read_patterns(data: bytes, source: str) -> list[str]:
     surrounding whitespace. Raises InvalidRequest, which names ``source`` and the line."""
     try:
         lines = text_files.decode(data).split("\n")
-    except text_files.NotText as error:
+    except text_files.NotTextError as error:
         raise InvalidRequest(f"cannot read the patterns in {source}: {error}", outcome="not_applied") from None
     patterns = []
     for number, line in enumerate(lines, 1):
@@ -70,14 +70,14 @@ def read_patterns(data: bytes, source: str) -> list[str]:
                     f"before the pattern that it overrides, or use '- {pattern}' to exclude a name that starts "
                     "with '!'"
                 )
-            _parse(pattern)
+            _compile_rule(pattern)
         except InvalidRequest as error:
             raise InvalidRequest(f"{source}, line {number}: {error}", outcome="not_applied") from None
         patterns.append(pattern)
     return patterns
 
 
-def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:
+def _compile_rule(pattern: str) -> tuple[re.Pattern[str], bool]:
     """Return the regular expression for a pattern, and whether a match excludes the path. The expression expects paths
     to start with a slash, and directory paths to end with one."""
     sign, glob = (pattern[0], pattern[2:]) if pattern[:2] in ("+ ", "- ") else ("-", pattern)
@@ -94,18 +94,18 @@ def _parse(pattern: str) -> tuple[re.Pattern[str], bool]:
     else:
         glob, end = glob.removesuffix("/"), "/" if glob.endswith("/") else "/?"
     try:
-        return re.compile(f"{start}{_PARTS.sub(_translate, glob)}(?<!/){end}", re.DOTALL), sign == "-"
+        return re.compile(f"{start}{_GLOB_TOKEN.sub(_token_to_regex, glob)}(?<!/){end}", re.DOTALL), sign == "-"
     except re.error as error:
         raise InvalidRequest(f"the pattern {pattern!r} is invalid: {error.msg}", outcome="not_applied") from None
 
 
-_PARTS: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\\.|[^\]\\])+)\]|\\?(.)", re.DOTALL)
+_GLOB_TOKEN: Final = re.compile(r"(\*\*+)|(\*)|(\?)|\[([!^]?)(\](?:\\.|[^\]\\])*|(?:\\.|[^\]\\])+)\]|\\?(.)", re.DOTALL)
 
 
-def _translate(found: re.Match[str]) -> str:
+def _token_to_regex(found: re.Match[str]) -> str:
     """Return the regular expression for one token of a glob pattern. Only ``**`` matches a slash."""
     everything, some, one, negated, listed, text = found.groups()
     if listed is not None:
-        plain = re.sub(r"\\(.)|([^\w-])", lambda each: re.escape(each[1] or each[2]), listed, flags=re.DOTALL)
-        return f"(?!/)[{'^' if negated else ''}{plain}]"
+        escaped = re.sub(r"\\(.)|([^\w-])", lambda each: re.escape(each[1] or each[2]), listed, flags=re.DOTALL)
+        return f"(?!/)[{'^' if negated else ''}{escaped}]"
     return ".*" if everything else "[^/]*" if some else "[^/]" if one else re.escape(text)

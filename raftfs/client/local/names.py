@@ -14,19 +14,19 @@ from typing import Final
 from raftfs import paths
 from raftfs.errors import InvalidPath
 
-_NOT_ON_WINDOWS: Final = re.compile(
+_INVALID_ON_WINDOWS: Final = re.compile(
     r'[\x00-\x1f<>:"\\|?*]|[. ]$|^(con|prn|aux|nul|conin\$|conout\$|(com|lpt)[0-9\xb9\xb2\xb3]) *(\.|$)', re.IGNORECASE
 )
 """Matches what Windows forbids or reinterprets: reserved characters, a trailing dot or space, and device names."""
 
 
-def local_path(top: Path, below: str) -> Path:
+def local_path(top: Path, relative: str) -> Path:
     """Return the local path below ``top`` for a relative path in the store. Raises InvalidPath if the path would escape
     from ``top`` or would be misinterpreted on Windows."""
-    names = paths.components(paths.normalize(below))
+    names = paths.components(paths.normalize(relative))
     if sys.platform == "win32":
         for name in names:
-            if _NOT_ON_WINDOWS.search(name):
+            if _INVALID_ON_WINDOWS.search(name):
                 raise InvalidPath(
                     f"{name!r} is not a valid file name on Windows: rename it in the store, or download it under "
                     "a different name"
@@ -40,29 +40,29 @@ def parents_of(name: str) -> list[str]:
     return ["/".join(parts[:length]) for length in range(len(parts) - 1, 0, -1)]
 
 
-def folded(name: str) -> str:
+def casefold_name(name: str) -> str:
     """Return a key that is equal for all names that a file system may treat as the same."""
     return unicodedata.normalize("NFD", unicodedata.normalize("NFD", name).casefold())
 
 
-def check(top: Path, names: Iterable[str]) -> None:
+def check_collisions(top: Path, names: Iterable[str]) -> None:
     """Raise InvalidPath unless all these relative paths can coexist below ``top``. Blocks briefly. Raises OSError."""
     seen: dict[str, str] = {}
     for name in names:
         if sys.platform == "win32":
             local_path(top, name)
-        other = seen.setdefault(folded(name), name)
-        if other != name and _are_one(top, other, name):
+        other = seen.setdefault(casefold_name(name), name)
+        if other != name and _names_collide(top, other, name):
             raise InvalidPath(
                 f"{other!r} and {name!r} would be the same file in {top}: rename one of them in the store, or "
                 "download them into different directories"
             )
 
 
-def _are_one(top: Path, *names: str) -> bool:
+def _names_collide(top: Path, *names: str) -> bool:
     """Return True if the file system at ``top`` (or its nearest existing ancestor) treats two names as the same."""
     one, other = next(pair for pair in zip(*(name.split("/") for name in names), strict=True) if len({*pair}) == 2)
-    nearest = next(folder for folder in (top, *top.absolute().parents) if folder.is_dir())
+    nearest = next(path for path in (top, *top.absolute().parents) if path.is_dir())
     with tempfile.TemporaryDirectory(prefix=".raftfs-", dir=nearest) as trial:
         Path(trial, one).touch()
         return Path(trial, other).exists()

@@ -23,7 +23,7 @@ def is_link(path: Path) -> bool:
     return stat.S_ISLNK(found.st_mode)
 
 
-def is_behind_link(top: Path, name: str) -> bool:
+def has_link_ancestor(top: Path, name: str) -> bool:
     """Return True if a directory between ``top`` and the relative path ``name`` is a symbolic link."""
     return any(is_link(top / above) for above in parents_of(name))
 

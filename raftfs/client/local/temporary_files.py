@@ -15,27 +15,27 @@ from raftfs.disk import portability
 STAGED: Final = ".raftfs-sync-"
 """The name prefix of the staging directories into which ``sync_both`` downloads files."""
 
-TRASH: Final = ".raftfs-trash"
+TRASH_DIR: Final = ".raftfs-trash"
 """The trash directory of ``sync_both`` on file systems that do not hold the user's state directory."""
 
-PARTIAL_PATTERNS: Final = (f".*.{'[0-9a-f]' * 12}.part", ".*.sync.part")
+PARTIAL_FILE_PATTERNS: Final = (f".*.{'[0-9a-f]' * 12}.part", ".*.sync.part")
 """Exclude patterns for the unfinished downloads of ``files`` and ``delta_download``."""
 
-_PARTIAL: Final = re.compile(r"\..*\.([0-9a-f]{12}|sync)\.part", re.DOTALL)
+_PARTIAL_FILE_NAME: Final = re.compile(r"\..*\.([0-9a-f]{12}|sync)\.part", re.DOTALL)
 
 
-def private_patterns(top: Path) -> list[str]:
+def internal_path_patterns(top: Path) -> list[str]:
     """Return exclude patterns for the trash, the staging directories and raftfs's state directory inside ``top``."""
-    patterns = [f"{STAGED}*", TRASH]
+    patterns = [f"{STAGED}*", TRASH_DIR]
     with suppress(RuntimeError, ValueError):  # there is no state directory, or it is outside ``top``
-        state = Path(os.path.realpath(portability.state_folder() / "raftfs")).relative_to(os.path.realpath(top))
+        state = Path(os.path.realpath(portability.state_directory() / "raftfs")).relative_to(os.path.realpath(top))
         if state.parts:
             patterns.append("/" + re.sub(r"[*?\[\\]", r"\\\g<0>", state.as_posix()) + "/***")
     return patterns
 
 
-def is_partial(name: str) -> bool:
-    return _PARTIAL.fullmatch(name.rpartition("/")[2]) is not None
+def is_partial_download(name: str) -> bool:
+    return _PARTIAL_FILE_NAME.fullmatch(name.rpartition("/")[2]) is not None
 
 
 def mark_in_use(file: int) -> None:
@@ -52,7 +52,9 @@ def find_abandoned(directories: Iterable[Path]) -> list[Path]:
     found: list[Path] = []
     for directory in directories:
         with suppress(OSError), os.scandir(directory) as entries:
-            found += [Path(one) for one in entries if is_partial(one.name) and one.is_file(follow_symlinks=False)]
+            found += [
+                Path(one) for one in entries if is_partial_download(one.name) and one.is_file(follow_symlinks=False)
+            ]
     return [path for path in found if not _is_in_use(path)]
 
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raftfs.client.http.body import SeekableBody
 
 
-class Chunk(NamedTuple):
+class LocatedChunk(NamedTuple):
     """A chunk together with ``start``, its offset in the file."""
 
     start: int
@@ -20,13 +20,13 @@ class Chunk(NamedTuple):
     length: int
 
 
-def locate_chunks(chunks: Iterable[tuple[str, int]]) -> list[Chunk]:
+def locate_chunks(chunks: Iterable[tuple[str, int]]) -> list[LocatedChunk]:
     chunks = list(chunks)
     ends = accumulate(length for _, length in chunks)
-    return [Chunk(end - length, digest, length) for end, (digest, length) in zip(ends, chunks, strict=True)]
+    return [LocatedChunk(end - length, digest, length) for end, (digest, length) in zip(ends, chunks, strict=True)]
 
 
-async def digest_of(body: SeekableBody) -> str:
+async def hash_body(body: SeekableBody) -> str:
     """Return the digest of a body in the store's format: hexadecimal BLAKE3."""
     hashed = blake3()
     async for block in body.chunks():

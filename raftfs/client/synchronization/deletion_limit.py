@@ -6,14 +6,16 @@ import re
 from collections.abc import Collection, Iterable
 from typing import Final
 
-from raftfs.client.local.temporary_files import is_partial
+from raftfs.client.local.temporary_files import is_partial_download
 from raftfs.errors import InvalidRequest
-from raftfs.limits import SYNC_DELETED_PERCENTS_DEFAULT, SYNC_FREELY_DELETED_FILES_MAX, SYNC_STRAY_PERCENTS_MAX
+from raftfs.limits import SYNC_DELETED_PERCENTS_DEFAULT, SYNC_EXEMPT_DELETIONS_MAX, SYNC_UNMOUNTED_PERCENTS_MAX
 
-UNLIMITED: Final = 100
-OVERRIDE: Final = "run it once with --max-delete 100 (Python: max_delete=100); add --dry-run to list the files first"
+NO_LIMIT_PERCENT: Final = 100
+OVERRIDE_HINT: Final = (
+    "run it once with --max-delete 100 (Python: max_delete=100); add --dry-run to list the files first"
+)
 
-_CLUTTER: Final = re.compile(
+_OS_CLUTTER: Final = re.compile(
     r"(^|/)(\.DS_Store|\._[^/]*|\.localized|\.directory|\.fseventsd|\.Spotlight-V100|\.TemporaryItems|\.Trash[^/]*"
     r"|Thumbs\.db|desktop\.ini|lost\+found|\$RECYCLE\.BIN|System Volume Information|@eaDir)(/|$)",
     re.IGNORECASE,
@@ -22,33 +24,33 @@ _CLUTTER: Final = re.compile(
 
 def without_clutter(names: Iterable[str]) -> set[str]:
     """Return the paths without unfinished downloads and the files that operating systems and file managers create."""
-    return {name for name in names if not _CLUTTER.search(name) and not is_partial(name)}
+    return {name for name in names if not _OS_CLUTTER.search(name) and not is_partial_download(name)}
 
 
-def are_hidden(names: Iterable[str]) -> bool:
+def are_all_hidden(names: Iterable[str]) -> bool:
     return all(name.startswith(".") for name in names)
 
 
-def check_percentage(max_delete: float | None) -> None:
-    if max_delete is not None and (isinstance(max_delete, bool) or not 0 <= max_delete <= UNLIMITED):
+def validate_max_delete(max_delete: float | None) -> None:
+    if max_delete is not None and (isinstance(max_delete, bool) or not 0 <= max_delete <= NO_LIMIT_PERCENT):
         raise InvalidRequest(
             f"max_delete must be a percentage from 0 to 100, not {max_delete!r}", outcome="not_applied"
         )
 
 
-def excess(deleted: int, total: int, max_delete: float | None, place: str) -> str | None:
+def describe_excess(deleted: int, total: int, max_delete: float | None, location: str) -> str | None:
     """Return an error message if deleting ``deleted`` of ``total`` files exceeds the limit, otherwise None."""
-    if max_delete is None and deleted <= SYNC_FREELY_DELETED_FILES_MAX and not 1 < deleted == total:
+    if max_delete is None and deleted <= SYNC_EXEMPT_DELETIONS_MAX and not 1 < deleted == total:
         return None
     limit = SYNC_DELETED_PERCENTS_DEFAULT if max_delete is None else max_delete
     if deleted * 100 <= limit * total:
         return None
-    return f"this would delete {deleted} of {total} files in {place}, more than the limit of {limit:g} %"
+    return f"this would delete {deleted} of {total} files in {location}, more than the limit of {limit:g} %"
 
 
 def looks_unmounted(source: Collection[str], target: Collection[str]) -> bool:
     """Return True if the source looks like an empty mount point with stray files: the target has none of its files, and
     they are all hidden or very few compared with the target's."""
     ours, theirs = without_clutter(source), without_clutter(target)
-    are_few = 100 * len(ours) <= SYNC_STRAY_PERCENTS_MAX * len(theirs)
-    return bool(theirs) and ours.isdisjoint(theirs) and (are_hidden(ours) or are_few)
+    are_few = 100 * len(ours) <= SYNC_UNMOUNTED_PERCENTS_MAX * len(theirs)
+    return bool(theirs) and ours.isdisjoint(theirs) and (are_all_hidden(ours) or are_few)

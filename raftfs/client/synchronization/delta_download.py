@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from blake3 import blake3
 
 from raftfs.client.api import transfer
-from raftfs.client.local.files import DownloadTarget, default_mode, keep_rights
-from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
+from raftfs.client.local.files import DownloadTarget, copy_permissions, default_mode
+from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
 
@@ -30,37 +30,37 @@ if TYPE_CHECKING:
 P = ParamSpec("P")
 T = TypeVar("T")
 
-_CHUNKS_AT_ONCE: Final = 4
+_CONCURRENT_CHUNKS: Final = 4
 
 
-async def fetch(
-    client: AsyncClient, entry: TreeEntry, local: Path, revision: int, moved: Callable[[int], None], changed_ns: int
+async def download_delta(
+    client: AsyncClient, entry: TreeEntry, local: Path, revision: int, on_bytes: Callable[[int], None], mtime_ns: int
 ) -> bool:
     """Update the local file to match ``entry`` at ``revision``. Return False, with nothing changed, if another process
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
     target = Path(os.path.realpath(local))
     with ExitStack() as stack:
-        made = await _in_thread(_open_files, target, stack)
-        if made is None:
+        opened = await _run_shielded(_open_files, target, stack)
+        if opened is None:
             return False
-        partial, new, old = made
+        partial, new, old = opened
         done = 0
 
-        async def get(chunk: Chunk) -> None:
+        async def get(chunk: LocatedChunk) -> None:
             nonlocal done
             start, digest, length = chunk
-            if not await _in_thread(_reuse_chunk, new, old, start, digest, length):
+            if not await _run_shielded(_reuse_chunk, new, old, start, digest, length):
                 data = await client.read(entry.path, start=start, stop=start + length, revision=revision)
-                await _in_thread(_write, new, data, start)
+                await _run_shielded(_write_at, new, data, start)
             done += length
-            moved(done)
+            on_bytes(done)
 
-        await transfer.each(locate_chunks(entry.chunks), get, _CHUNKS_AT_ONCE)
-        await _in_thread(_finish, target, partial, new, entry.size, changed_ns)
+        await transfer.for_each(locate_chunks(entry.chunks), get, _CONCURRENT_CHUNKS)
+        await _run_shielded(_install_download, target, partial, new, entry.size, mtime_ns)
     return True
 
 
-async def _in_thread(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
+async def _run_shielded(call: Callable[P, T], *args: P.args, **options: P.kwargs) -> T:
     """Run a function in a thread. On cancellation, wait for it to finish, because its files are closed afterwards."""
     running = asyncio.create_task(asyncio.to_thread(call, *args, **options))
     try:
@@ -96,24 +96,24 @@ def _reuse_chunk(new: int, old: int | None, start: int, digest: str, length: int
     data = b"" if old is None else os.pread(old, length, start)
     if blake3(data).hexdigest() != digest:
         return False
-    _write(new, data, start)
+    _write_at(new, data, start)
     return True
 
 
-def _write(file: int, data: bytes, start: int) -> None:
+def _write_at(file: int, data: bytes, start: int) -> None:
     view = memoryview(data)
     while view:
         written = os.pwrite(file, view, start)
         view, start = view[written:], start + written
 
 
-def _finish(target: Path, partial: Path, new: int, size: int, changed_ns: int) -> None:
+def _install_download(target: Path, partial: Path, new: int, size: int, mtime_ns: int) -> None:
     """Truncate the new file to ``size``, give it the old file's mode and owner, and rename it over the target."""
     os.ftruncate(new, size)
     try:
-        keep_rights(new, target, os.stat(target))
+        copy_permissions(new, target, os.stat(target))
     except FileNotFoundError:
         with suppress(OSError):
             os.fchmod(new, default_mode(target))
     with os.fdopen(os.dup(new), "rb") as file:
-        DownloadTarget(target, file, partial, changed_ns).finish()
+        DownloadTarget(target, file, partial, mtime_ns).finish()

@@ -11,15 +11,15 @@ from typing import TYPE_CHECKING, Any, Final
 
 from raftfs import limits
 from raftfs.client.api.compose import Slice
-from raftfs.client.http.body import ChangedMeanwhile, PathBody, SeekableBody
-from raftfs.client.synchronization.chunk_lists import digest_of, locate_chunks
+from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
+from raftfs.client.synchronization.chunk_lists import hash_body, locate_chunks
 from raftfs.errors import Conflict, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
 from raftfs.models import Entry
 
 if TYPE_CHECKING:
     from raftfs.client.async_client import AsyncClient
 
-_CANNOT_COMPOSE: Final = (NotFound, Pruned, Conflict, ChangedMeanwhile, NoSuchRoute, UpgradeUnfinished)
+_COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, NoSuchRoute, UpgradeUnfinished)
 """Errors that mean the file cannot be composed from the stored version's chunks, and must be uploaded in full."""
 
 
@@ -29,24 +29,24 @@ class _FileSlice(SeekableBody):
     def __init__(self, file: PathBody, start: int, size: int) -> None:
         self._file, self._start, self.size = file, start, size
 
-    async def since(self, start: int) -> AsyncIterator[bytes]:
+    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
         left = self.size - start
-        async with aclosing(self._file.since(self._start + start)) as blocks:  # type: ignore[type-var]
+        async with aclosing(self._file.chunks_from(self._start + start)) as blocks:  # type: ignore[type-var]
             while left > 0:
                 block = (await anext(blocks))[:left]
                 left -= len(block)
                 yield block
         # All chunks were compared before the upload started. If the file has been modified since, the uploaded data and
         # the reused chunks may belong to different versions.
-        if self._file.identity() != self._file.first_identity:
-            raise ChangedMeanwhile("the file was modified during the upload", outcome="not_applied")
+        if self._file.stat_identity() != self._file.initial_identity:
+            raise LocalFileModified("the file was modified during the upload", outcome="not_applied")
 
 
-async def put_changes(
+async def upload_delta(
     client: AsyncClient,
     path: str,
     file: PathBody,
-    found: Callable[[int], None],
+    on_reused: Callable[[int], None],
     *,
     checksum: bool = False,
     if_absent: bool = False,
@@ -60,12 +60,12 @@ async def put_changes(
     if checksum or if_absent:  # a whole-file digest cannot be sent with a composed file
         return None
     try:
-        parts = await _find_parts(client, path, file)
+        parts = await _plan_parts(client, path, file)
         if parts is None or await _has_lost_chunks(client):
             return None
-        _report_progress(parts, file.moved, found)
+        _report_progress(parts, file.on_progress, on_reused)
         return await client.compose(path, parts, **options)
-    except _CANNOT_COMPOSE:
+    except _COMPOSE_ERRORS:
         return None
 
 
@@ -77,24 +77,24 @@ async def _has_lost_chunks(client: AsyncClient) -> bool:
 
 
 def _report_progress(
-    parts: Sequence[Slice | _FileSlice], moved: Callable[[int], None], found: Callable[[int], None]
+    parts: Sequence[Slice | _FileSlice], on_bytes: Callable[[int], None], on_reused: Callable[[int], None]
 ) -> None:
     """Report the combined progress of all parts to ``on_bytes``, as if they were one file."""
     done = {number: part.length or 0 for number, part in enumerate(parts) if isinstance(part, Slice)}
-    found(sum(done.values()))
+    on_reused(sum(done.values()))
 
     def note(number: int, size: int) -> None:
         done[number] = size
-        moved(sum(done.values()))
+        on_bytes(sum(done.values()))
 
     for number, part in enumerate(parts):
         if isinstance(part, _FileSlice):
-            part.moved = partial(note, number)
+            part.on_progress = partial(note, number)
         else:
             note(number, done[number])
 
 
-async def _find_parts(client: AsyncClient, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
+async def _plan_parts(client: AsyncClient, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
     """Split the local file into parts for ``compose``: unchanged chunks of the stored version, and ranges to upload.
 
     Return None if no chunk in an evenly spread sample is unchanged. The other chunks have then probably changed too,
@@ -106,7 +106,7 @@ async def _find_parts(client: AsyncClient, path: str, file: PathBody) -> list[Sl
 
     async def is_same(start: int) -> bool:
         if start not in same:
-            same[start] = await digest_of(_FileSlice(file, start, known[start].length)) == known[start].digest
+            same[start] = await hash_body(_FileSlice(file, start, known[start].length)) == known[start].digest
         return same[start]
 
     samples = list(known)[:: max(1, len(known) // limits.CLIENT_CHUNKS_SAMPLED)]

@@ -16,22 +16,22 @@ from raftfs.client.api.compose import Slice
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import SyncSummary
 from raftfs.client.http.body import SeekableBody
-from raftfs.client.http.endpoints import QUESTION
-from raftfs.client.http.responses import parse, read_answer
-from raftfs.client.options import Configured, exactly
-from raftfs.client.progress import Tally, reporting
-from raftfs.client.synchronization.chunk_lists import digest_of, locate_chunks
+from raftfs.client.http.endpoints import LEADER_REQUEST
+from raftfs.client.http.responses import parse_model, read_response
+from raftfs.client.options import Configured, create_ignoring_env
+from raftfs.client.progress import Tally, progress_reporter
+from raftfs.client.synchronization.chunk_lists import hash_body, locate_chunks
 from raftfs.client.synchronization.local_sync import (
-    Stored,
+    RemoteEntries,
     SyncOptions,
-    are_directories,
-    changed_ns,
-    files_of,
-    list_stored,
-    make_plan,
-    remove_stored,
+    directory_flags,
+    entry_mtime_ns,
+    list_remote,
+    plan_from_paths,
+    remove_remote_entries,
+    visible_file_paths,
 )
-from raftfs.disk.file_attributes import MTIME, TIMES, exact_changes, time_text
+from raftfs.disk.file_attributes import MTIME, TIMES, time_text, undo_inherited
 from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.models import LeaderStatus
 
@@ -40,19 +40,19 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 
-class _StoredBody(SeekableBody):
+class _RemoteFileSlice(SeekableBody):
     """An upload body that reads a byte range of a file from another store, at a fixed revision."""
 
     def __init__(self, client: AsyncClient, path: str, revision: int, start: int, size: int) -> None:
         self._client, self._path, self._revision, self._start, self.size = client, path, revision, start, size
 
-    async def since(self, start: int) -> AsyncIterator[bytes]:
+    async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
         for at in range(start, self.size, limits.CHUNK_BYTES):
             begin, end = self._start + at, self._start + min(at + limits.CHUNK_BYTES, self.size)
             yield await self._client.read(self._path, start=begin, stop=end, revision=self._revision)
 
 
-async def copy(
+async def sync_remote(
     client: AsyncClient, source: str, to: Configured | None, target: str, options: SyncOptions
 ) -> SyncSummary:
     """Implement ``AsyncClient.sync_copy``."""
@@ -60,53 +60,55 @@ async def copy(
     if to is None or to.options == client.options:
         if overlap:
             raise Conflict(f"{source} and {target} are the same directory, or one is inside the other")
-        return await _Copying(client, source, client, target, options).run()
-    async with exactly(type(client), to.options) as other:
-        if overlap and await _is_one_cluster(client, other):
+        return await _RemoteSyncRun(client, source, client, target, options).run()
+    async with create_ignoring_env(type(client), to.options) as other:
+        if overlap and await _is_same_cluster(client, other):
             raise Conflict(f"both URLs refer to the same cluster, in which {source} and {target} overlap")
-        return await _Copying(client, source, other, target, options).run()
+        return await _RemoteSyncRun(client, source, other, target, options).run()
 
 
-async def compare(client: AsyncClient, path: str, revision: int) -> SyncSummary:
+async def diff_since_revision(client: AsyncClient, path: str, revision: int) -> SyncSummary:
     """Return the entries added, changed or removed below ``path`` since a revision. ``path`` need not exist."""
     options = SyncOptions(
         delete=True, update=False, dry_run=True, progress=None, concurrency=limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
     )
-    copying = _Copying(client, path, client, path, options, since=revision)
-    found = await copying.run()
-    made = [
+    sync_run = _RemoteSyncRun(client, path, client, path, options, since=revision)
+    found = await sync_run.run()
+    created = [
         name
-        for name, entry in copying._source_entries.items()
-        if entry.type == "directory" and name not in copying._target_entries
+        for name, entry in sync_run._source_entries.items()
+        if entry.type == "directory" and name not in sync_run._target_entries
     ]
-    return replace(found, added=sorted([*found.added, *made]))
+    return replace(found, added=sorted([*found.added, *created]))
 
 
 async def find_cluster_id(client: AsyncClient) -> str:
-    return (await _identify(client)).cluster_id
+    return (await _fetch_leader_status(client)).cluster_id
 
 
-async def _is_one_cluster(client: AsyncClient, other: AsyncClient) -> bool:
+async def _is_same_cluster(client: AsyncClient, other: AsyncClient) -> bool:
     """Return True unless the two clients' clusters differ in name or identity."""
-    one, two = await _identify(client), await _identify(other)
+    one, two = await _fetch_leader_status(client), await _fetch_leader_status(other)
     return one.cluster_id == two.cluster_id and len({one.identity, two.identity} - {None}) < 2
 
 
-async def _identify(client: AsyncClient) -> LeaderStatus:
-    return parse(LeaderStatus, await client._transport.send(QUESTION, read_answer), client.options.endpoints[0])
+async def _fetch_leader_status(client: AsyncClient) -> LeaderStatus:
+    return parse_model(
+        LeaderStatus, await client._transport.send(LEADER_REQUEST, read_response), client.options.endpoints[0]
+    )
 
 
-def _labels(entry: TreeEntry) -> dict[str, str]:
+def _comparable_metadata(entry: TreeEntry) -> dict[str, str]:
     """Return a file's metadata without the timestamps, which comparisons ignore."""
     return {key: value for key, value in entry.metadata.items() if key not in TIMES}
 
 
-def _metadata(entry: TreeEntry) -> dict[str, str]:
+def _metadata_for_copy(entry: TreeEntry) -> dict[str, str]:
     """Return the metadata to give a copy: the source file's metadata plus its modification time."""
-    return entry.metadata | {MTIME: time_text(changed_ns(entry))}
+    return entry.metadata | {MTIME: time_text(entry_mtime_ns(entry))}
 
 
-class _Copying:
+class _RemoteSyncRun:
     """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
     def __init__(
@@ -114,138 +116,160 @@ class _Copying:
         since: int | None = None,
     ) -> None:  # fmt: skip
         self._since = since
-        self._client, self._source, self._other, self._target, self._options = client, source, other, target, options
-        self._source_entries: Stored = {}  # as of _revision
-        self._target_entries: Stored = {}
+        self._client, self._source, self._target_client, self._target, self._options = (
+            client,
+            source,
+            other,
+            target,
+            options,
+        )
+        self._source_entries: RemoteEntries = {}  # as of _revision
+        self._target_entries: RemoteEntries = {}
         self._revision = 0
 
     async def run(self) -> SyncSummary:
         """Compare both directories, and update the target unless this is a dry run."""
         is_compared = self._since is not None
-        self._source_entries, self._revision = await list_stored(
+        self._source_entries, self._revision = await list_remote(
             self._client,
             self._source,
-            may_lack=is_compared,
+            missing_ok=is_compared,
             revision=self._options.revision,
             excluded=self._options.excluded,
         )
-        self._target_entries, _ = await list_stored(self._other, self._target, may_lack=True, revision=self._since)
-        there = are_directories(self._target_entries)
-        source, hidden = are_directories(self._source_entries), self._options.excluded.find(there)
-        plan = make_plan(source, there, hidden=hidden)
+        self._target_entries, _ = await list_remote(
+            self._target_client, self._target, missing_ok=True, revision=self._since
+        )
+        target = directory_flags(self._target_entries)
+        source, hidden = directory_flags(self._source_entries), self._options.excluded.find_excluded(target)
+        plan = plan_from_paths(source, target, hidden=hidden)
         files = {name: entry for name, entry in self._source_entries.items() if entry.type == "file"}
 
         async def compare_file(name: str) -> None:
-            entry, known = files[name], self._target_entries.get(name)
-            is_same = known is not None and await self._is_same(entry, known)
-            is_newer = known is not None and changed_ns(known) > changed_ns(entry)
-            plan.add_file(name, self._options, is_there=known is not None, is_same=is_same, is_newer=is_newer)
+            entry, existing = files[name], self._target_entries.get(name)
+            is_same = existing is not None and await self._is_same_file(entry, existing)
+            is_newer = existing is not None and entry_mtime_ns(existing) > entry_mtime_ns(entry)
+            plan.add_file(name, self._options, exists=existing is not None, is_same=is_same, is_newer=is_newer)
 
-        await transfer.each(files, compare_file, self._options.concurrency)
-        plan.check(self._options, source, files_of(self._target_entries, hidden))
+        await transfer.for_each(files, compare_file, self._options.concurrency)
+        plan.validate(self._options, source, visible_file_paths(self._target_entries, hidden))
         sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
         if self._options.dry_run:
-            return plan.summary(sizes, plan.in_the_way + plan.extra if self._options.delete else ())
-        for name in plan.in_the_way:
-            await self._other.remove(paths.join(self._target, name), recursive=True)
+            return plan.summary(sizes, plan.type_conflicts + plan.extra if self._options.delete else ())
+        for name in plan.type_conflicts:
+            await self._target_client.remove(paths.join(self._target, name), recursive=True)
         for name in ("", *(name for name, entry in self._source_entries.items() if entry.type == "directory")):
-            if name in plan.in_the_way or name not in self._target_entries:
+            if name in plan.type_conflicts or name not in self._target_entries:
                 path = paths.join(self._target, name) if name else self._target
                 if path != paths.ROOT:
-                    await self._other.mkdir(path, parents=True, exist_ok=True)
-        with reporting(self._options.progress, self._target) as report:
+                    await self._target_client.mkdir(path, parents=True, exist_ok=True)
+        with progress_reporter(self._options.progress, self._target) as report:
             tally = Tally(report, sum(sizes.values()), len(sizes))
 
-            together = transfer.Bundles([(Path(name), name, size) for name, size in sizes.items()])
+            batches = transfer.FileBatcher([(Path(name), name, size) for name, size in sizes.items()])
 
             async def send(group: list[transfer.LocalFile]) -> None:
                 names = [name for _, name, _ in group]
-                if len(names) == 1 or not await self._send_together([files[name] for name in names], tally):
+                if len(names) == 1 or not await self._copy_batch([files[name] for name in names], tally):
                     for name in names:
-                        await self._send(name, files[name], tally)
+                        await self._copy_file(name, files[name], tally)
                         tally.add(paths.join(self._target, name), 0, 1)
 
-            await transfer.each(together, send, self._options.concurrency)
+            await transfer.for_each(batches, send, self._options.concurrency)
         extra = [self._target_entries[name] for name in plan.extra] if self._options.delete else []
-        return plan.summary(sizes, plan.in_the_way + await remove_stored(self._other, extra, self._target))
+        return plan.summary(
+            sizes, plan.type_conflicts + await remove_remote_entries(self._target_client, extra, self._target)
+        )
 
-    async def _is_same(self, entry: TreeEntry, known: TreeEntry) -> bool:
+    async def _is_same_file(self, entry: TreeEntry, existing: TreeEntry) -> bool:
         """Return True if two files have the same content, content type and metadata, ignoring timestamps."""
-        if (entry.size, entry.content_type, _labels(entry)) != (known.size, known.content_type, _labels(known)):
+        if (entry.size, entry.content_type, _comparable_metadata(entry)) != (
+            existing.size,
+            existing.content_type,
+            _comparable_metadata(existing),
+        ):
             return False
-        if known.type == "directory" or entry.chunks == known.chunks:
-            return known.type == "file"
-        if [length for _, length in entry.chunks] == [length for _, length in known.chunks]:
+        if existing.type == "directory" or entry.chunks == existing.chunks:
+            return existing.type == "file"
+        if [length for _, length in entry.chunks] == [length for _, length in existing.chunks]:
             return False
         # A composed file may have the same content with different chunk boundaries.
-        for start, digest, length in locate_chunks(known.chunks):
-            if await digest_of(_StoredBody(self._client, entry.path, self._revision, start, length)) != digest:
+        for start, digest, length in locate_chunks(existing.chunks):
+            if await hash_body(_RemoteFileSlice(self._client, entry.path, self._revision, start, length)) != digest:
                 return False
         return True
 
-    async def _send_together(self, entries: list[TreeEntry], tally: Tally) -> bool:
+    async def _copy_batch(self, entries: list[TreeEntry], tally: Tally) -> bool:
         """Copy small files in one transaction. Return False if the store rejects it; the caller then copies the files
         individually, so that only the offending file fails."""
-        asked = Transaction()
+        transaction = Transaction()
         contents: list[bytes] = []
-        if self._other is not self._client:
+        if self._target_client is not self._client:
             contents = await asyncio.gather(
                 *(self._client.read(entry.path, revision=self._revision) for entry in entries)
             )
         for number, entry in enumerate(entries):
-            path = paths.join(self._target, paths.below(entry.path, self._source))
-            labels: dict[str, Any] = {"content_type": entry.content_type, "metadata": _metadata(entry), "parents": True}
+            path = paths.join(self._target, paths.relative_to(entry.path, self._source))
+            options: dict[str, Any] = {
+                "content_type": entry.content_type,
+                "metadata": _metadata_for_copy(entry),
+                "parents": True,
+            }
             if contents:
-                asked.write(path, contents[number], **labels)
+                transaction.write(path, contents[number], **options)
             else:
                 parts = [Slice(entry.path, 0, entry.size, self._revision)] if entry.size else []
-                asked.compose(path, parts, **labels)
-            if changes := self._find_inherited(entry):
-                asked.set_metadata(path, changes)
+                transaction.compose(path, parts, **options)
+            if changes := self._metadata_corrections(entry):
+                transaction.set_metadata(path, changes)
         try:
-            await self._other.commit(asked)
+            await self._target_client.commit(transaction)
         except RaftfsError as error:
             if isinstance(error, (Unavailable, DeadlineExceeded)) or error.outcome == "unknown":
                 raise
             return False
         for entry in entries:
-            tally.add(paths.join(self._target, paths.below(entry.path, self._source)), entry.size, 1)
+            tally.add(paths.join(self._target, paths.relative_to(entry.path, self._source)), entry.size, 1)
         return True
 
-    def _find_inherited(self, entry: TreeEntry) -> dict[str, str | None]:
+    def _metadata_corrections(self, entry: TreeEntry) -> dict[str, str | None]:
         """Return the metadata changes that remove the mode and owner that a copy inherits from the file it replaces."""
-        known = self._target_entries.get(paths.below(entry.path, self._source))
-        return exact_changes(_metadata(entry), known.metadata if known else {})
+        known = self._target_entries.get(paths.relative_to(entry.path, self._source))
+        return undo_inherited(_metadata_for_copy(entry), known.metadata if known else {})
 
-    async def _send(self, name: str, entry: TreeEntry, tally: Tally) -> None:
+    async def _copy_file(self, name: str, entry: TreeEntry, tally: Tally) -> None:
         path = paths.join(self._target, name)
-        moved = tally.file(path)
-        parts: list[Slice | _StoredBody]
-        if self._other is self._client:
+        moved = tally.file_callback(path)
+        parts: list[Slice | _RemoteFileSlice]
+        if self._target_client is self._client:
             parts = [Slice(entry.path, 0, entry.size, self._revision)]
         else:
-            parts = self._find_parts(entry, self._target_entries.get(name))
-        labels: dict[str, Any] = {"content_type": entry.content_type, "metadata": _metadata(entry), "parents": True}
-        if len(parts) == 1 and isinstance(parts[0], _StoredBody):
-            parts[0].moved = moved
-            written = await self._other.write(path, parts[0], **labels)
+            parts = self._plan_parts(entry, self._target_entries.get(name))
+        options: dict[str, Any] = {
+            "content_type": entry.content_type,
+            "metadata": _metadata_for_copy(entry),
+            "parents": True,
+        }
+        if len(parts) == 1 and isinstance(parts[0], _RemoteFileSlice):
+            parts[0].on_progress = moved
+            written = await self._target_client.write(path, parts[0], **options)
         else:
-            written = await self._other.compose(path, parts if entry.size else [], **labels)
+            written = await self._target_client.compose(path, parts if entry.size else [], **options)
             moved(entry.size)
-        if changes := self._find_inherited(entry):
-            await self._other.set_metadata(path, changes, if_match=written.revision)
+        if changes := self._metadata_corrections(entry):
+            await self._target_client.set_metadata(path, changes, if_match=written.revision)
 
-    def _find_parts(self, entry: TreeEntry, known: TreeEntry | None) -> list[Slice | _StoredBody]:
+    def _plan_parts(self, entry: TreeEntry, existing: TreeEntry | None) -> list[Slice | _RemoteFileSlice]:
         """Split a file into parts for ``compose``: chunks the target has at the same offset, and ranges to send."""
-        if known is None or known.type == "directory" or entry.size < limits.CLIENT_COMPARED_BYTES_MIN:
-            return [_StoredBody(self._client, entry.path, self._revision, 0, entry.size)]
-        held = set(locate_chunks(known.chunks))
-        parts: list[Slice | _StoredBody] = []
+        if existing is None or existing.type == "directory" or entry.size < limits.CLIENT_COMPARED_BYTES_MIN:
+            return [_RemoteFileSlice(self._client, entry.path, self._revision, 0, entry.size)]
+        held = set(locate_chunks(existing.chunks))
+        parts: list[Slice | _RemoteFileSlice] = []
         for is_held, group in groupby(locate_chunks(entry.chunks), held.__contains__):
             run = list(group)
             start, length = run[0].start, sum(chunk.length for chunk in run)
             parts.append(
-                Slice(known.path, start, length, known.revision) if is_held
-                else _StoredBody(self._client, entry.path, self._revision, start, length)
+                Slice(existing.path, start, length, existing.revision) if is_held
+                else _RemoteFileSlice(self._client, entry.path, self._revision, start, length)
             )  # fmt: skip
         return parts

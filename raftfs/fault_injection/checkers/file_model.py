@@ -11,119 +11,119 @@ import msgspec
 
 from raftfs.fault_injection.checkers import history as h
 
-State = frozenset[tuple[str, str]]
+ModelState = frozenset[tuple[str, str]]
 
-EMPTY: State = frozenset()
-_UNSEEN = "(unseen)"
+EMPTY_STATE: ModelState = frozenset()
+_UNOBSERVED_VALUE = "(unseen)"
 
 
-def step(state: State, call: h.Call) -> tuple[State, str]:
+def apply_call(state: ModelState, call: h.Call) -> tuple[ModelState, str]:
     """Return the state after a call, and the call's result (one of the constants in ``history``)."""
     match call:
         case h.Read(path):
-            return state, _at(state, path) or h.MISSING
+            return state, _value_at(state, path) or h.MISSING
         case h.Names(path):
-            return state, h.listing(item for item in state if parent(item[0]) == path)
+            return state, h.format_listing(item for item in state if parent_directory(item[0]) == path)
         case h.Write(path, value):
-            before = _at(state, path)
-            return _put(state, path, before, value), h.CREATED if before is None else h.REPLACED
+            before = _value_at(state, path)
+            return _with_file(state, path, before, value), h.CREATED if before is None else h.REPLACED
         case h.Create(path, value):
-            before = _at(state, path)
-            return (_put(state, path, None, value), h.CREATED) if before is None else (state, h.EXISTS)
+            before = _value_at(state, path)
+            return (_with_file(state, path, None, value), h.CREATED) if before is None else (state, h.EXISTS)
         case h.Swap(path, expected, value):
-            before = _at(state, path)
-            return (_put(state, path, before, value), h.REPLACED) if before == expected else (state, h.MISMATCH)
+            before = _value_at(state, path)
+            return (_with_file(state, path, before, value), h.REPLACED) if before == expected else (state, h.MISMATCH)
         case h.Delete(path):
-            before = _at(state, path)
+            before = _value_at(state, path)
             return (state, h.MISSING) if before is None else (state - {(path, before)}, h.DELETED)
         case h.Rename():
-            return _rename(state, call)
+            return _apply_rename(state, call)
         case h.Transaction():
-            return _transaction(state, call)
+            return _apply_transaction(state, call)
 
 
-def _at(state: State, path: str) -> str | None:
+def _value_at(state: ModelState, path: str) -> str | None:
     for item in state:
         if item[0] == path:
             return item[1]
     return None
 
 
-def _put(state: State, path: str, before: str | None, value: str) -> State:
+def _with_file(state: ModelState, path: str, before: str | None, value: str) -> ModelState:
     return (state if before is None else state - {(path, before)}) | {(path, value)}
 
 
-def _rename(state: State, call: h.Rename) -> tuple[State, str]:
-    moved, replaced = _at(state, call.source), _at(state, call.target)
+def _apply_rename(state: ModelState, call: h.Rename) -> tuple[ModelState, str]:
+    moved, replaced = _value_at(state, call.source), _value_at(state, call.target)
     if moved is None:
         return state, h.MISSING
     if call.source == call.target:
         return state, h.MOVED
     if replaced is not None and not call.replace:
         return state, h.EXISTS
-    return _put(state, call.target, replaced, moved) - {(call.source, moved)}, h.MOVED
+    return _with_file(state, call.target, replaced, moved) - {(call.source, moved)}, h.MOVED
 
 
-def _transaction(state: State, call: h.Transaction) -> tuple[State, str]:
+def _apply_transaction(state: ModelState, call: h.Transaction) -> tuple[ModelState, str]:
     after = state
-    if any(_at(state, path) != value for path, value in call.when):
+    if any(_value_at(state, path) != value for path, value in call.when):
         return state, h.MISMATCH
     for change in call.then:
-        after, told = step(after, change)
-        if told.startswith("-"):
+        after, result = apply_call(after, change)
+        if result.startswith("-"):
             return state, h.MISMATCH
     return after, h.DONE
 
 
-def parent(path: str) -> str:
+def parent_directory(path: str) -> str:
     return path.rpartition("/")[0] or "/"
 
 
-def without_unseen_values(history: Sequence[h.Operation]) -> list[h.Operation]:
+def merge_unobserved_values(history: Sequence[h.Operation]) -> list[h.Operation]:
     """Return the history with one shared value for all writes whose outcome is unknown and whose value appears in no
     result and no other call. This makes many states equal, which speeds up the check."""
     seen = {word.rpartition("=")[2] for one in history if one.result is not None for word in one.result.split(" ")}
     for one in history:
-        seen.update(_asked_for(one.call))
+        seen.update(_expected_values(one.call))
     return [
-        msgspec.structs.replace(one, call=msgspec.structs.replace(one.call, value=_UNSEEN))
-        if isinstance(one.call, h.Write | h.Create | h.Swap) and not one.known and one.call.value not in seen
+        msgspec.structs.replace(one, call=msgspec.structs.replace(one.call, value=_UNOBSERVED_VALUE))
+        if isinstance(one.call, h.Write | h.Create | h.Swap) and not one.has_result and one.call.value not in seen
         else one
         for one in history
     ]
 
 
-def _asked_for(call: h.Call) -> Iterable[str]:
+def _expected_values(call: h.Call) -> Iterable[str]:
     match call:
         case h.Swap(_, expected):
             yield expected
         case h.Transaction(when, then):
             yield from (value for _, value in when if value is not None)
             for change in then:
-                yield from _asked_for(change)
+                yield from _expected_values(change)
 
 
-def partitions(history: Sequence[h.Operation]) -> list[list[h.Operation]]:
+def partition_by_path(history: Sequence[h.Operation]) -> list[list[h.Operation]]:
     """Split a history into partitions that share no path. The history is linearizable if every partition is.
 
     A rename or transaction connects all of its paths, and a listing connects all paths directly below its directory.
     """
-    groups = _Groups()
+    groups = _UnionFind()
     listed = {one.call.path for one in history if isinstance(one.call, h.Names)}
     for one in history:
-        touched = list(_touched(one.call))
+        touched = list(_accessed_keys(one.call))
         for path in touched:
             groups.join(touched[0], path)
-            if parent(path[1]) in listed and path[0] == "file":
-                groups.join(path, ("list", parent(path[1])))
+            if parent_directory(path[1]) in listed and path[0] == "file":
+                groups.join(path, ("list", parent_directory(path[1])))
     parts: dict[tuple[str, str], list[h.Operation]] = {}
     for one in history:
-        first = next(iter(_touched(one.call)), ("nothing", ""))
+        first = next(iter(_accessed_keys(one.call)), ("nothing", ""))
         parts.setdefault(groups.root(first), []).append(one)
     return list(parts.values())
 
 
-def _touched(call: h.Call) -> Iterable[tuple[str, str]]:
+def _accessed_keys(call: h.Call) -> Iterable[tuple[str, str]]:
     """Yield a key for each file and each directory listing that a call reads or changes."""
     match call:
         case h.Names(path):
@@ -133,12 +133,12 @@ def _touched(call: h.Call) -> Iterable[tuple[str, str]]:
         case h.Transaction(when, then):
             yield from (("file", path) for path, _ in when)
             for change in then:
-                yield from _touched(change)
+                yield from _accessed_keys(change)
         case h.Read(path) | h.Write(path) | h.Create(path) | h.Swap(path) | h.Delete(path):
             yield ("file", path)
 
 
-class _Groups:
+class _UnionFind:
     def __init__(self) -> None:
         self._parents: dict[tuple[str, str], tuple[str, str]] = {}
 

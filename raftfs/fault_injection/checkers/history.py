@@ -83,9 +83,9 @@ CREATED, REPLACED, EXISTS, MISMATCH = "+created", "+replaced", "-exists", "-mism
 DELETED, MISSING, MOVED, DONE = "+deleted", "-missing", "+moved", "+done"
 
 
-def listing(found: Iterable[tuple[str, str]]) -> str:
+def format_listing(files: Iterable[tuple[str, str]]) -> str:
     """Return the result string of a ``Names`` call that listed these (path, value) pairs."""
-    return " ".join(f"{path}={value}" for path, value in sorted(found))
+    return " ".join(f"{path}={value}" for path, value in sorted(files))
 
 
 class Operation(msgspec.Struct, frozen=True):
@@ -104,21 +104,21 @@ class Operation(msgspec.Struct, frozen=True):
     note: str = ""
 
     @property
-    def known(self) -> bool:
+    def has_result(self) -> bool:
         return self.result is not None
 
     @property
-    def changed(self) -> bool:
+    def is_acknowledged_change(self) -> bool:
         return self.result is not None and self.result.startswith("+")
 
     def __str__(self) -> str:
-        end = f"{self.end:.6f}" if self.known else "?"
-        told = self.result if self.known else "unknown"
+        end = f"{self.end:.6f}" if self.has_result else "?"
+        result = self.result if self.has_result else "unknown"
         revision = "" if self.revision is None else f" at revision {self.revision}"
-        return f"[{self.begin:.6f}, {end}] {self.client}: {self.call} -> {told}{revision} {self.note}".rstrip()
+        return f"[{self.begin:.6f}, {end}] {self.client}: {self.call} -> {result}{revision} {self.note}".rstrip()
 
 
-class _Line(msgspec.Struct):
+class _JsonOperation(msgspec.Struct):
     """An operation as stored in a history file. JSON has no infinity, so NEVER is stored as null."""
 
     call: Call
@@ -131,22 +131,25 @@ class _Line(msgspec.Struct):
 
 
 _encode = msgspec.json.Encoder().encode
-_decode = msgspec.json.Decoder(_Line).decode
+_decode = msgspec.json.Decoder(_JsonOperation).decode
 
 
 def save(history: Iterable[Operation], path: Path) -> None:
     """Write a history to a file, sorted by start time."""
     with path.open("wb") as file:
         for one in sorted(history, key=lambda operation: operation.begin):
-            end = one.end if one.known else None
-            file.write(_encode(_Line(one.call, one.result, one.begin, end, one.client, one.revision, one.note)) + b"\n")
+            end = one.end if one.has_result else None
+            file.write(
+                _encode(_JsonOperation(one.call, one.result, one.begin, end, one.client, one.revision, one.note))
+                + b"\n"
+            )
 
 
 def load(path: Path) -> list[Operation]:
     """Read a history from a file. Raise ``msgspec.DecodeError`` if the file is invalid."""
-    return [_operation(_decode(line)) for line in path.read_bytes().splitlines()]
+    return [_to_operation(_decode(line)) for line in path.read_bytes().splitlines()]
 
 
-def _operation(line: _Line) -> Operation:
+def _to_operation(line: _JsonOperation) -> Operation:
     end = NEVER if line.end is None else line.end
     return Operation(line.call, line.result, line.begin, end, line.client, line.revision, line.note)

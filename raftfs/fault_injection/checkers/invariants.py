@@ -28,21 +28,21 @@ class Acknowledged:
 
     command: bytes
     proposed_at: int
-    answered_at: int
+    acknowledged_at: int
 
 
 @dataclass
 class Checker:
     """Observes all nodes of a cluster, and raises ``Violation`` as soon as a guarantee is violated."""
 
-    leaders: dict[int, str] = field(default_factory=dict)
+    leaders_by_term: dict[int, str] = field(default_factory=dict)
     terms: dict[str, int] = field(default_factory=dict)
     entries: dict[tuple[int, int], tuple[bytes, int]] = field(default_factory=dict)
     """Maps (index, term) to the entry's payload and the term of the previous entry. If these match on all nodes, then
     by induction the logs match up to that index."""
-    applied: dict[int, tuple[int, bytes, int]] = field(default_factory=dict)
+    applied_entries: dict[int, tuple[int, bytes, int]] = field(default_factory=dict)
     """Maps an index to the entry's term and payload, and the lowest term in which any node applied the entry."""
-    positions: dict[str, int] = field(default_factory=dict)
+    applied_indexes: dict[str, int] = field(default_factory=dict)
 
     def observe(self, name: str, *, term: int, leads: bool, log: Sequence[LogEntry]) -> None:
         """Check a node's current term, role and log. ``log`` may omit a prefix that was observed before."""
@@ -51,66 +51,66 @@ class Checker:
         self.terms[name] = term
         self._check_log(name, log)
         if leads:
-            known = self.leaders.setdefault(term, name)
+            known = self.leaders_by_term.setdefault(term, name)
             if known != name:
                 raise Violation("election safety", f"{known} and {name} lead term {term}")
-            self._check_leader(name, term, log)
+            self._check_leader_completeness(name, term, log)
 
     def _check_log(self, name: str, log: Sequence[LogEntry]) -> None:
-        before, expected = -1, log[0][0] if log else 0
+        previous_term, expected = -1, log[0][0] if log else 0
         for index, term, data in log:
-            if index != expected or term < before:
+            if index != expected or term < previous_term:
                 raise Violation("log matching", f"{name} holds index {index} of term {term} at {expected}")
-            known = self.entries.setdefault((index, term), (data, before))
-            if known[0] != data or (before >= 0 and known[1] not in (-1, before)):
+            known = self.entries.setdefault((index, term), (data, previous_term))
+            if known[0] != data or (previous_term >= 0 and known[1] not in (-1, previous_term)):
                 raise Violation("log matching", f"two different logs end with index {index} of term {term}")
-            before, expected = term, expected + 1
+            previous_term, expected = term, expected + 1
 
-    def _check_leader(self, name: str, leader_term: int, log: Sequence[LogEntry]) -> None:
+    def _check_leader_completeness(self, name: str, leader_term: int, log: Sequence[LogEntry]) -> None:
         first = log[0][0] if log else 1
-        for index, (term, data, known_in) in self.applied.items():
-            if known_in >= leader_term or index < first:
+        for index, (term, data, applied_in_term) in self.applied_entries.items():
+            if applied_in_term >= leader_term or index < first:
                 continue
             if index - first >= len(log) or log[index - first][1:] != (term, data):
                 raise Violation("leader completeness", f"{name} leads term {leader_term} without the entry {index}")
 
     def apply(self, name: str, *, node_term: int, index: int, term: int, data: bytes) -> None:
         """Check an entry that a node applied while it was in ``node_term``."""
-        position = self.positions.get(name, 0)
+        position = self.applied_indexes.get(name, 0)
         if index != position + 1:
             raise Violation("state machine safety", f"{name} applied {index} after {position}")
-        self.positions[name] = index
-        known = self.applied.setdefault(index, (term, data, node_term))
+        self.applied_indexes[name] = index
+        known = self.applied_entries.setdefault(index, (term, data, node_term))
         if known[:2] != (term, data):
             raise Violation("state machine safety", f"{name} applied another entry {index} than a node before it")
         if node_term < known[2]:
-            self.applied[index] = (term, data, node_term)
+            self.applied_entries[index] = (term, data, node_term)
 
-    def restarted(self, name: str, applied_index: int) -> None:
+    def record_restart(self, name: str, applied_index: int) -> None:
         """Record that a node restarted with a state that includes all entries up to ``applied_index``."""
-        self.positions[name] = applied_index
+        self.applied_indexes[name] = applied_index
 
-    def finish(self, states: Mapping[str, Sequence[bytes]], acknowledged: Iterable[Acknowledged]) -> None:
+    def check_final_states(self, states: Mapping[str, Sequence[bytes]], acknowledged: Iterable[Acknowledged]) -> None:
         """Run the final checks, once all nodes are idle. ``states`` lists each node's applied commands in order."""
         for name, commands in states.items():
-            place: dict[bytes, int] = {}
+            positions: dict[bytes, int] = {}
             for at, command in enumerate(commands):
-                if place.setdefault(command, at) != at:
+                if positions.setdefault(command, at) != at:
                     raise Violation("exactly once", f"{name} applied {command!r} twice")
-            self._check_promises(name, place, acknowledged)
+            self._check_acks(name, positions, acknowledged)
         if len({tuple(commands) for commands in states.values()}) > 1:
             raise Violation("state machine safety", "the nodes came to rest in different states")
 
-    def _check_promises(self, name: str, place: Mapping[bytes, int], acknowledged: Iterable[Acknowledged]) -> None:
-        promises = list(acknowledged)
-        for promise in promises:
-            if promise.command not in place:
-                raise Violation("durability", f"{name} does not have {promise.command!r}, which was acknowledged")
-        answered = sorted(promises, key=lambda promise: promise.answered_at)
+    def _check_acks(self, name: str, positions: Mapping[bytes, int], acknowledged: Iterable[Acknowledged]) -> None:
+        acks = list(acknowledged)
+        for ack in acks:
+            if ack.command not in positions:
+                raise Violation("durability", f"{name} does not have {ack.command!r}, which was acknowledged")
+        by_ack_time = sorted(acks, key=lambda promise: promise.acknowledged_at)
         furthest, done = -1, 0
-        for promise in sorted(promises, key=lambda promise: promise.proposed_at):
-            while done < len(answered) and answered[done].answered_at < promise.proposed_at:
-                furthest = max(furthest, place[answered[done].command])
+        for ack in sorted(acks, key=lambda promise: promise.proposed_at):
+            while done < len(by_ack_time) and by_ack_time[done].acknowledged_at < ack.proposed_at:
+                furthest = max(furthest, positions[by_ack_time[done].command])
                 done += 1
-            if place[promise.command] < furthest:
-                raise Violation("real-time order", f"{promise.command!r} was applied before its time")
+            if positions[ack.command] < furthest:
+                raise Violation("real-time order", f"{ack.command!r} was applied before its time")

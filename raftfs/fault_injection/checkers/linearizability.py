@@ -29,7 +29,7 @@ from raftfs.fault_injection.checkers.history import Operation
 CONFIGURATIONS_MAX: Final = 300_000
 """The search gives up on a partition of a history after examining this many configurations."""
 
-_SHOWN_MAX: Final = 12
+_DISPLAYED_ITEMS_MAX: Final = 12
 
 S = TypeVar("S", bound=Hashable)
 Step = Callable[[S, Any], tuple[S, str]]
@@ -46,17 +46,17 @@ class Violation:
 
     operation: Operation
     states: list[str]
-    open: list[Operation]
-    part: list[Operation]
+    pending: list[Operation]
+    partition: list[Operation]
 
     def __str__(self) -> str:
         lines = ["no order explains this answer:", f"  {self.operation}", "possible states before it:"]
-        lines += [f"  {state}" for state in self.states[:_SHOWN_MAX]]
+        lines += [f"  {state}" for state in self.states[:_DISPLAYED_ITEMS_MAX]]
         lines += ["under way, or of unknown outcome, then:"]
-        lines += [f"  {one}" for one in self.open[-_SHOWN_MAX:]]
-        before = [one for one in self.part if one.known and one.end <= self.operation.end]
+        lines += [f"  {one}" for one in self.pending[-_DISPLAYED_ITEMS_MAX:]]
+        before = [one for one in self.partition if one.has_result and one.end <= self.operation.end]
         lines += ["the last to end before it:"]
-        lines += [f"  {one}" for one in sorted(before, key=lambda one: one.end)[-_SHOWN_MAX:]]
+        lines += [f"  {one}" for one in sorted(before, key=lambda one: one.end)[-_DISPLAYED_ITEMS_MAX:]]
         return "\n".join(lines)
 
 
@@ -77,13 +77,13 @@ class Verdict:
 def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATIONS_MAX) -> Verdict:
     """Check a history that starts with an empty store. Each partition is checked up to its first violation."""
     verdict = Verdict()
-    for part in file_model.partitions(history):
+    for part in file_model.partition_by_path(history):
         verdict.parts += 1
         try:
             violation = search(
-                file_model.without_unseen_values(part),
-                file_model.step,
-                file_model.EMPTY,
+                file_model.merge_unobserved_values(part),
+                file_model.apply_call,
+                file_model.EMPTY_STATE,
                 configurations_max=configurations_max,
             )
         except Undecided:
@@ -100,25 +100,25 @@ def revision_faults(history: Sequence[Operation]) -> list[str]:
     A response must not have a lower revision than any response that arrived before its request started. A change must
     have a strictly higher revision, and no two changes may share a revision.
     """
-    complaints: list[str] = []
-    told = [one for one in history if one.known and one.revision is not None]
-    ends = sorted(told, key=lambda one: one.end)
+    violations: list[str] = []
+    with_revision = [one for one in history if one.has_result and one.revision is not None]
+    ends = sorted(with_revision, key=lambda one: one.end)
     highest: Operation | None = None
     done = 0
-    for one in sorted(told, key=lambda one: one.begin):
+    for one in sorted(with_revision, key=lambda one: one.begin):
         while ends[done].end < one.begin:
-            highest = max(highest or ends[done], ends[done], key=_revision)
+            highest = max(highest or ends[done], ends[done], key=_revision_of)
             done += 1
-        if highest is not None and _revision(one) < _revision(highest) + one.changed:
-            complaints.append(f"the revision does not grow from\n  {highest}\nto the later\n  {one}")
+        if highest is not None and _revision_of(one) < _revision_of(highest) + one.is_acknowledged_change:
+            violations.append(f"the revision does not grow from\n  {highest}\nto the later\n  {one}")
     changes: dict[int, Operation] = {}
-    for one in told:
-        if one.changed and (other := changes.setdefault(_revision(one), one)) is not one:
-            complaints.append(f"two changes with one revision:\n  {other}\n  {one}")
-    return complaints
+    for one in with_revision:
+        if one.is_acknowledged_change and (other := changes.setdefault(_revision_of(one), one)) is not one:
+            violations.append(f"two changes with one revision:\n  {other}\n  {one}")
+    return violations
 
 
-def _revision(operation: Operation) -> int:
+def _revision_of(operation: Operation) -> int:
     assert operation.revision is not None
     return operation.revision
 
@@ -127,23 +127,23 @@ def search(
     history: Sequence[Operation], step: Step[S], initial: S, *, configurations_max: int = CONFIGURATIONS_MAX
 ) -> Violation | None:
     """Check a history against the model ``step``. Return None if it is linearizable. May raise ``Undecided``."""
-    run = _Search(history, step, initial, configurations_max)
-    for is_end, operation in _events(history):
+    run = _LinearizationSearch(history, step, initial, configurations_max)
+    for is_end, operation in _sorted_events(history):
         if not is_end:
-            run.begin(operation)
-        elif not run.end(operation):
-            return run.violation(operation)
+            run.start_operation(operation)
+        elif not run.end_operation(operation):
+            return run.build_violation(operation)
     return None
 
 
-def _events(history: Sequence[Operation]) -> list[tuple[bool, Operation]]:
+def _sorted_events(history: Sequence[Operation]) -> list[tuple[bool, Operation]]:
     """Return all start and end events in time order. Operations that meet at one instant count as concurrent."""
-    ends = [(one.end, True, number) for number, one in enumerate(history) if one.known]
+    ends = [(one.end, True, number) for number, one in enumerate(history) if one.has_result]
     begins = [(one.begin, False, number) for number, one in enumerate(history)]
     return [(is_end, history[number]) for _, is_end, number in sorted([*begins, *ends])]
 
 
-class _Search(Generic[S]):
+class _LinearizationSearch(Generic[S]):
     """The search state: all possible configurations at one moment.
 
     A configuration is a model state and two bit masks of the pending operations that have taken effect: one for
@@ -152,23 +152,23 @@ class _Search(Generic[S]):
 
     def __init__(self, history: Sequence[Operation], step: Step[S], initial: S, configurations_max: int) -> None:
         self._history, self._step = history, step
-        self._left = configurations_max
-        self._open: dict[int, Operation] = {}
-        self._bits: dict[int, int] = {}
-        self._free: list[int] = []
-        self._now = _Configurations[S]()
-        self._now.add(initial, 0, 0)
+        self._steps_left = configurations_max
+        self._pending: dict[int, Operation] = {}
+        self._bit_by_operation: dict[int, int] = {}
+        self._free_bits: list[int] = []
+        self._configurations = _ConfigurationSet[S]()
+        self._configurations.add(initial, 0, 0)
 
-    def begin(self, operation: Operation) -> None:
-        bit = self._free.pop() if self._free else 1 << len(self._open)
-        self._open[bit] = operation
-        self._bits[id(operation)] = bit
+    def start_operation(self, operation: Operation) -> None:
+        bit = self._free_bits.pop() if self._free_bits else 1 << len(self._pending)
+        self._pending[bit] = operation
+        self._bit_by_operation[id(operation)] = bit
 
-    def end(self, operation: Operation) -> bool:
+    def end_operation(self, operation: Operation) -> bool:
         """Keep the configurations in which ``operation`` has taken effect. Return False if there are none."""
-        bit = self._bits[id(operation)]
-        ended, seen = _Configurations[S](), _Configurations[S]()
-        work = deque(self._settle(*one) for one in self._now)
+        bit = self._bit_by_operation[id(operation)]
+        ended, seen = _ConfigurationSet[S](), _ConfigurationSet[S]()
+        work = deque(self._apply_no_ops(*one) for one in self._configurations)
         while work:
             state, known, unknown = work.popleft()  # fewest unknown operations first: these subsume others
             if known & bit:
@@ -176,73 +176,73 @@ class _Search(Generic[S]):
                 continue
             if not seen.add(state, known, unknown):
                 continue
-            self._left -= 1
-            if self._left < 0:
+            self._steps_left -= 1
+            if self._steps_left < 0:
                 raise Undecided
-            work.extend(self._next(state, known, unknown))
+            work.extend(self._successors(state, known, unknown))
         if not ended:
             return False
-        self._now = ended
-        del self._open[bit], self._bits[id(operation)]
-        self._free.append(bit)
+        self._configurations = ended
+        del self._pending[bit], self._bit_by_operation[id(operation)]
+        self._free_bits.append(bit)
         return True
 
-    def _next(self, state: S, known: int, unknown: int) -> list[tuple[S, int, int]]:
+    def _successors(self, state: S, known: int, unknown: int) -> list[tuple[S, int, int]]:
         """Return all configurations that result from applying one more state-changing operation."""
         found = []
         tried = set()
-        for bit, operation in self._open.items():
+        for bit, operation in self._pending.items():
             if (known | unknown) & bit or (operation.result is None and operation.call in tried):
                 continue
             if operation.result is None:
                 tried.add(operation.call)
-            after, told = self._step(state, operation.call)
+            after, result = self._step(state, operation.call)
             if after == state:
                 continue
             if operation.result is None:
-                found.append(self._settle(after, known, unknown | bit))
-            elif told == operation.result:
-                found.append(self._settle(after, known | bit, unknown))
+                found.append(self._apply_no_ops(after, known, unknown | bit))
+            elif result == operation.result:
+                found.append(self._apply_no_ops(after, known | bit, unknown))
         return found
 
-    def _settle(self, state: S, known: int, unknown: int) -> tuple[S, int, int]:
+    def _apply_no_ops(self, state: S, known: int, unknown: int) -> tuple[S, int, int]:
         """Apply every pending operation that changes nothing and would return its recorded result."""
-        for bit, operation in self._open.items():
+        for bit, operation in self._pending.items():
             if operation.result is not None and not known & bit:
-                after, told = self._step(state, operation.call)
-                if after == state and told == operation.result:
+                after, result = self._step(state, operation.call)
+                if after == state and result == operation.result:
                     known |= bit
         return state, known, unknown
 
-    def violation(self, operation: Operation) -> Violation:
-        states = sorted({_show(state) for state, _, _ in self._now})
-        others = [one for one in self._open.values() if one is not operation]
+    def build_violation(self, operation: Operation) -> Violation:
+        states = sorted({_format_state(state) for state, _, _ in self._configurations})
+        others = [one for one in self._pending.values() if one is not operation]
         return Violation(operation, states, others, list(self._history))
 
 
-def _show(state: object) -> str:
+def _format_state(state: object) -> str:
     if isinstance(state, frozenset):
         return " ".join(f"{path}={value}" for path, value in sorted(state)) or "no file"
     return str(state)
 
 
-class _Configurations(Generic[S]):
+class _ConfigurationSet(Generic[S]):
     """A set of configurations. Among those that differ only in their unknown operations, it keeps the minimal ones."""
 
     def __init__(self) -> None:
-        self._least: dict[tuple[S, int], list[int]] = {}
+        self._minimal_masks: dict[tuple[S, int], list[int]] = {}
 
     def add(self, state: S, known: int, unknown: int) -> bool:
         """Add a configuration. Return False if an existing configuration subsumes it."""
-        there = self._least.setdefault((state, known), [])
-        if any(used & unknown == used for used in there):
+        masks = self._minimal_masks.setdefault((state, known), [])
+        if any(used & unknown == used for used in masks):
             return False
-        there[:] = [used for used in there if unknown & used != unknown]
-        there.append(unknown)
+        masks[:] = [used for used in masks if unknown & used != unknown]
+        masks.append(unknown)
         return True
 
     def __iter__(self) -> Any:
-        return ((state, known, unknown) for (state, known), sets in self._least.items() for unknown in sets)
+        return ((state, known, unknown) for (state, known), sets in self._minimal_masks.items() for unknown in sets)
 
     def __bool__(self) -> bool:
-        return bool(self._least)
+        return bool(self._minimal_masks)

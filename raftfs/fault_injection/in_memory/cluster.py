@@ -16,7 +16,7 @@ from raftfs.server.api import NodeApp
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.frontend import Forwarder, NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
-from raftfs.server.service.cluster.membership import bootstrap
+from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.context import SystemClock
 from raftfs.server.service.service import Service
 from raftfs.server.state import Reader, StateMachine
@@ -54,7 +54,7 @@ class InProcessNode:
         stack.push_async_callback(directory.close)
         forwarder = Forwarder(directory, upstream)
         app = self.app = NodeApp(self.service, forwarder, deadline_s=config.request_deadline_s, auth=config.auth)
-        await stack.enter_async_context(HttpServer(app, config.client_address, grace_s=0.1, lane=app.lane))
+        await stack.enter_async_context(HttpServer(app, config.client_address, grace_s=0.1, fast_path=app.fast_path))
         self._stack = stack
         self._log.network.down.discard(self.id)
 
@@ -78,7 +78,7 @@ class InProcessCluster:
         ]
         self.network, self._version = FakeNetwork(ids), version
         self._machines: dict[str, StateMachine] = {}
-        self.log = FakeLog(self.network, self._machines, ids[0], bootstrap(members))
+        self.log = FakeLog(self.network, self._machines, ids[0], initial_configuration(members))
         self.nodes: dict[str, InProcessNode] = {}
         self._configs = [
             NodeSettings(

@@ -17,10 +17,10 @@ from typing import TypeVar
 from raftfs.disk.fsync import Kernel
 from raftfs.disk.space import Volume
 from raftfs.errors import Conflict, InvalidRequest, NotLeader, Unavailable, UnknownOutcome
-from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, PeerStatus
+from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, PeerStatus
 from raftfs.server.consensus.raft_state import RaftState
 from raftfs.server.consensus.transport.link_state import LinkState
-from raftfs.server.service.context import Buffer, Clock, Handler
+from raftfs.server.service.context import Buffer, Clock, PeerRequestHandler
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import Result
 
@@ -45,29 +45,29 @@ class ManualClock:
         self._monotonic_s += seconds
         self._wall_ms += round(seconds * 1000)
 
-    def set_wall(self, later_ms: int) -> None:
+    def step_wall_clock(self, offset_ms: int) -> None:
         """Step the wall clock by ``offset_ms``. Also advance time briefly, so that the leader rereads the clocks."""
         self.advance(0.02)
-        self._wall_ms += later_ms
+        self._wall_ms += offset_ms
 
 
 class WatchedKernel(Kernel):
     """Real system calls with a hook, for ``raftfs.disk.fsync.simulated``. Before each call, ``on_call(kind, path)``
     runs with the kind "data", "directory" or "replace", and sees the disk as a power cut would leave it."""
 
-    def __init__(self, look: Callable[[str, Path], object]) -> None:
-        self._look = look
+    def __init__(self, on_call: Callable[[str, Path], object]) -> None:
+        self._on_call = on_call
 
     def sync_data(self, fd: int, path: Path) -> None:
-        self._look("data", path)
+        self._on_call("data", path)
         super().sync_data(fd, path)
 
     def sync_directory(self, fd: int, path: Path) -> None:
-        self._look("directory", path)
+        self._on_call("directory", path)
         super().sync_directory(fd, path)
 
     def replace(self, source: Path, target: Path) -> None:
-        self._look("replace", target)
+        self._on_call("replace", target)
         super().replace(source, target)
 
 
@@ -75,21 +75,21 @@ class FakeVolume(Volume):
     """An in-memory volume for ``raftfs.disk.space``. Tests set ``free_bytes`` to simulate other disk usage."""
 
     def __init__(self, free_bytes: int = 2**40, total_bytes: int = 2**40) -> None:
-        self.free_bytes, self.total_bytes, self._held = free_bytes, total_bytes, 0
+        self.free_bytes, self.total_bytes, self._reserved_bytes = free_bytes, total_bytes, 0
 
-    def measure(self, folder: Path) -> tuple[int, int]:
+    def free_and_total_bytes(self, folder: Path) -> tuple[int, int]:
         return self.free_bytes, self.total_bytes
 
-    def files(self, folder: Path) -> tuple[int, int] | None:
+    def free_and_total_inodes(self, folder: Path) -> tuple[int, int] | None:
         return None
 
-    def reserved(self, path: Path) -> int:
-        return self._held
+    def allocated_bytes(self, path: Path) -> int:
+        return self._reserved_bytes
 
-    def reserve(self, path: Path, size: int) -> None:
-        if size - self._held > self.free_bytes:
+    def set_allocation(self, path: Path, size: int) -> None:
+        if size - self._reserved_bytes > self.free_bytes:
             raise OSError(errno.ENOSPC, "no space left on the disk in memory")
-        self.free_bytes, self._held = self.free_bytes + self._held - size, size
+        self.free_bytes, self._reserved_bytes = self.free_bytes + self._reserved_bytes - size, size
 
 
 class FakeNetwork:
@@ -104,19 +104,19 @@ class FakeNetwork:
         self.members = list(members)
         self.down: set[str] = set()
         self.cut: set[frozenset[str]] = set()
-        self.lying: set[str] = set()
+        self.corrupting_peers: set[str] = set()
         self.in_flight: Counter[str] = Counter()
-        self.most_in_flight: Counter[str] = Counter()
+        self.peak_in_flight: Counter[str] = Counter()
         self.requests: Counter[tuple[str, str]] = Counter()
-        self.done: Counter[tuple[str, str]] = Counter()
-        self.handlers: dict[tuple[str, str], Handler] = {}
+        self.processed: Counter[tuple[str, str]] = Counter()
+        self.handlers: dict[tuple[str, str], PeerRequestHandler] = {}
         self._blocked: dict[tuple[str, str], tuple[asyncio.Event, bool]] = {}
 
-    def reaches(self, a: str, b: str) -> bool:
+    def can_reach(self, a: str, b: str) -> bool:
         return a == b or not ({a, b} & self.down or frozenset((a, b)) in self.cut)
 
     def has_majority(self, member: str) -> bool:
-        reached = sum(self.reaches(member, other) for other in self.members)
+        reached = sum(self.can_reach(member, other) for other in self.members)
         return member not in self.down and reached > len(self.members) // 2
 
     def block(self, peer: str, kind: str, *, done: bool = False) -> None:
@@ -125,11 +125,11 @@ class FakeNetwork:
     def unblock(self, peer: str, kind: str) -> None:
         self._blocked.pop((peer, kind))[0].set()
 
-    def lie(self, peer: str) -> None:
-        self.lying.add(peer)
+    def corrupt_responses(self, peer: str) -> None:
+        self.corrupting_peers.add(peer)
 
     async def deliver(self, source: str, peer: str, kind: str, payload: bytes) -> bytes:
-        self._check(source, peer)
+        self._require_reachable(source, peer)
         handler = self.handlers.get((peer, kind))
         if handler is None:
             if any(name == peer for name, _ in self.handlers):
@@ -137,23 +137,23 @@ class FakeNetwork:
             raise Unavailable(f"{peer} was never started")
         self.requests[peer, kind] += 1
         self.in_flight[peer] += len(payload)
-        self.most_in_flight[peer] = max(self.most_in_flight[peer], self.in_flight[peer])
+        self.peak_in_flight[peer] = max(self.peak_in_flight[peer], self.in_flight[peer])
         try:
             released, done = self._blocked.get((peer, kind), (None, False))
             if released is not None and not done:
                 await released.wait()
-            self._check(source, peer)
-            answer = await handler(source, memoryview(payload))
-            self.done[peer, kind] += 1
+            self._require_reachable(source, peer)
+            response = await handler(source, memoryview(payload))
+            self.processed[peer, kind] += 1
             if released is not None and done:
                 await released.wait()
-            self._check(source, peer)
+            self._require_reachable(source, peer)
         finally:
             self.in_flight[peer] -= len(payload)
-        return bytes(byte ^ 1 for byte in answer[:1]) + answer[1:] if peer in self.lying else answer
+        return bytes(byte ^ 1 for byte in response[:1]) + response[1:] if peer in self.corrupting_peers else response
 
-    def _check(self, source: str, peer: str) -> None:
-        if not self.reaches(source, peer):
+    def _require_reachable(self, source: str, peer: str) -> None:
+        if not self.can_reach(source, peer):
             raise Unavailable(f"{peer} cannot be reached")
 
 
@@ -161,22 +161,22 @@ class FakeTransport:
     def __init__(self, network: FakeNetwork, me: str) -> None:
         self._network, self._me = network, me
 
-    def handle(self, kind: str, handler: Handler) -> None:
+    def set_handler(self, kind: str, handler: PeerRequestHandler) -> None:
         self._network.handlers[self._me, kind] = handler
 
     async def request(self, peer: str, kind: str, payload: bytes | Sequence[Buffer], *, timeout_s: float) -> bytes:
-        whole = payload if isinstance(payload, bytes) else b"".join(payload)
+        body = payload if isinstance(payload, bytes) else b"".join(payload)
         try:
             async with asyncio.timeout(timeout_s):
                 await asyncio.sleep(0)
-                return await self._network.deliver(self._me, peer, kind, whole)
+                return await self._network.deliver(self._me, peer, kind, body)
         except TimeoutError:
             raise Unavailable(f"{peer} did not answer in {timeout_s:g} s") from None
 
     def connected(self, peer: str) -> bool:
-        return self._network.reaches(self._me, peer)
+        return self._network.can_reach(self._me, peer)
 
-    def link(self, peer: str) -> LinkState:
+    def link_state(self, peer: str) -> LinkState:
         return LinkState()
 
 
@@ -196,22 +196,22 @@ class FakeLog:
         self.leader: str | None = leader
         self.term = 1
         self.entries: list[tuple[int, bytes]] = []
-        self.forget_answers = 0
+        self.responses_to_drop = 0
         self.slow: set[str] = set()
-        self.configuration = configuration or Configuration.of(network.members)
-        self.change_s = 0.0
+        self.configuration = configuration or Configuration.from_ids(network.members)
+        self.last_change_timeout_s = 0.0
 
-    def lead(self, leader: str | None) -> None:
+    def set_leader(self, leader: str | None) -> None:
         """Start a new term with this leader, or without a leader if it is None."""
         self.leader, self.term = leader, self.term + 1
 
     def append(self, leader: str, command: bytes) -> Result:
         """Commit a command, apply it, and return the leader's result."""
         self.entries.append((self.term, command))
-        reached = [name for name in self.machines if name not in self.slow and self.network.reaches(leader, name)]
+        reached = [name for name in self.machines if name not in self.slow and self.network.can_reach(leader, name)]
         results = {member: self.catch_up(member) for member in reached}
-        if self.forget_answers:
-            self.forget_answers -= 1
+        if self.responses_to_drop:
+            self.responses_to_drop -= 1
             raise UnknownOutcome("the answer was lost")
         last = results[leader]
         assert last is not None
@@ -224,8 +224,8 @@ class FakeLog:
         for index in range(machine.applied_index + 1, len(self.entries) + 1):
             term, command = self.entries[index - 1]
             last = machine.apply(index, term, [command])[0]
-            if machine.is_untidy:
-                machine.tidy()
+            if machine.needs_maintenance:
+                machine.run_maintenance()
         return last
 
 
@@ -234,11 +234,11 @@ class FakeConsensus:
 
     def __init__(self, log: FakeLog, me: str, clock: Clock) -> None:
         self._log, self._me, self._clock = log, me, clock
-        self._heard_s: float | None = None
-        self._current_s: float | None = None
+        self._leader_contact_s: float | None = None
+        self._up_to_date_at_s: float | None = None
         self.retained_index: int | None = None
-        self.rejoining: str | None = None
-        self.clocks = Clocks(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
+        self.rejoin_reason: str | None = None
+        self.clocks = ClusterClock(RaftState(me, frozenset()), clock.monotonic, clock.wall_ms)
 
     async def propose(self, command: bytes, *, timeout_s: float) -> Result:
         # Do not await before the append: commands must enter the log in call order.
@@ -249,10 +249,10 @@ class FakeConsensus:
         await asyncio.sleep(0)
         return result
 
-    def begin(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Result]:
+    def propose_nowait(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Result]:
         return asyncio.ensure_future(self.propose(command, timeout_s=timeout_s))
 
-    async def between_entries(self, work: Callable[[StateMachine], T]) -> T:
+    async def run_between_entries(self, work: Callable[[StateMachine], T]) -> T:
         await asyncio.sleep(0)
         return work(self._log.machines[self._me])
 
@@ -260,7 +260,7 @@ class FakeConsensus:
         leader = self._log.leader
         await asyncio.sleep(0)
         network = self._log.network
-        if leader is None or not network.reaches(self._me, leader) or not network.has_majority(leader):
+        if leader is None or not network.can_reach(self._me, leader) or not network.has_majority(leader):
             raise Unavailable("no leader with a quorum can be reached", retry_after_s=1.0)
         self._log.catch_up(self._me)
         return self.applied_index
@@ -279,7 +279,7 @@ class FakeConsensus:
 
     @property
     def commit_index(self) -> int:
-        return len(self._log.entries) if self._hears_leader() else self.applied_index
+        return len(self._log.entries) if self._reaches_leader() else self.applied_index
 
     @property
     def applied_index(self) -> int:
@@ -291,15 +291,15 @@ class FakeConsensus:
 
     async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None:
         self._require_majority()
-        self._log.change_s = timeout_s
+        self._log.last_change_timeout_s = timeout_s
         try:
             self._log.configuration = change(self.configuration)
         except ValueError as error:
             raise Conflict(str(error), outcome="not_applied", retry_after_s=1.0) from None
 
-    async def transfer(self, *, timeout_s: float, to: str | None = None) -> bool:
+    async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool:
         others = [name for name in self._log.network.members if name != self._me]
-        self._log.lead(to or (others[0] if others else self._me))
+        self._log.set_leader(to or (others[0] if others else self._me))
         return self._log.leader != self._me
 
     def retain_log(self, index: int | None) -> None:
@@ -313,55 +313,55 @@ class FakeConsensus:
     def log_files(self) -> list[tuple[Path, int | None]]:
         return []
 
-    def discard_log(self, path: Path) -> None:
+    def discard_log_file(self, path: Path) -> None:
         raise NotImplementedError("there is no file")
 
     @property
     def log_start(self) -> int:
         return self.applied_index
 
-    def end_segment(self, index: int) -> int | None:
+    def end_log_segment(self, index: int) -> int | None:
         raise NotImplementedError("there is no file")
 
     def expire_log(self, below: int) -> None:
         raise NotImplementedError("there is no file")
 
-    def withdraw(self, reason: str) -> None:
-        self.rejoining = reason
+    def invalidate_state(self, reason: str) -> None:
+        self.rejoin_reason = reason
 
     def fail(self, error: BaseException) -> None:
         raise error
 
     @property
-    def awaited(self) -> list[str]:
+    def awaited_members(self) -> list[str]:
         return []
 
     def last_contact_s(self) -> float | None:
-        if self._hears_leader():
-            self._heard_s = self._clock.monotonic()
-        return None if self._heard_s is None else self._clock.monotonic() - self._heard_s
+        if self._reaches_leader():
+            self._leader_contact_s = self._clock.monotonic()
+        return None if self._leader_contact_s is None else self._clock.monotonic() - self._leader_contact_s
 
-    def age_s(self) -> float | None:
-        if self._hears_leader() and self.applied_index == len(self._log.entries):
-            self._current_s = self._clock.monotonic()
-        return None if self._current_s is None else self._clock.monotonic() - self._current_s
+    def staleness_s(self) -> float | None:
+        if self._reaches_leader() and self.applied_index == len(self._log.entries):
+            self._up_to_date_at_s = self._clock.monotonic()
+        return None if self._up_to_date_at_s is None else self._clock.monotonic() - self._up_to_date_at_s
 
     def _require_majority(self) -> None:
         if not self._log.network.has_majority(self._me):
             raise Unavailable("no quorum", outcome="not_applied", retry_after_s=1.0)
 
-    def _hears_leader(self) -> bool:
+    def _reaches_leader(self) -> bool:
         leader = self._log.leader
         network = self._log.network
-        return leader is not None and network.reaches(self._me, leader) and network.has_majority(leader)
+        return leader is not None and network.can_reach(self._me, leader) and network.has_majority(leader)
 
     def status(self) -> ConsensusStatus:
         peers = {
-            peer: PeerStatus(self._log.network.reaches(self._me, peer), self._log.machines[peer].applied_index, None)
+            peer: PeerStatus(self._log.network.can_reach(self._me, peer), self._log.machines[peer].applied_index, None)
             for peer in self._log.network.members
             if peer != self._me
         }
         return ConsensusStatus(
-            self.term, self.leader_id, self.is_leader, self.commit_index, self.applied_index, self._hears_leader(),
+            self.term, self.leader_id, self.is_leader, self.commit_index, self.applied_index, self._reaches_leader(),
             peers,
         )  # fmt: skip

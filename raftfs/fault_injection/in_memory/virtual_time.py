@@ -16,7 +16,7 @@ Message = TypeVar("Message")
 DELIVERIES_MAX: Final = 1_000_000  # more deliveries in one drain indicate an endless exchange of messages
 
 
-class Clock:
+class VirtualClock:
     """A manually advanced clock. Each read also adds ``step_s``, so that busy-wait loops terminate."""
 
     def __init__(self, start_s: float = 1000.0, step_s: float = 1e-6) -> None:
@@ -30,15 +30,15 @@ class Clock:
         self.now_s += self._step_s + (seconds if left == 1 else 0.0)
         return self.now_s
 
-    def stall(self, reading: int, seconds: float) -> None:
+    def stall(self, nth_read: int, seconds: float) -> None:
         """Skip ``seconds`` just before the nth read from now (1 is the next), as if the process had stalled."""
-        self._stall = (reading, seconds)
+        self._stall = (nth_read, seconds)
 
     def advance(self, seconds: float) -> None:
         self.now_s += seconds
 
 
-class Network(Generic[Message]):
+class VirtualNetwork(Generic[Message]):
     """Directed links between named nodes, each of which delivers messages in order.
 
     ``deliver(source, target, message)`` passes a message to its target. ``on_link_change(node, peer, up)`` notifies a
@@ -49,66 +49,66 @@ class Network(Generic[Message]):
         self,
         names: Iterable[str],
         deliver: Callable[[str, str, Message], None],
-        announce: Callable[[str, str, bool], None],
+        on_link_change: Callable[[str, str, bool], None],
     ) -> None:
         self.names = sorted(names)
         self._deliver = deliver
-        self._announce = announce
+        self._on_link_change = on_link_change
         self.links = [(a, b) for a in self.names for b in self.names if a != b]
         self._queues: dict[tuple[str, str], deque[Message]] = {link: deque() for link in self.links}
-        self._late: dict[tuple[str, str], deque[Message]] = {link: deque() for link in self.links}
-        self._up: set[tuple[str, str]] = set()
+        self._late_queues: dict[tuple[str, str], deque[Message]] = {link: deque() for link in self.links}
+        self._connected_links: set[tuple[str, str]] = set()
         self._blocked: set[tuple[str, str]] = set()
 
     def connected(self, source: str, target: str) -> bool:
-        return (source, target) in self._up
+        return (source, target) in self._connected_links
 
     def connect(self, a: str, b: str) -> None:
         """Connect two nodes in both directions and notify them. Links that are already up are unchanged."""
         for link in ((a, b), (b, a)):
-            self.connect_one(*link)
+            self.connect_one_way(*link)
 
-    def connect_one(self, source: str, target: str) -> None:
-        if (source, target) not in self._up:
-            self._up.add((source, target))
-            self._announce(source, target, True)
+    def connect_one_way(self, source: str, target: str) -> None:
+        if (source, target) not in self._connected_links:
+            self._connected_links.add((source, target))
+            self._on_link_change(source, target, True)
 
     def connect_all(self) -> None:
         for link in self.links:
-            self.connect_one(*link)
+            self.connect_one_way(*link)
 
     def reset(self, a: str, b: str) -> None:
         """Break the connection between two nodes and notify them. Messages in flight are lost in both directions."""
-        broken = [link for link in ((a, b), (b, a)) if link in self._up]
+        broken = [link for link in ((a, b), (b, a)) if link in self._connected_links]
         for link in broken:
-            self._up.discard(link)
+            self._connected_links.discard(link)
             self._queues[link].clear()
         for source, target in broken:
-            self._announce(source, target, False)
+            self._on_link_change(source, target, False)
 
-    def reset_one(self, source: str, target: str, *, late: bool = False) -> None:
+    def reset_one_way(self, source: str, target: str, *, late: bool = False) -> None:
         """Break the link in one direction and notify the sender.
 
         With ``late``, messages in flight may still arrive, even after messages sent on the next connection: the
         receiver then has two sockets and may read them in any order.
         """
-        if (source, target) in self._up:
-            self._up.discard((source, target))
+        if (source, target) in self._connected_links:
+            self._connected_links.discard((source, target))
             if late:
-                self._late[source, target].extend(self._queues[source, target])
+                self._late_queues[source, target].extend(self._queues[source, target])
             self._queues[source, target].clear()
-            self._announce(source, target, False)
+            self._on_link_change(source, target, False)
 
     def isolate(self, name: str) -> None:
         for other in self.names:
             if other != name:
                 self.reset(name, other)
 
-    def forget(self, name: str) -> None:
+    def drop_late_messages_to(self, name: str) -> None:
         """Drop all late messages to a node whose process has exited."""
         for source, target in self.links:
             if target == name:
-                self._late[source, target].clear()
+                self._late_queues[source, target].clear()
 
     def send(self, source: str, target: str, message: Message) -> bool:
         """Queue a message on a link. If the link is down, drop the message and return False."""
@@ -138,7 +138,7 @@ class Network(Generic[Message]):
         """Return the messages queued on a link, oldest first."""
         return list(self._queues[source, target])
 
-    def busy(self) -> list[tuple[str, str]]:
+    def deliverable_links(self) -> list[tuple[str, str]]:
         """Return the unblocked links that have queued messages, in a fixed order."""
         return [link for link, queue in self._queues.items() if queue and link not in self._blocked]
 
@@ -150,12 +150,12 @@ class Network(Generic[Message]):
             done += 1
         return done
 
-    def late(self) -> list[tuple[str, str]]:
-        return [link for link, queue in self._late.items() if queue]
+    def links_with_late_messages(self) -> list[tuple[str, str]]:
+        return [link for link, queue in self._late_queues.items() if queue]
 
     def deliver_late(self, source: str, target: str) -> None:
         """Deliver the oldest message that is left over from a broken connection."""
-        self._deliver(source, target, self._late[source, target].popleft())
+        self._deliver(source, target, self._late_queues[source, target].popleft())
 
     def duplicate(self, source: str, target: str, position: int = 0) -> None:
         """Append a copy of an in-flight message to the queue of its link."""
@@ -165,7 +165,7 @@ class Network(Generic[Message]):
     def drain(self) -> int:
         """Deliver messages round-robin until all unblocked links are empty. Return the number delivered."""
         done = 0
-        while links := self.busy():
+        while links := self.deliverable_links():
             for source, target in links:
                 done += self.deliver(source, target)
             if done > DELIVERIES_MAX:

@@ -18,48 +18,48 @@ from typing import Final, Literal
 import aiohttp
 
 from raftfs.fault_injection.checkers import history as h
-from raftfs.fault_injection.nemesis.operations import Notes, RecordingClient, Targets
+from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingClient, TargetServers
 
-CELL_OPERATIONS: Final = 300
-_THINK_S: Final[dict[str, float]] = {"register": 0.04, "files": 0.04, "large": 1.5}
+OPERATIONS_PER_DIR: Final = 300
+_THINK_TIME_S: Final[dict[str, float]] = {"register": 0.04, "files": 0.04, "large": 1.5}
 _LARGE_WRITES_MAX: Final = 60
 """After this many large writes, only small files are written: old versions are retained, and the disks are small."""
 
-_NAMES: Final = ("a", "b", "c", "d")
-_MAKE_DIRECTORY_S_MAX: Final = 60.0
+_FILE_NAMES: Final = ("a", "b", "c", "d")
+_MKDIR_S_MAX: Final = 60.0
 
-Kind = Literal["register", "files", "large"]
-KINDS: Final[tuple[Kind, ...]] = ("register", "register", "files", "large")
+WorkDirKind = Literal["register", "files", "large"]
+WORKDIR_KINDS: Final[tuple[WorkDirKind, ...]] = ("register", "register", "files", "large")
 
 
 @dataclass
-class Cell:
+class WorkDir:
     path: str
-    kind: Kind
-    used: int = 0
+    kind: WorkDirKind
+    operations: int = 0
 
     @property
     def files(self) -> list[str]:
-        names = _NAMES if self.kind == "files" else _NAMES[:1]
+        names = _FILE_NAMES if self.kind == "files" else _FILE_NAMES[:1]
         return [f"{self.path}/{name}" for name in names]
 
 
-class Clients:
+class Workload:
     """The ``count`` concurrent clients of a run. ``think_factor`` scales their wait between two operations."""
 
-    def __init__(self, servers: Targets, seed: int, count: int, pause: float = 1.0) -> None:
-        self.notes = Notes()
-        self.cells: list[Cell] = []
-        self._servers, self._seed, self._count, self._pause = servers, seed, count, pause
-        self._now: dict[int, Cell] = {}
-        self._renewing: dict[int, asyncio.Lock] = {number: asyncio.Lock() for number in range(len(KINDS))}
+    def __init__(self, servers: TargetServers, seed: int, count: int, think_factor: float = 1.0) -> None:
+        self.results = ClientResults()
+        self.workdirs: list[WorkDir] = []
+        self._servers, self._seed, self._count, self._think_factor = servers, seed, count, think_factor
+        self._active_dirs: dict[int, WorkDir] = {}
+        self._rotation_locks: dict[int, asyncio.Lock] = {number: asyncio.Lock() for number in range(len(WORKDIR_KINDS))}
         self._tasks: list[asyncio.Task[None]] = []
         self._large_writes = 0
 
-    def begin(self) -> None:
+    def start(self) -> None:
         self._tasks = [asyncio.create_task(self._run_client(number)) for number in range(self._count)]
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         """Start no new operations, and wait for those in flight. Re-raise the error of a client that failed."""
         for task in self._tasks:
             task.cancel()
@@ -67,115 +67,117 @@ class Clients:
             if isinstance(result, Exception):
                 raise result
 
-    async def read_all(self) -> None:
+    async def read_all_files(self) -> None:
         """Read every file through every node, in random node order, and add the reads to the history."""
-        dice = random.Random(f"last/{self._seed}")
-        client = RecordingClient("last", self._servers, self.notes, dice)
+        rng = random.Random(f"last/{self._seed}")
+        client = RecordingClient("last", self._servers, self.results, rng)
         try:
-            for cell in self.cells:
-                for node in dice.sample(self._servers.first, len(self._servers.first)):
-                    if cell.kind == "files":
-                        await client.do(h.Names(cell.path), only=node)
-                    for path in cell.files:
-                        await client.do(h.Read(path), only=node)
+            for workdir in self.workdirs:
+                for node in rng.sample(self._servers.initial_nodes, len(self._servers.initial_nodes)):
+                    if workdir.kind == "files":
+                        await client.execute(h.Names(workdir.path), only=node)
+                    for path in workdir.files:
+                        await client.execute(h.Read(path), only=node)
         finally:
             await client.close()
 
     async def _run_client(self, number: int) -> None:
-        dice = random.Random(f"client/{self._seed}/{number}")
-        client = RecordingClient(f"c{number}", self._servers, self.notes, dice)
+        rng = random.Random(f"client/{self._seed}/{number}")
+        client = RecordingClient(f"c{number}", self._servers, self.results, rng)
         # One client in four works only on large files, which are slow.
-        slots = [slot for slot, kind in enumerate(KINDS) if (kind == "large") == (number % 4 == 3)]
-        working: asyncio.Task[None] | None = None
+        slots = [slot for slot, kind in enumerate(WORKDIR_KINDS) if (kind == "large") == (number % 4 == 3)]
+        task: asyncio.Task[None] | None = None
         try:
             while True:
-                cell = await self._cell(dice.choice(slots), dice)
-                cell.used += 1
-                working = asyncio.create_task(_do_random_operation(client, cell, self._size(cell, dice), dice))
-                await asyncio.shield(working)
-                await asyncio.sleep(dice.expovariate(1 / _THINK_S[cell.kind]) * self._pause)
+                workdir = await self._active_workdir(rng.choice(slots), rng)
+                workdir.operations += 1
+                task = asyncio.create_task(_run_random_op(client, workdir, self._pick_size(workdir, rng), rng))
+                await asyncio.shield(task)
+                await asyncio.sleep(rng.expovariate(1 / _THINK_TIME_S[workdir.kind]) * self._think_factor)
         except asyncio.CancelledError:
-            if working is not None:
-                await working  # a write in flight must be recorded, whatever its result
+            if task is not None:
+                await task  # a write in flight must be recorded, whatever its result
         finally:
             await client.close()
 
-    async def _cell(self, slot: int, dice: random.Random) -> Cell:
-        async with self._renewing[slot]:
-            cell = self._now.get(slot)
-            if cell is None or cell.used >= CELL_OPERATIONS:
-                cell = Cell(f"/cell-{len(self.cells)}-{KINDS[slot]}", KINDS[slot])
-                await self._make_directory(cell.path, dice)
-                self._now[slot] = cell
-                self.cells.append(cell)
-            return cell
+    async def _active_workdir(self, slot: int, rng: random.Random) -> WorkDir:
+        async with self._rotation_locks[slot]:
+            workdir = self._active_dirs.get(slot)
+            if workdir is None or workdir.operations >= OPERATIONS_PER_DIR:
+                workdir = WorkDir(f"/cell-{len(self.workdirs)}-{WORKDIR_KINDS[slot]}", WORKDIR_KINDS[slot])
+                await self._create_directory(workdir.path, rng)
+                self._active_dirs[slot] = workdir
+                self.workdirs.append(workdir)
+            return workdir
 
-    def _size(self, cell: Cell, dice: random.Random) -> int:
+    def _pick_size(self, workdir: WorkDir, rng: random.Random) -> int:
         """Return a size in bytes: up to 32 KiB (stored in the log), one chunk, or several chunks for a large file."""
-        if cell.kind == "large" and self._large_writes < _LARGE_WRITES_MAX:
+        if workdir.kind == "large" and self._large_writes < _LARGE_WRITES_MAX:
             self._large_writes += 1
-            return dice.randrange(4_300_000, 9_000_000)
-        return dice.randrange(20, 4_000) if dice.random() < 0.9 else dice.randrange(33_000, 200_000)
+            return rng.randrange(4_300_000, 9_000_000)
+        return rng.randrange(20, 4_000) if rng.random() < 0.9 else rng.randrange(33_000, 200_000)
 
-    async def _make_directory(self, path: str, dice: random.Random) -> None:
+    async def _create_directory(self, path: str, rng: random.Random) -> None:
         """Create a directory, retrying until that succeeds. A long delay is an anomaly unless the disks are full."""
         headers = {**self._servers.headers, "Idempotency-Key": str(uuid.uuid4()), "Raftfs-Timeout": "3"}
-        end = time.monotonic() + _MAKE_DIRECTORY_S_MAX
+        end = time.monotonic() + _MKDIR_S_MAX
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=4, connect=1)) as session:
             while True:
-                url = f"{self._servers.urls[self._servers.pick(dice)]}/v1/dirs{path}"
+                url = f"{self._servers.urls[self._servers.pick_server(rng)]}/v1/dirs{path}"
                 with suppress(aiohttp.ClientError, TimeoutError):
                     async with session.put(url, headers=headers, ssl=self._servers.tls) as response:
                         if response.status in (200, 201):
                             return
                         if response.status == 507:
-                            end = time.monotonic() + _MAKE_DIRECTORY_S_MAX
+                            end = time.monotonic() + _MKDIR_S_MAX
                 if time.monotonic() > end:
-                    self.notes.wrong.append(f"{path} could not be created in {_MAKE_DIRECTORY_S_MAX:g} s")
+                    self.results.anomalies.append(f"{path} could not be created in {_MKDIR_S_MAX:g} s")
                     end = math.inf
                 await asyncio.sleep(0.2)
 
 
-async def _do_random_operation(client: RecordingClient, cell: Cell, size: int, dice: random.Random) -> None:
-    path, other = dice.sample(cell.files, 2) if cell.kind == "files" else (cell.files[0], "")
-    value, throw = uuid.UUID(int=dice.getrandbits(128)).hex[:16], dice.random()
-    if cell.kind == "files" and throw >= 0.9:
-        await _transact(client, path, other, value, size, dice)
-    elif cell.kind == "files":
-        await client.do(_files_call(throw, cell.path, path, other, value, dice), size=size)
-    elif throw < 0.45:
-        await client.do(h.Read(path))
-    elif throw < 0.65:
-        await client.do(h.Write(path, value), size=size)
-    elif throw < 0.85:
-        expected, etag = await client.do(h.Read(path))
+async def _run_random_op(client: RecordingClient, workdir: WorkDir, size: int, rng: random.Random) -> None:
+    path, other = rng.sample(workdir.files, 2) if workdir.kind == "files" else (workdir.files[0], "")
+    value, roll = uuid.UUID(int=rng.getrandbits(128)).hex[:16], rng.random()
+    if workdir.kind == "files" and roll >= 0.9:
+        await _run_transaction(client, path, other, value, size, rng)
+    elif workdir.kind == "files":
+        await client.execute(_pick_files_call(roll, workdir.path, path, other, value, rng), size=size)
+    elif roll < 0.45:
+        await client.execute(h.Read(path))
+    elif roll < 0.65:
+        await client.execute(h.Write(path, value), size=size)
+    elif roll < 0.85:
+        expected, etag = await client.execute(h.Read(path))
         if expected is not None and etag is not None:
-            await client.do(h.Swap(path, expected, value), size=size, etag=etag)
-    elif throw < 0.92:
-        await client.do(h.Create(path, value), size=size)
+            await client.execute(h.Swap(path, expected, value), size=size, etag=etag)
+    elif roll < 0.92:
+        await client.execute(h.Create(path, value), size=size)
     else:
-        await client.do(h.Delete(path))
+        await client.execute(h.Delete(path))
 
 
-async def _transact(client: RecordingClient, path: str, other: str, value: str, size: int, dice: random.Random) -> None:
+async def _run_transaction(
+    client: RecordingClient, path: str, other: str, value: str, size: int, rng: random.Random
+) -> None:
     """Change two files in one transaction, on condition that the first one has not changed since it was read."""
-    seen, etag = await client.do(h.Read(path))
+    seen, etag = await client.execute(h.Read(path))
     if seen is None:
         return
-    change = dice.choice((h.Delete(other), h.Create(other, value[::-1]), h.Rename(path, other, replace=True)))
+    change = rng.choice((h.Delete(other), h.Create(other, value[::-1]), h.Rename(path, other, replace=True)))
     when = ((path, None if seen == h.MISSING else seen),)
-    await client.do(h.Transaction(when, (h.Write(path, value), change)), size=size, etag=etag)
+    await client.execute(h.Transaction(when, (h.Write(path, value), change)), size=size, etag=etag)
 
 
-def _files_call(throw: float, directory: str, path: str, other: str, value: str, dice: random.Random) -> h.Call:
-    if throw < 0.20:
+def _pick_files_call(roll: float, directory: str, path: str, other: str, value: str, rng: random.Random) -> h.Call:
+    if roll < 0.20:
         return h.Read(path)
-    if throw < 0.45:
+    if roll < 0.45:
         return h.Names(directory)
-    if throw < 0.62:
+    if roll < 0.62:
         return h.Write(path, value)
-    if throw < 0.70:
+    if roll < 0.70:
         return h.Create(path, value)
-    if throw < 0.80:
+    if roll < 0.80:
         return h.Delete(path)
-    return h.Rename(path, other, replace=dice.random() < 0.5)
+    return h.Rename(path, other, replace=rng.random() < 0.5)

@@ -15,7 +15,7 @@ from typing import Final
 _TOLERANCE_S: Final = 10.0
 """The tolerated error of a measured offset, because a response may have been in transit for a while."""
 
-_OPTIONS: Final = (
+_FAKETIME_VARIABLES: Final = (
     "FAKETIME_NO_CACHE=1",
     "FAKETIME_DONT_FAKE_MONOTONIC=1",
     # Without this, libfaketime works around a bug that current glibc no longer has, which adds milliseconds to every
@@ -25,22 +25,22 @@ _OPTIONS: Final = (
 )
 
 
-def before(library: Path, file: Path) -> list[str]:
+def faketime_prefix(library: Path, file: Path) -> list[str]:
     """Return the command prefix that offsets a process's wall clock by the seconds in ``file``.
 
     The command needs its own mount namespace (``ip netns exec`` provides one). It gets a private /dev/shm, because
     libfaketime leaves two files there when the process is killed.
     """
-    own_memory = 'mount -t tmpfs -o size=1m faketime /dev/shm && exec "$@"'
-    options = [f"LD_PRELOAD={library}", f"FAKETIME_TIMESTAMP_FILE={file}", *_OPTIONS]
-    return ["sh", "-c", own_memory, "sh", "env", *options]
+    mount_shm = 'mount -t tmpfs -o size=1m faketime /dev/shm && exec "$@"'
+    options = [f"LD_PRELOAD={library}", f"FAKETIME_TIMESTAMP_FILE={file}", *_FAKETIME_VARIABLES]
+    return ["sh", "-c", mount_shm, "sh", "env", *options]
 
 
-def can_be_seen(ahead_s: float) -> bool:
+def is_offset_detectable(ahead_s: float) -> bool:
     return abs(ahead_s) > 2 * _TOLERANCE_S
 
 
-def seems(headers: Mapping[str, str], ahead_s: float) -> bool:
+def date_matches_offset(headers: Mapping[str, str], ahead_s: float) -> bool:
     """Return True if the Date header of a fresh response is about ``ahead_s`` seconds ahead of the local clock."""
-    told_s = email.utils.parsedate_to_datetime(headers["Date"]).timestamp()
-    return abs(told_s - time.time() - ahead_s) < _TOLERANCE_S
+    server_time_s = email.utils.parsedate_to_datetime(headers["Date"]).timestamp()
+    return abs(server_time_s - time.time() - ahead_s) < _TOLERANCE_S

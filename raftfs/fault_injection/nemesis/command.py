@@ -17,79 +17,79 @@ from typing import Final, get_args
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers import history
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
-from raftfs.fault_injection.nemesis.machine import check_machine, clean_up
+from raftfs.fault_injection.nemesis.machine import check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.run import Options, run
-from raftfs.fault_injection.nemesis.schedule import KINDS, Kind
+from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, FaultKind
 from raftfs.fault_injection.nemesis.trial import Report
 
 _EXIT_CODES: Final = {"clean": 0, "violated": 1, "undecided": 3}
-_CANNOT_RUN: Final = 2
-_INTERRUPTED: Final = 130
-_SHOWN_MAX: Final = 10
+_EXIT_CANNOT_RUN: Final = 2
+_EXIT_INTERRUPTED: Final = 130
+_COMPLAINTS_SHOWN_MAX: Final = 10
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    given = _parser().parse_args(arguments)
+    args = _build_parser().parse_args(arguments)
     try:
-        if given.judge is not None:
-            return _judge(given.judge)
-        if given.cleanup:
-            check_machine()
+        if args.judge is not None:
+            return _check_saved_history(args.judge)
+        if args.cleanup:
+            check_prerequisites()
             print("cleaned up:", ", ".join(clean_up()) or "nothing was left over")
             return 0
-        seed = secrets.randbelow(2**31) if given.seed is None else given.seed
-        print(f"nemesis: seed {seed}, {given.nodes} nodes, {given.duration:g} s", file=sys.stderr, flush=True)
+        seed = secrets.randbelow(2**31) if args.seed is None else args.seed
+        print(f"nemesis: seed {seed}, {args.nodes} nodes, {args.duration:g} s", file=sys.stderr, flush=True)
     except RaftfsError as error:
-        return _cannot_run("nemesis", error)
+        return _report_cannot_run("nemesis", error)
     options = Options(
         seed=seed,
-        duration_s=given.duration,
-        nodes=given.nodes,
-        clients=given.clients,
-        kinds=tuple(given.faults.split(",")) if given.faults else KINDS,
-        folder=given.dir,
-        keep=given.keep,
-        node_script=given.node_script,
+        duration_s=args.duration,
+        nodes=args.nodes,
+        clients=args.clients,
+        kinds=tuple(args.faults.split(",")) if args.faults else FAULT_KINDS,
+        folder=args.dir,
+        keep=args.keep,
+        node_script=args.node_script,
     )
-    return carry_out("nemesis", lambda: run(options), as_json if given.json else text)
+    return run_and_report("nemesis", lambda: run(options), format_json if args.json else format_text)
 
 
-def carry_out(name: str, begin: Callable[[], Report], show: Callable[[Report], str]) -> int:
+def run_and_report(name: str, run_test: Callable[[], Report], render: Callable[[Report], str]) -> int:
     """Run the test, print its report, and return the exit code."""
-    signal.signal(signal.SIGTERM, _stop)
+    signal.signal(signal.SIGTERM, _on_sigterm)
     try:
-        report = begin()
+        report = run_test()
     except RaftfsError as error:
-        return _cannot_run(name, error)
+        return _report_cannot_run(name, error)
     except KeyboardInterrupt:
         print(f"{name}: interrupted, and cleaned up; there is no verdict", file=sys.stderr)
-        return _INTERRUPTED
-    print(show(report))
+        return _EXIT_INTERRUPTED
+    print(render(report))
     return _EXIT_CODES[report.verdict]
 
 
-def _cannot_run(name: str, error: RaftfsError) -> int:
+def _report_cannot_run(name: str, error: RaftfsError) -> int:
     print(f"{name}: DID NOT RUN: {error}", file=sys.stderr)
-    return _CANNOT_RUN
+    return _EXIT_CANNOT_RUN
 
 
-def as_json(report: Report) -> str:
+def format_json(report: Report) -> str:
     return json.dumps(report.as_json(), indent=2)
 
 
-def _stop(number: int, frame: object) -> None:
+def _on_sigterm(number: int, frame: object) -> None:
     """Treat SIGTERM like Ctrl-C, so that everything is cleaned up."""
     raise KeyboardInterrupt
 
 
-def _parser() -> argparse.ArgumentParser:
+def _build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="raftfs-nemesis",
         description="Jepsen-style fault injection: runs real nodes in network namespaces, injects faults, and checks "
         "the history of operations for linearizability. Requires root.",
     )
     parser.add_argument(
-        "--duration", type=_seconds, default=180.0, help="how many seconds to inject faults for (default 180)"
+        "--duration", type=_parse_duration, default=180.0, help="how many seconds to inject faults for (default 180)"
     )
     parser.add_argument(
         "--seed", type=int, help="seed of the fault schedule, to repeat a run (default: random, printed at the start)"
@@ -103,7 +103,11 @@ def _parser() -> argparse.ArgumentParser:
         metavar="N",
         help="number of concurrent clients (default 6)",
     )
-    parser.add_argument("--faults", type=_kinds, help=f"inject only these faults (comma-separated): {', '.join(KINDS)}")
+    parser.add_argument(
+        "--faults",
+        type=_validate_fault_kinds,
+        help=f"inject only these faults (comma-separated): {', '.join(FAULT_KINDS)}",
+    )
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     parser.add_argument(
         "--dir", type=Path, help="keep logs, history and journals in this directory, even after a clean run"
@@ -117,20 +121,20 @@ def _parser() -> argparse.ArgumentParser:
     return parser
 
 
-def _seconds(text: str) -> float:
+def _parse_duration(text: str) -> float:
     value = float(text)
     if not 5 <= value <= 86_400:
         raise argparse.ArgumentTypeError("must be from 5 to 86400 seconds")
     return value
 
 
-def _kinds(text: str) -> str:
-    if unknown := set(text.split(",")) - set(get_args(Kind)):
+def _validate_fault_kinds(text: str) -> str:
+    if unknown := set(text.split(",")) - set(get_args(FaultKind)):
         raise argparse.ArgumentTypeError(f"unknown fault: {', '.join(sorted(unknown))}")
     return text
 
 
-def _judge(path: Path) -> int:
+def _check_saved_history(path: Path) -> int:
     operations = history.load(path)
     verdict = check(operations)
     complaints = [*map(str, verdict.violations), *revision_faults(operations)]
@@ -141,7 +145,7 @@ def _judge(path: Path) -> int:
     return _EXIT_CODES[result]
 
 
-def text(report: Report) -> str:
+def format_text(report: Report) -> str:
     lines = [f"seed {report.seed}, {report.nodes} nodes, {report.duration_s:g} s", "injected faults:"]
     lines += [f"  {line}" for line in report.schedule]
     counts = ", ".join(f"{report.outcomes.get(kind, 0)} {kind}" for kind in ("ok", "fail", "unknown"))
@@ -149,8 +153,8 @@ def text(report: Report) -> str:
     lines.append(
         f"{report.terms} terms, {report.states_compared} state comparisons, {report.parts} parts of the history checked"
     )
-    lines += [f"COMPLAINT: {complaint}" for complaint in report.complaints[:_SHOWN_MAX]]
-    if (more := len(report.complaints) - _SHOWN_MAX) > 0:
+    lines += [f"COMPLAINT: {complaint}" for complaint in report.complaints[:_COMPLAINTS_SHOWN_MAX]]
+    if (more := len(report.complaints) - _COMPLAINTS_SHOWN_MAX) > 0:
         lines.append(f"and {more} more complaints; --json shows all")
     if report.folder:
         lines.append(f"logs, history and journals: {report.folder}")

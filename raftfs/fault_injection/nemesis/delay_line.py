@@ -19,20 +19,20 @@ import time
 from collections.abc import Mapping
 from typing import Final
 
-DEVICE: Final = "delay0"
+TUN_DEVICE: Final = "delay0"
 
 _TUNSETIFF: Final = 0x400454CA
 _IFF_TUN_WITHOUT_HEADER: Final = 0x1001
 _PACKET_BYTES_MAX: Final = 65_536
 _SOURCE, _DESTINATION = slice(12, 16), slice(16, 20)  # in an IPv4 header
-_IDLE_S: Final = 0.2
+_IDLE_POLL_S: Final = 0.2
 
 
-def open_device() -> int:
+def open_tun_device() -> int:
     """Create the TUN device in this thread's network namespace. It exists until the returned descriptor is closed."""
     device = os.open("/dev/net/tun", os.O_RDWR | os.O_NONBLOCK)
     try:
-        fcntl.ioctl(device, _TUNSETIFF, struct.pack("16sH22x", DEVICE.encode(), _IFF_TUN_WITHOUT_HEADER))
+        fcntl.ioctl(device, _TUNSETIFF, struct.pack("16sH22x", TUN_DEVICE.encode(), _IFF_TUN_WITHOUT_HEADER))
     except OSError:
         os.close(device)
         raise
@@ -45,8 +45,8 @@ class DelayLine:
     def __init__(self, devices: Mapping[str, int]) -> None:
         self._devices = {socket.inet_aton(address): device for address, device in devices.items()}
         self._delays_s: dict[bytes, float] = {}
-        self._held: list[tuple[float, int, bytes]] = []  # a heap of due time, arrival number and packet
-        self._arrivals = itertools.count()
+        self._queue: list[tuple[float, int, bytes]] = []  # a heap of due time, arrival number and packet
+        self._arrival_counter = itertools.count()
         self._closed = threading.Event()
         self._thread = threading.Thread(target=self._run, name="delay line", daemon=True)
         self._thread.start()
@@ -66,19 +66,19 @@ class DelayLine:
             for device in self._devices.values():
                 selector.register(device, selectors.EVENT_READ)
             while not self._closed.is_set():
-                wait_s = self._held[0][0] - time.monotonic() if self._held else _IDLE_S
+                wait_s = self._queue[0][0] - time.monotonic() if self._queue else _IDLE_POLL_S
                 for key, _ in selector.select(wait_s):
-                    self._receive(key.fd)
-                self._deliver()
+                    self._enqueue_packets(key.fd)
+                self._deliver_due_packets()
 
-    def _receive(self, device: int) -> None:
+    def _enqueue_packets(self, device: int) -> None:
         with contextlib.suppress(BlockingIOError):
             while packet := os.read(device, _PACKET_BYTES_MAX):
                 if packet[0] >> 4 == 4 and packet[_DESTINATION] in self._devices:
                     delay_s = max(self._delays_s.get(packet[end], 0.0) for end in (_SOURCE, _DESTINATION))
-                    heapq.heappush(self._held, (time.monotonic() + delay_s, next(self._arrivals), packet))
+                    heapq.heappush(self._queue, (time.monotonic() + delay_s, next(self._arrival_counter), packet))
 
-    def _deliver(self) -> None:
-        while self._held and self._held[0][0] <= time.monotonic():
-            packet = heapq.heappop(self._held)[2]
+    def _deliver_due_packets(self) -> None:
+        while self._queue and self._queue[0][0] <= time.monotonic():
+            packet = heapq.heappop(self._queue)[2]
             os.write(self._devices[packet[_DESTINATION]], packet)

@@ -14,37 +14,37 @@ from typing import Final
 
 from raftfs.client import AsyncClient
 from raftfs.errors import NotFound, RaftfsError, StorageFull
-from raftfs.fault_injection.nemesis.servers import FRONTENDS, Servers
+from raftfs.fault_injection.nemesis.servers import FRONTENDS, ServerProcesses
 
 _FREE_BYTES: Final = 128 * 1024 * 1024
 _FILE_BYTES: Final = 32_000  # stored in packs, whose space is the hardest to reclaim
 _BATCH_FILES: Final = 16
-_DELETED_AT_ONCE_FILES: Final = 200
-_KEPT_EVERY: Final = 4
+_DELETE_BATCH_FILES: Final = 200
+_KEEP_EVERY_NTH: Final = 4
 _REQUEST_S_MAX: Final = 6.0
 _STEP_S_MAX: Final = 120.0  # other faults may interrupt each step
-_PAUSE_S: Final = 0.3
+_RETRY_DELAY_S: Final = 0.3
 
 
-class _Stuck(Exception):
+class _StepFailed(Exception):
     """A step did not succeed in time, or read wrong bytes."""
 
 
-class FullStore:
-    def __init__(self, servers: Servers) -> None:
+class FullStoreFault:
+    def __init__(self, servers: ServerProcesses) -> None:
         self._servers = servers
         self.complaints: list[str] = []
 
-    async def run(self, dice: random.Random) -> str:
-        directory = f"/ballast-{dice.getrandbits(32):08x}"
+    async def run(self, rng: random.Random) -> str:
+        directory = f"/ballast-{rng.getrandbits(32):08x}"
         nodes = list(self._servers.nodes)
         async with AsyncClient([self._servers.urls[name] for name in FRONTENDS], deadline_s=_REQUEST_S_MAX) as fs:
             try:
                 for node in nodes:
                     await asyncio.to_thread(self._servers.limit_disk, node, _FREE_BYTES)
-                names = await _fill(fs, directory)
+                names = await _fill_cluster(fs, directory)
                 await self._free_space(fs, names, nodes)
-            except _Stuck as stuck:
+            except _StepFailed as stuck:
                 self.complaints.append(f"the disks were full, and {stuck}")
                 return "the cluster did not recover"
             finally:
@@ -53,38 +53,38 @@ class FullStore:
         return f"{len(names)} files filled the disks, and three quarters were deleted"
 
     async def _free_space(self, fs: AsyncClient, names: list[str], nodes: list[str]) -> None:
-        kept = names[::_KEPT_EVERY]
-        deleted = sorted(set(names) - set(kept))
-        packed = {node: self._servers.packed_bytes(node) for node in nodes}
-        await _retry("a file could not be read", lambda: _verify(fs, kept[0]))
-        for start in range(0, len(deleted), _DELETED_AT_ONCE_FILES):
-            batch = deleted[start : start + _DELETED_AT_ONCE_FILES]
-            await _retry("files could not be deleted", partial(_delete, fs, batch))
+        retained = names[::_KEEP_EVERY_NTH]
+        deleted = sorted(set(names) - set(retained))
+        packed = {node: self._servers.pack_usage_bytes(node) for node in nodes}
+        await _retry("a file could not be read", lambda: _verify_file(fs, retained[0]))
+        for start in range(0, len(deleted), _DELETE_BATCH_FILES):
+            batch = deleted[start : start + _DELETE_BATCH_FILES]
+            await _retry("files could not be deleted", partial(_delete_files, fs, batch))
         await _retry("history could not be shortened", lambda: fs.cluster_configure({"history_age_s": 0}))
         for node in nodes:
             goal = packed[node] - len(deleted) * _FILE_BYTES // 2
             await _retry(f"{node} did not reclaim the space", partial(self._check_packs, node, goal))
         await _retry("the setting could not be restored", lambda: fs.cluster_configure({"history_age_s": None}))
-        await _retry("writes did not resume", lambda: _write(fs, deleted[:_BATCH_FILES]))
-        await _retry("deletions did not resume", lambda: _delete(fs, deleted[:_BATCH_FILES]))
-        for name in kept:
-            await _retry(f"{name} could not be read afterwards", partial(_verify, fs, name))
+        await _retry("writes did not resume", lambda: _write_files(fs, deleted[:_BATCH_FILES]))
+        await _retry("deletions did not resume", lambda: _delete_files(fs, deleted[:_BATCH_FILES]))
+        for name in retained:
+            await _retry(f"{name} could not be read afterwards", partial(_verify_file, fs, name))
 
     async def _check_packs(self, node: str, goal: int) -> None:
         """Check the size of the packs on disk. Dropping the history of other clients' large files also frees space,
         which could hide that deleting the small files frees none."""
-        if (found := self._servers.packed_bytes(node)) > goal:
+        if (found := self._servers.pack_usage_bytes(node)) > goal:
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 
 
-async def _fill(fs: AsyncClient, directory: str) -> list[str]:
+async def _fill_cluster(fs: AsyncClient, directory: str) -> list[str]:
     """Write files until the cluster reports that it is full. Return their paths."""
     names: list[str] = []
 
     async def write_batch() -> bool:
         batch = [f"{directory}/{len(names) + number:05d}" for number in range(_BATCH_FILES)]
         try:
-            await _write(fs, batch)
+            await _write_files(fs, batch)
         except StorageFull:
             # Another fault may have filled the disks for some seconds.
             if len(names) * _FILE_BYTES < _FREE_BYTES // 16:
@@ -98,17 +98,17 @@ async def _fill(fs: AsyncClient, directory: str) -> list[str]:
     return names
 
 
-def _content(name: str) -> bytes:
+def _content_for(name: str) -> bytes:
     return random.Random(name).randbytes(_FILE_BYTES)
 
 
-async def _write(fs: AsyncClient, names: list[str]) -> None:
+async def _write_files(fs: AsyncClient, names: list[str]) -> None:
     async with fs.transaction() as transaction:
         for name in names:
-            transaction.write(name, _content(name), parents=True)
+            transaction.write(name, _content_for(name), parents=True)
 
 
-async def _delete(fs: AsyncClient, names: list[str]) -> None:
+async def _delete_files(fs: AsyncClient, names: list[str]) -> None:
     try:
         async with fs.transaction() as transaction:
             for name in names:
@@ -117,9 +117,9 @@ async def _delete(fs: AsyncClient, names: list[str]) -> None:
         pass  # an earlier attempt with an unknown outcome was applied
 
 
-async def _verify(fs: AsyncClient, name: str) -> None:
-    if await fs.read(name) != _content(name):
-        raise _Stuck(f"{name} has wrong bytes")
+async def _verify_file(fs: AsyncClient, name: str) -> None:
+    if await fs.read(name) != _content_for(name):
+        raise _StepFailed(f"{name} has wrong bytes")
 
 
 async def _retry(failure: str, step: Callable[[], Awaitable[object]]) -> object:
@@ -130,5 +130,5 @@ async def _retry(failure: str, step: Callable[[], Awaitable[object]]) -> object:
             return await step()
         except RaftfsError as error:
             if time.monotonic() > end:
-                raise _Stuck(f"{failure} within {_STEP_S_MAX:g} s: {error}") from error
-        await asyncio.sleep(_PAUSE_S)
+                raise _StepFailed(f"{failure} within {_STEP_S_MAX:g} s: {error}") from error
+        await asyncio.sleep(_RETRY_DELAY_S)

@@ -17,64 +17,64 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis import delay_line
-from raftfs.fault_injection.nemesis.machine import NEMESIS, CannotRun, Tool, call
+from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, CannotRun, ResourceScope, run_cmd
 
 HUB: Final = "hub"
 _CLONE_NEWNET: Final = 0x40000000
 _SUBNET: Final = "198.18.7"
-_QUEUE: Final = ("burst", "64k", "latency", "100ms")
+_TBF_OPTIONS: Final = ("burst", "64k", "latency", "100ms")
 _DELAYED_PACKETS_MAX: Final = 20_000
 
-Drop = tuple[str, str]
+DropRule = tuple[str, str]
 """(sender, receiver) whose packets are dropped."""
 
 
-class Network:
+class NamespaceNetwork:
     """The network of ``hosts`` and the hub. ``up`` creates it, and ``machine.clean_up`` removes it."""
 
-    def __init__(self, run: str, hosts: Iterable[str], tool: Tool = NEMESIS) -> None:
-        self._run, self._tool = run, tool
+    def __init__(self, run_id: str, hosts: Iterable[str], scope: ResourceScope = NEMESIS_SCOPE) -> None:
+        self._run_id, self._scope = run_id, scope
         self.hosts = list(hosts)
         self.addresses = {host: f"{_SUBNET}.{number}" for number, host in enumerate([HUB, *self.hosts], start=1)}
-        self._drops: Counter[Drop] = Counter()
-        self._losses: Counter[str] = Counter()
+        self._drops: Counter[DropRule] = Counter()
+        self._loss_percent: Counter[str] = Counter()
         self._rates_kbit: dict[str, list[int]] = {host: [] for host in self.hosts}
         self._delays_s: dict[str, list[float]] = {host: [] for host in self.hosts}
         self._delay_line: delay_line.DelayLine | None = None
-        self._shaping = threading.Lock()
+        self._shaping_lock = threading.Lock()
         self._can_kill_sockets = True
 
     def up(self) -> None:
         """Create the network. Raise CannotRun if this machine does not allow it."""
         for host in (HUB, *self.hosts):
-            call("ip", "netns", "add", self.namespace(host))
-            self._in(host, "ip", "link", "set", "lo", "up")
-        self._in(HUB, "ip", "link", "add", "bridge0", "type", "bridge")
-        self._in(HUB, "ip", "address", "add", f"{self.addresses[HUB]}/24", "dev", "bridge0")
-        self._in(HUB, "ip", "link", "set", "bridge0", "up")
+            run_cmd("ip", "netns", "add", self.namespace_name(host))
+            self._run_in(host, "ip", "link", "set", "lo", "up")
+        self._run_in(HUB, "ip", "link", "add", "bridge0", "type", "bridge")
+        self._run_in(HUB, "ip", "address", "add", f"{self.addresses[HUB]}/24", "dev", "bridge0")
+        self._run_in(HUB, "ip", "link", "set", "bridge0", "up")
         for host in self.hosts:
             ends = ("ip", "link", "add", f"to-{host}", "type", "veth", "peer", "name", "eth0")
-            self._in(HUB, *ends, "netns", self.namespace(host))
-            self._in(HUB, "ip", "link", "set", f"to-{host}", "master", "bridge0", "up")
-            self._in(host, "ip", "address", "add", f"{self.addresses[host]}/24", "dev", "eth0")
-            self._in(host, "ip", "link", "set", "eth0", "up")
+            self._run_in(HUB, *ends, "netns", self.namespace_name(host))
+            self._run_in(HUB, "ip", "link", "set", f"to-{host}", "master", "bridge0", "up")
+            self._run_in(host, "ip", "address", "add", f"{self.addresses[host]}/24", "dev", "eth0")
+            self._run_in(host, "ip", "link", "set", "eth0", "up")
             rules = "table inet nemesis {\nchain input {\ntype filter hook input priority -10; policy accept;\n}\n}\n"
-            self._in(host, "nft", "-f", "-", text=rules)
-        self._can_kill_sockets = self._try_socket_kill()
+            self._run_in(host, "nft", "-f", "-", text=rules)
+        self._can_kill_sockets = self._probe_socket_kill()
 
     def inside(self, host: str) -> list[str]:
         """Return the command prefix that runs a command in the namespace of ``host``."""
-        return ["ip", "netns", "exec", self.namespace(host)]
+        return ["ip", "netns", "exec", self.namespace_name(host)]
 
     def enter_hub(self) -> AbstractContextManager[None]:
         """Move this thread, and any it starts, into the hub for a ``with`` block. Call before other threads exist."""
-        return self._enter(HUB)
+        return self._enter_namespace(HUB)
 
     @contextmanager
-    def _enter(self, host: str) -> Iterator[None]:
+    def _enter_namespace(self, host: str) -> Iterator[None]:
         libc = ctypes.CDLL(None, use_errno=True)
         own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
-        other = os.open(f"/run/netns/{self.namespace(host)}", os.O_RDONLY)
+        other = os.open(f"/run/netns/{self.namespace_name(host)}", os.O_RDONLY)
         try:
             if libc.setns(other, _CLONE_NEWNET):
                 raise CannotRun(f"setns: {os.strerror(ctypes.get_errno())}")
@@ -86,34 +86,34 @@ class Network:
 
     # Faults may overlap: packets that two faults drop stay dropped until both have ended.
 
-    def drop(self, drops: Iterable[Drop]) -> None:
+    def drop(self, drops: Iterable[DropRule]) -> None:
         drops = list(drops)
         self._drops.update(drops)
-        self._apply(drop[1] for drop in drops)
+        self._apply_drop_rules(drop[1] for drop in drops)
 
-    def restore(self, drops: Iterable[Drop]) -> None:
+    def restore(self, drops: Iterable[DropRule]) -> None:
         drops = list(drops)
         self._drops.subtract(drops)
-        self._apply(drop[1] for drop in drops)
+        self._apply_drop_rules(drop[1] for drop in drops)
 
     def lose(self, host: str, percent: int) -> None:
         """Add ``percent`` to the packet loss from other servers to ``host``. A negative value undoes this."""
-        self._losses[host] += percent
-        self._apply([host])
+        self._loss_percent[host] += percent
+        self._apply_drop_rules([host])
 
     def limit_rate(self, host: str, kbit_per_s: int, *, on: bool) -> None:
         """Add or remove a bandwidth limit for a host, in both directions. The lowest of several limits applies."""
-        with self._shaping:
+        with self._shaping_lock:
             rates = self._rates_kbit[host]
             rates.append(kbit_per_s) if on else rates.remove(kbit_per_s)
             for namespace, device in ((host, "eth0"), (HUB, f"to-{host}")):
-                queue = ("tbf", "rate", f"{min(rates)}kbit", *_QUEUE) if rates else ()
-                self._in(namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue)
+                queue = ("tbf", "rate", f"{min(rates)}kbit", *_TBF_OPTIONS) if rates else ()
+                self._run_in(namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue)
 
     def delay(self, host: str, one_way_s: float, *, on: bool) -> None:
         """Add or remove latency between a host and all other servers. The longest of several delays applies. Delayed
         packets bypass the limits of ``limit_rate``."""
-        with self._shaping:
+        with self._shaping_lock:
             line = self._delay_line = self._delay_line or self._start_delay_line()
             delays = self._delays_s[host]
             delays.append(one_way_s) if on else delays.remove(one_way_s)
@@ -121,23 +121,29 @@ class Network:
             for sender in self.hosts:
                 routes = [
                     f"route replace {self.addresses[to]}/32 src {self.addresses[sender]} dev "
-                    + (delay_line.DEVICE if self._delays_s[sender] or self._delays_s[to] else "eth0")
+                    + (delay_line.TUN_DEVICE if self._delays_s[sender] or self._delays_s[to] else "eth0")
                     for to in self.hosts
                     if to != sender
                 ]
-                self._in(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
+                self._run_in(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
 
     def _start_delay_line(self) -> delay_line.DelayLine:
         devices = {}
         for host in self.hosts:
             try:
-                with self._enter(host):
-                    devices[self.addresses[host]] = delay_line.open_device()
-                    for device in ("all", "eth0", delay_line.DEVICE):  # packets in flight arrive by the earlier route
+                with self._enter_namespace(host):
+                    devices[self.addresses[host]] = delay_line.open_tun_device()
+                    for device in (
+                        "all",
+                        "eth0",
+                        delay_line.TUN_DEVICE,
+                    ):  # packets in flight arrive by the earlier route
                         Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0", encoding="ascii")
             except OSError as error:
                 raise CannotRun(f"the fault `delay` needs TUN devices: {error}") from error
-            self._in(host, "ip", "link", "set", delay_line.DEVICE, "txqueuelen", str(_DELAYED_PACKETS_MAX), "up")
+            self._run_in(
+                host, "ip", "link", "set", delay_line.TUN_DEVICE, "txqueuelen", str(_DELAYED_PACKETS_MAX), "up"
+            )
         return delay_line.DelayLine(devices)
 
     def close(self) -> None:
@@ -148,44 +154,44 @@ class Network:
 
     def heal(self) -> None:
         self._drops.clear()
-        self._losses.clear()
-        self._apply(self.hosts)
+        self._loss_percent.clear()
+        self._apply_drop_rules(self.hosts)
 
-    def _apply(self, hosts: Iterable[str]) -> None:
+    def _apply_drop_rules(self, hosts: Iterable[str]) -> None:
         for host in sorted(set(hosts) - {HUB}):
             lines = ["flush chain inet nemesis input"]
             senders = sorted({sender for (sender, to), count in self._drops.items() if to == host and count > 0})
             lines += [f"add rule inet nemesis input ip saddr {self.addresses[sender]} drop" for sender in senders]
-            if (percent := min(90, self._losses[host])) > 0:
+            if (percent := min(90, self._loss_percent[host])) > 0:
                 others = f"ip saddr != {self.addresses[HUB]} ip saddr {_SUBNET}.0/24"
                 lines.append(f"add rule inet nemesis input {others} numgen random mod 100 < {percent} drop")
-            self._in(host, "nft", "-f", "-", text="\n".join(lines) + "\n")
+            self._run_in(host, "nft", "-f", "-", text="\n".join(lines) + "\n")
 
     def break_connections(self, host: str) -> int:
         """Reset all TCP connections of a host, so that both ends notice. Return how many there were."""
         where = ("state", "established", "dst", f"{_SUBNET}.0/24")
         if self._can_kill_sockets:
-            return len(self._in(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines())
-        found = len(self._in(host, "ss", "--no-header", "--tcp", "--numeric", *where).splitlines())
+            return len(self._run_in(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines())
+        found = len(self._run_in(host, "ss", "--no-header", "--tcp", "--numeric", *where).splitlines())
         rule = "add rule inet nemesis input meta l4proto tcp tcp flags & (syn | ack) == ack reject with tcp reset\n"
-        self._in(host, "nft", "-f", "-", text=rule)
-        self._apply([host])
+        self._run_in(host, "nft", "-f", "-", text=rule)
+        self._apply_drop_rules([host])
         return found
 
-    def _try_socket_kill(self) -> bool:
+    def _probe_socket_kill(self) -> bool:
         """Return True if the kernel allows ``ss --kill`` to end connections (INET_DIAG_DESTROY)."""
         try:
-            self._in(self.hosts[0], "ss", "--kill", "--tcp", "dst", "127.0.0.2")
+            self._run_in(self.hosts[0], "ss", "--kill", "--tcp", "dst", "127.0.0.2")
         except CannotRun:
             return False
         return True
 
-    def namespace(self, host: str) -> str:
-        return f"{self._tool.prefix}-{self._run}-{host}"
+    def namespace_name(self, host: str) -> str:
+        return f"{self._scope.prefix}-{self._run_id}-{host}"
 
-    def plug(self, host: str, *, into: bool) -> None:
+    def set_plugged_in(self, host: str, *, on: bool) -> None:
         """Connect a host to the bridge, or disconnect it."""
-        self._in(HUB, "ip", "link", "set", f"to-{host}", "up" if into else "down")
+        self._run_in(HUB, "ip", "link", "set", f"to-{host}", "up" if on else "down")
 
-    def _in(self, host: str, *command: str, text: str | None = None) -> str:
-        return call(*self.inside(host), *command, text=text)
+    def _run_in(self, host: str, *command: str, text: str | None = None) -> str:
+        return run_cmd(*self.inside(host), *command, text=text)

@@ -9,43 +9,43 @@ from typing import Any, Final, Protocol
 
 import aiohttp
 
-from raftfs.fault_injection.nemesis.clock import can_be_seen, seems
-from raftfs.fault_injection.nemesis.operations import Targets
+from raftfs.fault_injection.nemesis.clock import date_matches_offset, is_offset_detectable
+from raftfs.fault_injection.nemesis.operations import TargetServers
 
-_ASK_S_MAX: Final = 2.0
+_REQUEST_S_MAX: Final = 2.0
 _POLL_S: Final = 0.2
-_WATCH_S: Final = 1.0
-_QUIET_S: Final = 3.0
-_QUIET_TRIES: Final = 8
+_STATUS_INTERVAL_S: Final = 1.0
+_STABLE_TERM_S: Final = 3.0
+_STABLE_TERM_TRIES: Final = 8
 
 
-class Watched(Targets, Protocol):
+class ObservedServers(TargetServers, Protocol):
     """The servers to observe. ``nodes`` are the current members, and ``wipe_counts`` counts each node's data losses."""
 
     @property
     def nodes(self) -> Sequence[str]: ...
 
     @property
-    def emptied(self) -> Mapping[str, int]: ...
+    def wipe_counts(self) -> Mapping[str, int]: ...
 
-    def clock(self, name: str) -> int:
+    def clock_offset_s(self, name: str) -> int:
         """Return how many seconds a node's wall clock is ahead."""
         ...
 
 
-class Watch:
+class ClusterObserver:
     """Polls the nodes and records ``violations``: diverging states, decreasing terms, and two leaders in a term."""
 
-    def __init__(self, servers: Watched) -> None:
+    def __init__(self, servers: ObservedServers) -> None:
         self._servers = servers
-        self._hashes: dict[int, tuple[str, str]] = {}
-        self._told: dict[tuple[str, int], int] = {}
-        self._led: dict[int, str] = {}
-        self.odd: list[str] = []
-        self.compared = 0
+        self._state_hashes: dict[int, tuple[str, str]] = {}
+        self._reported_terms: dict[tuple[str, int], int] = {}
+        self._leader_by_term: dict[int, str] = {}
+        self.violations: list[str] = []
+        self.states_compared = 0
         self.terms: set[int] = set()
-        self._asking = asyncio.Lock()
-        timeout = aiohttp.ClientTimeout(total=_ASK_S_MAX)
+        self._poll_lock = asyncio.Lock()
+        timeout = aiohttp.ClientTimeout(total=_REQUEST_S_MAX)
         self._session = aiohttp.ClientSession(timeout=timeout, headers=servers.headers)
 
     async def close(self) -> None:
@@ -54,48 +54,52 @@ class Watch:
     async def run(self) -> None:
         """Poll and check the nodes until cancelled."""
         while True:
-            await self.statuses()
-            await asyncio.sleep(_WATCH_S)
+            await self.poll_statuses()
+            await asyncio.sleep(_STATUS_INTERVAL_S)
 
-    async def leader(self) -> str | None:
+    async def find_leader(self) -> str | None:
         """Return the leader of the highest term for which any node knows one."""
-        known = [(one["term"], one["leader"]["id"]) for one in (await self.statuses()).values() if one["leader"]]
+        known = [(one["term"], one["leader"]["id"]) for one in (await self.poll_statuses()).values() if one["leader"]]
         return max(known)[1] if known else None
 
-    async def statuses(self) -> dict[str, dict[str, Any]]:
+    async def poll_statuses(self) -> dict[str, dict[str, Any]]:
         """Return the status of each member that responds, and check the statuses for violations."""
-        async with self._asking:  # the responses of two concurrent rounds could arrive in any order
-            lives = {node: self._servers.emptied[node] for node in self._servers.nodes}
-            answers = await asyncio.gather(*map(self.status, lives))
-        found = {node: answer for node, answer in zip(lives, answers, strict=True) if answer is not None}
-        for node, answer in found.items():
-            self.terms.add(answer["term"])
-            self._compare(node, answer["applied_index"], answer["state_hash"])
-            if lives[node] == self._servers.emptied[node]:
-                leads = answer["leader"] is not None and answer["leader"]["id"] == node
-                self._check_term(node, lives[node], answer["term"], leads=leads)
+        async with self._poll_lock:  # the responses of two concurrent rounds could arrive in any order
+            wipes = {node: self._servers.wipe_counts[node] for node in self._servers.nodes}
+            responses = await asyncio.gather(*map(self.fetch_status, wipes))
+        found = {node: status for node, status in zip(wipes, responses, strict=True) if status is not None}
+        for node, status in found.items():
+            self.terms.add(status["term"])
+            self._compare_state_hash(node, status["applied_index"], status["state_hash"])
+            if wipes[node] == self._servers.wipe_counts[node]:
+                leads = status["leader"] is not None and status["leader"]["id"] == node
+                self._check_term(node, wipes[node], status["term"], leads=leads)
         return found
 
-    def told(self, node: str) -> int:
+    def last_reported_term(self, node: str) -> int:
         """Return the last term that a node has reported since it last lost its data, or -1 if there is none."""
-        return self._told.get((node, self._servers.emptied[node]), -1)
+        return self._reported_terms.get((node, self._servers.wipe_counts[node]), -1)
 
-    def _check_term(self, node: str, life: int, term: int, *, leads: bool) -> None:
+    def _check_term(self, node: str, wipes: int, term: int, *, leads: bool) -> None:
         """Check a node's term. ``wipes`` counts its data losses, after each of which a lower term is legitimate."""
-        if term < (told := self._told.get((node, life), 0)):
-            self.odd.append(f"{node} was in term {told}, and is in term {term} now: it could vote twice in a term")
-        self._told[node, life] = term
-        if leads and (first := self._led.setdefault(term, node)) != node:
-            self.odd.append(f"term {term} has two leaders, {first} and {node}")
+        if term < (last := self._reported_terms.get((node, wipes), 0)):
+            self.violations.append(
+                f"{node} was in term {last}, and is in term {term} now: it could vote twice in a term"
+            )
+        self._reported_terms[node, wipes] = term
+        if leads and (first := self._leader_by_term.setdefault(term, node)) != node:
+            self.violations.append(f"term {term} has two leaders, {first} and {node}")
 
-    def _compare(self, node: str, index: int, state_hash: str) -> None:
-        first, known = self._hashes.setdefault(index, (node, state_hash))
+    def _compare_state_hash(self, node: str, index: int, state_hash: str) -> None:
+        first, known = self._state_hashes.setdefault(index, (node, state_hash))
         if first != node:
-            self.compared += 1
+            self.states_compared += 1
         if known != state_hash:
-            self.odd.append(f"at applied index {index}, {first} has state {known[:16]}, {node} has {state_hash[:16]}")
+            self.violations.append(
+                f"at applied index {index}, {first} has state {known[:16]}, {node} has {state_hash[:16]}"
+            )
 
-    async def ready(self, name: str, timeout_s: float) -> bool:
+    async def wait_until_ready(self, name: str, timeout_s: float) -> bool:
         """Wait until a server reports that it is ready. Return False on timeout."""
         end = time.monotonic() + timeout_s
         while time.monotonic() < end:
@@ -104,15 +108,15 @@ class Watch:
             await asyncio.sleep(_POLL_S)
         return False
 
-    async def settled(self, timeout_s: float) -> list[str]:
+    async def wait_until_converged(self, timeout_s: float) -> list[str]:
         """Wait until exactly the initial members vote, all have the same applied index and state, and none lacks a
         chunk. Return complaints on timeout. No client may write meanwhile."""
-        first, end = sorted(self._servers.first), time.monotonic() + timeout_s
+        first, end = sorted(self._servers.initial_nodes), time.monotonic() + timeout_s
         while True:
-            found = await self.statuses()
-            members = {node: _members(one) for node, one in found.items()}
+            found = await self.poll_statuses()
+            members = {node: _member_ids(one) for node, one in found.items()}
             states = {node: (one["applied_index"], one["state_hash"]) for node, one in found.items()}
-            missing = {node: own["missing_chunks"] for node, one in found.items() if (own := _own(one, node))}
+            missing = {node: own["missing_chunks"] for node, one in found.items() if (own := _find_member(one, node))}
             equal = len(set(states.values())) == 1 and all(one == first for one in members.values())
             if sorted(missing) == first and equal and not any(missing.values()):
                 return []
@@ -123,54 +127,54 @@ class Watch:
                 ]
             await asyncio.sleep(_POLL_S)
 
-    async def quiet(self) -> list[str]:
+    async def check_term_is_stable(self) -> list[str]:
         """Return complaints if an idle cluster keeps holding elections, which a removed node could cause."""
-        for _ in range(_QUIET_TRIES):
-            before = await self._term()
-            await asyncio.sleep(_QUIET_S)
-            if before is not None and before == await self._term():
+        for _ in range(_STABLE_TERM_TRIES):
+            before = await self._highest_term()
+            await asyncio.sleep(_STABLE_TERM_S)
+            if before is not None and before == await self._highest_term():
                 return []
-        return [f"terms go on rising after the faults: none lasted {_QUIET_S:g} s in {_QUIET_TRIES} tries"]
+        return [f"terms go on rising after the faults: none lasted {_STABLE_TERM_S:g} s in {_STABLE_TERM_TRIES} tries"]
 
-    async def _term(self) -> int | None:
-        return max((one["term"] for one in (await self.statuses()).values()), default=None)
+    async def _highest_term(self) -> int | None:
+        return max((one["term"] for one in (await self.poll_statuses()).values()), default=None)
 
-    async def status(self, node: str) -> dict[str, Any] | None:
+    async def fetch_status(self, node: str) -> dict[str, Any] | None:
         """Return a node's view of the cluster, or None if it does not respond."""
         try:
-            async with self._session.get(f"{self._servers.urls[node]}/v1/cluster", ssl=self._servers.tls) as answer:
-                if answer.status != 200:
+            async with self._session.get(f"{self._servers.urls[node]}/v1/cluster", ssl=self._servers.tls) as response:
+                if response.status != 200:
                     return None
-                value: dict[str, Any] = await answer.json()
+                value: dict[str, Any] = await response.json()
                 return value
         except (aiohttp.ClientError, TimeoutError, ValueError):
             return None
 
     async def is_ready(self, name: str) -> bool:
         try:
-            async with self._session.get(f"{self._servers.urls[name]}/readyz", ssl=self._servers.tls) as answer:
-                return answer.status == 200
+            async with self._session.get(f"{self._servers.urls[name]}/readyz", ssl=self._servers.tls) as response:
+                return response.status == 200
         except (aiohttp.ClientError, TimeoutError):
             return False
 
-    async def clock_is_right(self, node: str) -> bool | None:
+    async def check_clock_offset(self, node: str) -> bool | None:
         """Return whether a node's wall clock shows the configured offset, or None if that cannot be observed."""
-        ahead_s = self._servers.clock(node)
-        if not can_be_seen(ahead_s):
+        ahead_s = self._servers.clock_offset_s(node)
+        if not is_offset_detectable(ahead_s):
             return None
         try:
-            async with self._session.get(f"{self._servers.urls[node]}/livez", ssl=self._servers.tls) as answer:
-                if ahead_s == self._servers.clock(node):
-                    return seems(answer.headers, ahead_s)
+            async with self._session.get(f"{self._servers.urls[node]}/livez", ssl=self._servers.tls) as response:
+                if ahead_s == self._servers.clock_offset_s(node):
+                    return date_matches_offset(response.headers, ahead_s)
         except (aiohttp.ClientError, TimeoutError):
             pass
         return None
 
 
-def _own(status: dict[str, Any], node: str) -> dict[str, Any] | None:
+def _find_member(status: dict[str, Any], node: str) -> dict[str, Any] | None:
     return next((member for member in status["members"] if member["id"] == node), None)
 
 
-def _members(status: dict[str, Any]) -> list[str]:
+def _member_ids(status: dict[str, Any]) -> list[str]:
     """Return the sorted member ids. Learners are marked with a question mark."""
     return sorted(one["id"] + ("?" if one["role"] == "learner" else "") for one in status["members"])

@@ -12,17 +12,17 @@ from raftfs.server.state import Reader
 _PAGE_CHUNKS = 1000
 
 
-def lacking(data_dirs: Mapping[str, Path]) -> list[str]:
+def find_missing_replicas(data_dirs: Mapping[str, Path]) -> list[str]:
     """Return a complaint per missing or corrupt replica. ``data_dirs`` covers all members, whose states must match."""
-    return [complaint for member, data_dir in data_dirs.items() for complaint in _lacking(member, data_dir)]
+    return [complaint for member, data_dir in data_dirs.items() for complaint in _check_member(member, data_dir)]
 
 
-def _lacking(member: str, data_dir: Path) -> Iterator[str]:
+def _check_member(member: str, data_dir: Path) -> Iterator[str]:
     with closing(Reader(data_dir / "state.db")) as reader:
         table, after = reader.placement(), b""
-        while page := reader.chunks(after, _PAGE_CHUNKS):
+        while page := reader.chunks_by_digest(after, _PAGE_CHUNKS):
             for chunk in page:
-                due = table.is_due(member, chunk.digest[0])
-                if due and not is_whole(data_dir / "chunks", chunk.digest, chunk.length, read=True):
+                is_owner = table.owns_slot(member, chunk.digest[0])
+                if is_owner and not is_whole(data_dir / "chunks", chunk.digest, chunk.length, read=True):
                     yield f"{member} does not have chunk {chunk.digest.hex()}, though it should"
             after = page[-1].digest

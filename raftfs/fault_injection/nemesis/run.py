@@ -10,22 +10,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.clients import Clients
+from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.faults import Nemesis
-from raftfs.fault_injection.nemesis.machine import Claim, Disk, check_machine, clean_up
-from raftfs.fault_injection.nemesis.network import Network
-from raftfs.fault_injection.nemesis.operations import Notes
-from raftfs.fault_injection.nemesis.replica_count import lacking
-from raftfs.fault_injection.nemesis.schedule import KINDS, Fault, Kind, draw
-from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, Servers
-from raftfs.fault_injection.nemesis.trial import Report, Trial
+from raftfs.fault_injection.nemesis.machine import RunReservation, TmpfsDisk, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.network import NamespaceNetwork
+from raftfs.fault_injection.nemesis.operations import ClientResults
+from raftfs.fault_injection.nemesis.replica_count import find_missing_replicas
+from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, Fault, FaultKind, generate_schedule
+from raftfs.fault_injection.nemesis.servers import FRONTENDS, NODE_OPTIONS, ServerProcesses
+from raftfs.fault_injection.nemesis.trial import FaultTrial, Report
 
 _FAULT_TAIL_S_MAX: Final = 600.0
 """How long the last fault may continue after the end of the run, because replacing a member is slow."""
 
-_OK_PER_S_MIN: Final = 2.0
+_SUCCESSES_PER_S_MIN: Final = 2.0
 
-_OPTIONS: Final = {**NODE_OPTIONS, "reserve_bytes": 12 * 1024 * 1024}
+_SMALL_RESERVE_OPTIONS: Final = {**NODE_OPTIONS, "reserve_bytes": 12 * 1024 * 1024}
 """The reserve is smaller than the live data of a pack, so that reclaiming space cannot rely on it alone."""
 
 
@@ -38,7 +38,7 @@ class Options:
     duration_s: float = 180.0
     nodes: int = 3
     clients: int = 6
-    kinds: tuple[Kind, ...] = KINDS
+    kinds: tuple[FaultKind, ...] = FAULT_KINDS
     folder: Path | None = None
     keep: bool = False
     node_script: Path | None = None
@@ -46,80 +46,84 @@ class Options:
 
 def run(options: Options) -> Report:
     """Run the test, as root. Raise CannotRun if a prerequisite is missing, and ConfigError for invalid options."""
-    check_machine()
-    claim = Claim()
+    check_prerequisites()
+    claim = RunReservation()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-nemesis-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
     names = [f"n{number}" for number in range(1, options.nodes + 1)]
     try:
         spare = f"n{options.nodes + 1}"
-        network = Network(claim.run, [*names, spare, *FRONTENDS])
+        network = NamespaceNetwork(claim.run_id, [*names, spare, *FRONTENDS])
         network.up()
         with network.enter_hub():
-            disks = {name: Disk(claim.folder / name) for name in [*names, spare]}
-            places = {name: disk.folder for name, disk in disks.items()}
-            servers = Servers(folder, network, places, options.node_script, spare=spare, disks=disks, options=_OPTIONS)
+            disks = {name: TmpfsDisk(claim.directory / name) for name in [*names, spare]}
+            roots = {name: disk.mountpoint for name, disk in disks.items()}
+            servers = ServerProcesses(
+                folder, network, roots, options.node_script, spare=spare, disks=disks, options=_SMALL_RESERVE_OPTIONS
+            )
             try:
-                report = asyncio.run(_run(options, network, servers))
+                report = asyncio.run(_run_trial(options, network, servers))
             except ExceptionGroup as errors:
                 raise errors.exceptions[0] from errors  # a fault that could not be injected
             finally:
                 servers.close()
                 network.close()
-            if report.verdict == "clean" and (found := lacking({name: places[name] / "data" for name in names})):
+            if report.verdict == "clean" and (
+                found := find_missing_replicas({name: roots[name] / "data" for name in names})
+            ):
                 report.complaints, report.verdict = found, "violated"
-        report.claim = claim.run
+        report.claim = claim.run_id
         if report.verdict != "clean" or options.keep or options.folder:
             report.folder = str(folder)
-            for name, place in places.items():
-                shutil.copytree(place, folder / name, ignore=shutil.ignore_patterns("chunks"), dirs_exist_ok=True)
+            for name, root in roots.items():
+                shutil.copytree(root, folder / name, ignore=shutil.ignore_patterns("chunks"), dirs_exist_ok=True)
         else:
             shutil.rmtree(folder)
         return report
     finally:
         claim.release()
-        clean_up(claim.run)
+        clean_up(claim.run_id)
 
 
-async def _run(options: Options, network: Network, servers: Servers) -> Report:
-    return await _Run(options, network, servers).run()
+async def _run_trial(options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> Report:
+    return await _NemesisTrial(options, network, servers).run()
 
 
-class _Run(Trial):
-    def __init__(self, options: Options, network: Network, servers: Servers) -> None:
-        clients = Clients(servers, options.seed, options.clients)
-        super().__init__(Report(options.seed, options.duration_s, options.nodes), servers, clients)
+class _NemesisTrial(FaultTrial):
+    def __init__(self, options: Options, network: NamespaceNetwork, servers: ServerProcesses) -> None:
+        workload = Workload(servers, options.seed, options.clients)
+        super().__init__(Report(options.seed, options.duration_s, options.nodes), servers, workload)
         self._options, self._network = options, network
-        self._faults = draw(options.seed, servers.nodes, options.duration_s, options.kinds)
-        self._nemesis = Nemesis(servers, network, self.watch)
+        self._faults = generate_schedule(options.seed, servers.nodes, options.duration_s, options.kinds)
+        self._nemesis = Nemesis(servers, network, self.observer)
 
-    async def disturb(self) -> None:
+    async def inject_faults(self) -> None:
         try:
             async with asyncio.timeout(self._options.duration_s + _FAULT_TAIL_S_MAX), asyncio.TaskGroup() as group:
-                begin = asyncio.get_running_loop().time()
+                start = asyncio.get_running_loop().time()
                 for fault in self._faults:
-                    group.create_task(_later(begin + fault.at_s, self._nemesis, fault))
+                    group.create_task(_inject_at(start + fault.at_s, self._nemesis, fault))
                 group.create_task(asyncio.sleep(self._options.duration_s))
         except TimeoutError:
             self.report.complaints.append(f"faults were still active {_FAULT_TAIL_S_MAX:g} s after the end of the run")
 
-    async def end_harm(self) -> None:
+    async def heal_faults(self) -> None:
         await asyncio.to_thread(self._network.heal)
 
-    def note(self) -> None:
-        super().note()
+    def fill_report(self) -> None:
+        super().fill_report()
         self.report.complaints += self._nemesis.complaints
-        self.report.faults, self.report.schedule = dict(sorted(self._nemesis.done.items())), self._nemesis.log
+        self.report.faults, self.report.schedule = dict(sorted(self._nemesis.injected.items())), self._nemesis.log
 
-    def too_little(self, notes: Notes) -> Sequence[str]:
+    def check_coverage(self, results: ClientResults) -> Sequence[str]:
         found = []
-        if notes.outcomes["ok"] < _OK_PER_S_MIN * self._options.duration_s:
-            found.append(f"only {notes.outcomes['ok']} operations succeeded, which is too few for a verdict")
+        if results.outcomes["ok"] < _SUCCESSES_PER_S_MIN * self._options.duration_s:
+            found.append(f"only {results.outcomes['ok']} operations succeeded, which is too few for a verdict")
         if missing := {fault.kind for fault in self._faults} - set(self.report.faults):
             found.append(f"these faults were scheduled but not injected: {', '.join(sorted(missing))}")
         return found
 
 
-async def _later(at: float, nemesis: Nemesis, fault: Fault) -> None:
+async def _inject_at(at: float, nemesis: Nemesis, fault: Fault) -> None:
     await asyncio.sleep(max(0.0, at - asyncio.get_running_loop().time()))
-    await nemesis.run(fault)
+    await nemesis.inject(fault)

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final, Literal
 
-Kind = Literal[
+FaultKind = Literal[
     "kill",
     "kill-all",
     "freeze",
@@ -34,13 +34,13 @@ Kind = Literal[
     "place",
 ]
 
-KINDS: Final[tuple[Kind, ...]] = Kind.__args__  # type: ignore[attr-defined]
+FAULT_KINDS: Final[tuple[FaultKind, ...]] = FaultKind.__args__  # type: ignore[attr-defined]
 
-_FIRST_S: Final = 3.0
-_GAP_S: Final = (0.5, 2.5)
-_TOGETHER: Final = 0.25
+_FIRST_FAULT_AT_S: Final = 3.0
+_GAP_RANGE_S: Final = (0.5, 2.5)
+_OVERLAP_CHANCE: Final = 0.25
 
-_LASTS_S: Final[dict[Kind, tuple[float, float]]] = {
+_DURATION_RANGES_S: Final[dict[FaultKind, tuple[float, float]]] = {
     "kill": (0.2, 4.0),
     "kill-all": (0.2, 2.0),
     "freeze": (1.0, 6.0),
@@ -67,7 +67,7 @@ _LASTS_S: Final[dict[Kind, tuple[float, float]]] = {
     "place": (0.5, 0.5),  # as long as it takes
 }
 
-CLOCK_JUMPS_S: Final = (-86_400, -3_600, -30, -2, 2, 30, 3_600, 86_400)
+CLOCK_STEPS_S: Final = (-86_400, -3_600, -30, -2, 2, 30, 3_600, 86_400)
 
 
 @dataclass(frozen=True)
@@ -76,28 +76,30 @@ class Fault:
     leader at that time. ``seed`` determines all other choices."""
 
     at_s: float
-    kind: Kind
+    kind: FaultKind
     node: str
-    lasts_s: float
-    dice: int
+    duration_s: float
+    seed: int
 
     def __str__(self) -> str:
-        return f"{self.at_s:6.1f} s  {self.kind} {self.node} for {self.lasts_s:.1f} s"
+        return f"{self.at_s:6.1f} s  {self.kind} {self.node} for {self.duration_s:.1f} s"
 
 
-def draw(seed: int, nodes: Sequence[str], duration_s: float, kinds: Sequence[Kind] = KINDS) -> list[Fault]:
+def generate_schedule(
+    seed: int, nodes: Sequence[str], duration_s: float, kinds: Sequence[FaultKind] = FAULT_KINDS
+) -> list[Fault]:
     """Return the faults of a run. Each kind occurs once, in random order, before any kind is repeated."""
-    dice = random.Random(f"schedule/{seed}")
+    rng = random.Random(f"schedule/{seed}")
     faults: list[Fault] = []
-    bag: list[Kind] = []
-    at_s = _FIRST_S
+    bag: list[FaultKind] = []
+    at_s = _FIRST_FAULT_AT_S
     while at_s < duration_s:
         if not bag:
-            bag = dice.sample(list(kinds), len(kinds))
+            bag = rng.sample(list(kinds), len(kinds))
         kind = bag.pop()
-        lasts_s = min(round(dice.uniform(*_LASTS_S[kind]), 1), duration_s - at_s)
-        node = "leader" if dice.random() < 0.5 else dice.choice(list(nodes))
-        faults.append(Fault(round(at_s, 1), kind, node, lasts_s, dice.randrange(2**32)))
-        wait_s = lasts_s / 2 if dice.random() < _TOGETHER else lasts_s + dice.uniform(*_GAP_S)
+        lasts_s = min(round(rng.uniform(*_DURATION_RANGES_S[kind]), 1), duration_s - at_s)
+        node = "leader" if rng.random() < 0.5 else rng.choice(list(nodes))
+        faults.append(Fault(round(at_s, 1), kind, node, lasts_s, rng.randrange(2**32)))
+        wait_s = lasts_s / 2 if rng.random() < _OVERLAP_CHANCE else lasts_s + rng.uniform(*_GAP_RANGE_S)
         at_s += max(0.5, wait_s)
     return faults

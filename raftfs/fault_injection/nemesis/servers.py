@@ -20,19 +20,19 @@ from typing import Any, Final
 import tomli_w
 
 from raftfs.fault_injection.nemesis import clock
-from raftfs.fault_injection.nemesis.machine import Disk, faketime
-from raftfs.fault_injection.nemesis.network import Network
+from raftfs.fault_injection.nemesis.machine import TmpfsDisk, find_libfaketime
+from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.settings import FrontendSettings, NodeSettings
-from raftfs.testing.processes import Leash, Process, raftfs_command, spawn, stop_all
+from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn, stop_all
 
 FRONTENDS: Final = ("f1", "f2")
 _CLIENT_PORT: Final = 7401
 _PEER_PORT: Final = 7411
 _STOP_S_MAX: Final = 15.0
-_FULL_TAIL_S: Final = 3.0
+_FULL_DISK_GRACE_S: Final = 3.0
 """How long after a full disk has been freed a node's exit is still attributed to it."""
 _LOG_TAIL_LINES: Final = 25
-_STRANGER: Final = 0.03
+_SPARE_CHANCE: Final = 0.03
 
 NODE_OPTIONS: Final[dict[str, Any]] = {
     "insecure": True,
@@ -43,7 +43,7 @@ NODE_OPTIONS: Final[dict[str, Any]] = {
 """Short periods, so that chunks are deleted and fetched again during a run."""
 
 
-class Servers:
+class ServerProcesses:
     """All server processes of a run.
 
     ``roots`` maps each node, a host of ``network``, to the parent of its data directory. FRONTENDS are hosts too. The
@@ -54,35 +54,35 @@ class Servers:
 
     def __init__(
         self,
-        folder: Path,
-        network: Network,
-        places: Mapping[str, Path],
+        directory: Path,
+        network: NamespaceNetwork,
+        roots: Mapping[str, Path],
         node_script: Path | None,
         *,
         spare: str | None = None,
-        disks: Mapping[str, Disk] | None = None,
+        disks: Mapping[str, TmpfsDisk] | None = None,
         options: Mapping[str, Any] = NODE_OPTIONS,
     ) -> None:
-        self.folder, self.network, self.spare = folder, network, spare
-        self.first = [name for name in places if name != spare]
-        self.nodes = list(self.first)
-        self.urls = {name: f"http://{network.addresses[name]}:{_CLIENT_PORT}" for name in [*places, *FRONTENDS]}
-        self.peers = {name: f"{network.addresses[name]}:{_PEER_PORT}" for name in places}
-        self.emptied: Counter[str] = Counter()
-        self.ended: list[str] = []
-        self._places, self._disks, self._options = places, disks or {}, options
+        self.directory, self.network, self.spare = directory, network, spare
+        self.initial_nodes = [name for name in roots if name != spare]
+        self.nodes = list(self.initial_nodes)
+        self.urls = {name: f"http://{network.addresses[name]}:{_CLIENT_PORT}" for name in [*roots, *FRONTENDS]}
+        self.peers = {name: f"{network.addresses[name]}:{_PEER_PORT}" for name in roots}
+        self.wipe_counts: Counter[str] = Counter()
+        self.crashes: list[str] = []
+        self._roots, self._disks, self._options = roots, disks or {}, options
         self._node_script = node_script
-        self._leash = Leash()
+        self._exit_pipe = ParentExitPipe()
         self._processes: dict[str, Process] = {}
-        self._down: set[str] = set(self.urls)
-        self._held: set[str] = set()
-        self._ahead_s: dict[str, int] = {}
-        self._starting = threading.RLock()
+        self._stopped: set[str] = set(self.urls)
+        self._being_wiped: set[str] = set()
+        self._clock_offsets_s: dict[str, int] = {}
+        self._start_lock = threading.RLock()
         self._full_until: dict[str, float] = {}
         for name in self.urls:
             self._write_config(name)
             if name in self.peers:
-                self.set_clock(name, 0)
+                self.set_clock_offset(name, 0)
 
     tls: Final = True
     """No custom context, because the servers use plain HTTP."""
@@ -95,68 +95,68 @@ class Servers:
         """The names of all servers that should currently be running."""
         return [*self.nodes, *FRONTENDS]
 
-    def pick(self, dice: random.Random) -> str:
+    def pick_server(self, dice: random.Random) -> str:
         """Return a random member or frontend, or occasionally the spare node even if it is a non-member."""
-        return self.spare if self.spare and dice.random() < _STRANGER else dice.choice(self.names)
+        return self.spare if self.spare and dice.random() < _SPARE_CHANCE else dice.choice(self.names)
 
-    def log(self, name: str) -> Path:
-        return self.folder / f"{name}.log"
+    def log_path(self, name: str) -> Path:
+        return self.directory / f"{name}.log"
 
     def start(self, name: str) -> None:
         """Start a server, unless it is already running or being wiped."""
-        with self._starting:
-            if name in self._held:
+        with self._start_lock:
+            if name in self._being_wiped:
                 return
-            self._down.discard(name)
+            self._stopped.discard(name)
             if not ((process := self._processes.get(name)) and process.alive):
                 self._processes[name] = self._spawn(name)
 
     def _spawn(self, name: str) -> Process:
         kind, program = ("node", self._node_command(name)) if name in self.peers else ("frontend", raftfs_command())
         return spawn(
-            [kind, "run", "--config", str(self._config(name))],
-            log=self.log(name),
-            leash=self._leash,
+            [kind, "run", "--config", str(self._config_file(name))],
+            log=self.log_path(name),
+            exit_pipe=self._exit_pipe,
             program=[*self.network.inside(name), *program],
         )
 
     def kill(self, names: Sequence[str]) -> None:
         """Send SIGKILL to all named servers, and then wait until they have exited."""
-        self._end(names, signal.SIGKILL)
+        self._terminate(names, signal.SIGKILL)
 
     def stop(self, name: str) -> bool:
         """Send SIGTERM. Return False if the server did not exit in time and had to be killed."""
-        return self._end([name], signal.SIGTERM)
+        return self._terminate([name], signal.SIGTERM)
 
-    def cut_off(self, names: Sequence[str], switch: Callable[[], object]) -> None:
+    def kill_with_disks(self, names: Sequence[str], power_off: Callable[[], object]) -> None:
         """Send SIGKILL, and call ``power_off`` before waiting, because a process blocked on a disk cannot exit."""
-        self._end(names, signal.SIGKILL, switch)
+        self._terminate(names, signal.SIGKILL, power_off)
 
-    def empty(self, name: str) -> None:
+    def kill_and_wipe(self, name: str) -> None:
         """Kill a node and delete all its data. It stays stopped until ``start``."""
-        with self._starting:
-            self._held.add(name)
+        with self._start_lock:
+            self._being_wiped.add(name)
         try:
             self.kill([name])
             self._disks[name].wipe()
-            self.emptied[name] += 1
+            self.wipe_counts[name] += 1
         finally:
-            self._held.discard(name)
+            self._being_wiped.discard(name)
 
-    def _end(self, names: Sequence[str], number: int, switch: Callable[[], object] = lambda: None) -> bool:
-        with self._starting:
-            self._down.update(names)
+    def _terminate(self, names: Sequence[str], signum: int, then: Callable[[], object] = lambda: None) -> bool:
+        with self._start_lock:
+            self._stopped.update(names)
             running = [self._processes[name] for name in names if name in self._processes]
         for process in running:
-            process.send(number)
+            process.send(signum)
             process.send(signal.SIGCONT)
-        switch()
-        gone = [process.wait_gone(_STOP_S_MAX) for process in running]
-        for process, is_gone in zip(running, gone, strict=True):
-            if not is_gone:
+        then()
+        exited = [process.wait_gone(_STOP_S_MAX) for process in running]
+        for process, has_exited in zip(running, exited, strict=True):
+            if not has_exited:
                 process.send(signal.SIGKILL)
                 process.wait_gone(_STOP_S_MAX)
-        return all(gone)
+        return all(exited)
 
     def freeze(self, name: str) -> None:
         self._processes[name].send(signal.SIGSTOP)
@@ -169,41 +169,41 @@ class Servers:
         self._disks[name].fill()
 
     def free_disk(self, name: str) -> None:
-        self._disks[name].free()
+        self._disks[name].restore_free_space()
         if name in self._full_until:
-            self._full_until[name] = time.monotonic() + _FULL_TAIL_S
+            self._full_until[name] = time.monotonic() + _FULL_DISK_GRACE_S
 
     def limit_disk(self, name: str, free_bytes: int | None) -> None:
         """Leave a node only ``free_bytes`` of free space. None removes the limit."""
-        self._disks[name].limit(free_bytes)
+        self._disks[name].limit_free_space(free_bytes)
 
-    def packed_bytes(self, name: str) -> int:
+    def pack_usage_bytes(self, name: str) -> int:
         total = 0
-        for pack in (self._places[name] / "data" / "state.db-packs").glob("*"):
+        for pack in (self._roots[name] / "data" / "state.db-packs").glob("*"):
             with suppress(FileNotFoundError):
                 total += pack.stat().st_blocks * 512
         return total
 
-    def set_clock(self, name: str, ahead_s: int) -> None:
+    def set_clock_offset(self, name: str, ahead_s: int) -> None:
         """Set a node's wall clock ``ahead_s`` seconds ahead (behind if negative). Its monotonic clock is unaffected."""
-        new = self.folder / f"{name}.clock.new"
+        new = self.directory / f"{name}.clock.new"
         new.write_text(f"{ahead_s:+d}\n", encoding="utf-8")
-        new.replace(self._clock(name))
-        self._ahead_s[name] = ahead_s
+        new.replace(self._clock_file(name))
+        self._clock_offsets_s[name] = ahead_s
 
-    def clock(self, name: str) -> int:
-        return self._ahead_s[name]
+    def clock_offset_s(self, name: str) -> int:
+        return self._clock_offsets_s[name]
 
-    def revive(self) -> None:
+    def restart_crashed(self) -> None:
         """Restart servers that exited unexpectedly, and record them unless a full disk explains the exit."""
         for name in list(self._processes):
-            with self._starting:  # not while another thread starts the server
+            with self._start_lock:  # not while another thread starts the server
                 process = self._processes[name]
-                if name in self._down or process.alive:
+                if name in self._stopped or process.alive:
                     continue
                 process.wait_gone(0)
                 if time.monotonic() > self._full_until.get(name, -math.inf):
-                    self.ended.append(f"{name} ended by itself; the end of its log:\n{self.log_tail(name)}")
+                    self.crashes.append(f"{name} ended by itself; the end of its log:\n{self.log_tail(name)}")
                 self.start(name)
 
     def heal(self) -> None:
@@ -211,41 +211,41 @@ class Servers:
         for name in self.peers:
             if name in self._disks:
                 self.free_disk(name)
-            self.set_clock(name, 0)
+            self.set_clock_offset(name, 0)
         for process in self._processes.values():
             process.send(signal.SIGCONT)
         for name in self.names:
             self.start(name)
 
     def log_tail(self, name: str) -> str:
-        lines = self.log(name).read_text(encoding="utf-8", errors="replace").splitlines()
+        lines = self.log_path(name).read_text(encoding="utf-8", errors="replace").splitlines()
         return "\n".join(lines[-_LOG_TAIL_LINES:])
 
     def close(self) -> None:
         """Stop all servers. Idempotent."""
-        self._down.update(self.urls)
+        self._stopped.update(self.urls)
         stop_all(list(self._processes.values()), _STOP_S_MAX)
-        self._leash.close()
+        self._exit_pipe.close()
 
     def _node_command(self, name: str) -> list[str]:
         script = self._node_script
         program = raftfs_command() if script is None else [sys.executable, "-P", str(script.resolve())]
-        return [*clock.before(faketime(), self._clock(name)), *program]
+        return [*clock.faketime_prefix(find_libfaketime(), self._clock_file(name)), *program]
 
-    def _clock(self, name: str) -> Path:
-        return self.folder / f"{name}.clock"
+    def _clock_file(self, name: str) -> Path:
+        return self.directory / f"{name}.clock"
 
-    def _config(self, name: str) -> Path:
-        return self.folder / f"{name}.toml"
+    def _config_file(self, name: str) -> Path:
+        return self.directory / f"{name}.toml"
 
     def _write_config(self, name: str) -> None:
         if name in FRONTENDS:
             listen = self.urls[name].removeprefix("http://")
-            values = {"listen": listen, "nodes": [self.urls[node] for node in self.first], "insecure": True}
+            values = {"listen": listen, "nodes": [self.urls[node] for node in self.initial_nodes], "insecure": True}
         else:
-            known = self.first if name in self.first else [*self.first, name]
+            known = self.initial_nodes if name in self.initial_nodes else [*self.initial_nodes, name]
             members = [{"id": node, "peer": self.peers[node], "url": self.urls[node]} for node in known]
-            data_dir = str(self._places[name] / "data")
+            data_dir = str(self._roots[name] / "data")
             values = {"id": name, "cluster_id": "nemesis", "data_dir": data_dir, **self._options, "members": members}
-        self._config(name).write_text(tomli_w.dumps(values), encoding="utf-8")
-        (FrontendSettings if name in FRONTENDS else NodeSettings).load(self._config(name))
+        self._config_file(name).write_text(tomli_w.dumps(values), encoding="utf-8")
+        (FrontendSettings if name in FRONTENDS else NodeSettings).load(self._config_file(name))

@@ -11,15 +11,15 @@ from typing import Any, Final, Literal
 
 from raftfs.fault_injection.checkers import history
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
-from raftfs.fault_injection.nemesis.clients import Clients
-from raftfs.fault_injection.nemesis.observer import Watch
-from raftfs.fault_injection.nemesis.operations import Notes
-from raftfs.fault_injection.nemesis.servers import Servers
+from raftfs.fault_injection.nemesis.clients import Workload
+from raftfs.fault_injection.nemesis.observer import ClusterObserver
+from raftfs.fault_injection.nemesis.operations import ClientResults
+from raftfs.fault_injection.nemesis.servers import ServerProcesses
 
-LIVE_S_MAX: Final = 60.0
+RECOVERY_S_MAX: Final = 60.0
 """All servers must work again, and have the same state, within this time after the last fault."""
 
-_REVIVE_S: Final = 1.0
+_CRASH_POLL_S: Final = 1.0
 
 Verdict = Literal["clean", "violated", "undecided"]
 
@@ -47,94 +47,96 @@ class Report:
         return asdict(self)
 
 
-class Trial(ABC):
+class FaultTrial(ABC):
     """One fault injection run. Subclasses define the faults, and may override how the servers start."""
 
-    def __init__(self, report: Report, servers: Servers, clients: Clients) -> None:
-        self.report, self.servers, self.clients = report, servers, clients
-        self.watch = Watch(servers)
-        self.is_lost = False
+    def __init__(self, report: Report, servers: ServerProcesses, workload: Workload) -> None:
+        self.report, self.servers, self.workload = report, servers, workload
+        self.observer = ClusterObserver(servers)
+        self.is_aborted = False
         """True if the run stopped early on a violation. The cluster may never recover, so nothing waits for it."""
 
     async def run(self) -> Report:
         complaints = self.report.complaints
         try:
-            await self.begin()
-            complaints += await self.all_ready("at the start")
+            await self.start_servers()
+            complaints += await self.wait_until_ready("at the start")
             if not complaints:
-                await self._disturb()
-                if not self.is_lost:
-                    complaints += await self._recover()
+                await self._run_under_faults()
+                if not self.is_aborted:
+                    complaints += await self._check_recovery()
         finally:
-            self.note()
-            await self.watch.close()
-        self._judge(self.clients.notes)
+            self.fill_report()
+            await self.observer.close()
+        self._decide_verdict(self.workload.results)
         return self.report
 
-    async def begin(self) -> None:
+    async def start_servers(self) -> None:
         for name in self.servers.names:
             self.servers.start(name)
 
     @abstractmethod
-    async def disturb(self) -> None:
+    async def inject_faults(self) -> None:
         """Inject faults while the workload runs, and return when the run is over."""
 
     @abstractmethod
-    async def end_harm(self) -> None:
+    async def heal_faults(self) -> None:
         """End all faults that keep a server from working."""
 
     @abstractmethod
-    def too_little(self, notes: Notes) -> Sequence[str]:
+    def check_coverage(self, results: ClientResults) -> Sequence[str]:
         """Return the reasons, if any, why too little happened for this run to prove anything."""
 
-    async def _disturb(self) -> None:
-        around = [asyncio.create_task(self.watch.run()), asyncio.create_task(self._revive())]
-        self.clients.begin()
+    async def _run_under_faults(self) -> None:
+        monitors = [asyncio.create_task(self.observer.run()), asyncio.create_task(self._supervise_servers())]
+        self.workload.start()
         try:
-            await self.disturb()
+            await self.inject_faults()
         finally:
-            await self.end_harm()
-            for task in around:
+            await self.heal_faults()
+            for task in monitors:
                 task.cancel()
-            await asyncio.gather(*around, return_exceptions=True)
+            await asyncio.gather(*monitors, return_exceptions=True)
             await asyncio.to_thread(self.servers.heal)
-            with suppress(*((TimeoutError,) if self.is_lost else ())):
-                await self.clients.end()
+            with suppress(*((TimeoutError,) if self.is_aborted else ())):
+                await self.workload.stop()
 
-    async def _revive(self) -> None:
+    async def _supervise_servers(self) -> None:
         while True:
-            await asyncio.to_thread(self.servers.revive)
-            await asyncio.sleep(_REVIVE_S)
+            await asyncio.to_thread(self.servers.restart_crashed)
+            await asyncio.sleep(_CRASH_POLL_S)
 
-    async def _recover(self) -> list[str]:
+    async def _check_recovery(self) -> list[str]:
         """Return complaints unless all servers work again after the faults and have the same state."""
-        complaints = await self.all_ready("after the faults")
-        complaints += await self.watch.settled(LIVE_S_MAX)
-        before = self.clients.notes.outcomes["fail"]
-        await self.clients.read_all()
-        if failed := self.clients.notes.outcomes["fail"] - before:
+        complaints = await self.wait_until_ready("after the faults")
+        complaints += await self.observer.wait_until_converged(RECOVERY_S_MAX)
+        before = self.workload.results.outcomes["fail"]
+        await self.workload.read_all_files()
+        if failed := self.workload.results.outcomes["fail"] - before:
             complaints.append(f"{failed} reads failed after the faults")
-        return complaints + await self.watch.quiet()
+        return complaints + await self.observer.check_term_is_stable()
 
-    async def all_ready(self, when: str, names: Sequence[str] | None = None) -> list[str]:
+    async def wait_until_ready(self, when: str, names: Sequence[str] | None = None) -> list[str]:
         """Wait for the named servers (default: all), and return complaints about any that do not become ready."""
         names = self.servers.names if names is None else names
-        ready = await asyncio.gather(*(self.watch.ready(name, LIVE_S_MAX) for name in names))
+        ready = await asyncio.gather(*(self.observer.wait_until_ready(name, RECOVERY_S_MAX) for name in names))
         late = [name for name, is_ready in zip(names, ready, strict=True) if not is_ready]
-        return [f"{name} not ready {LIVE_S_MAX:g} s {when}; its log:\n{self.servers.log_tail(name)}" for name in late]
+        return [
+            f"{name} not ready {RECOVERY_S_MAX:g} s {when}; its log:\n{self.servers.log_tail(name)}" for name in late
+        ]
 
-    def note(self) -> None:
-        report, notes = self.report, self.clients.notes
-        report.complaints += [*self.watch.odd, *self.servers.ended, *notes.wrong]
-        report.outcomes, report.answers = dict(notes.outcomes), dict(sorted(notes.answers.items()))
-        report.terms, report.states_compared = len(self.watch.terms), self.watch.compared
-        history.save(notes.history, self.servers.folder / "history.jsonl")
-        history.save(notes.refused, self.servers.folder / "refused.jsonl")
+    def fill_report(self) -> None:
+        report, results = self.report, self.workload.results
+        report.complaints += [*self.observer.violations, *self.servers.crashes, *results.anomalies]
+        report.outcomes, report.answers = dict(results.outcomes), dict(sorted(results.responses.items()))
+        report.terms, report.states_compared = len(self.observer.terms), self.observer.states_compared
+        history.save(results.history, self.servers.directory / "history.jsonl")
+        history.save(results.rejected, self.servers.directory / "refused.jsonl")
 
-    def _judge(self, notes: Notes) -> None:
+    def _decide_verdict(self, results: ClientResults) -> None:
         report = self.report
-        verdict = check(notes.history)
+        verdict = check(results.history)
         report.parts = verdict.parts
-        report.complaints += [*map(str, verdict.violations), *revision_faults(notes.history)[:5]]
-        report.complaints += [] if self.is_lost else self.too_little(notes)
+        report.complaints += [*map(str, verdict.violations), *revision_faults(results.history)[:5]]
+        report.complaints += [] if self.is_aborted else self.check_coverage(results)
         report.verdict = "violated" if report.complaints else "undecided" if verdict.undecided else "clean"

@@ -10,7 +10,7 @@ import secrets
 import sys
 from pathlib import Path
 
-from raftfs.fault_injection.nemesis.command import as_json, carry_out, text
+from raftfs.fault_injection.nemesis.command import format_json, format_text, run_and_report
 from raftfs.fault_injection.powercut.run import Options, run
 
 
@@ -19,21 +19,21 @@ def main() -> int:
         prog="python -m raftfs.fault_injection.powercut",
         description="Three real nodes on disks that lose what was not synced when the power goes. Needs root and FUSE.",
     )
-    parser.add_argument("--rounds", type=_rounds, default=20, help="how often the power goes (default 20)")
+    parser.add_argument("--rounds", type=_parse_rounds, default=20, help="how often the power goes (default 20)")
     parser.add_argument("--seed", type=int, help="repeats a schedule of cuts; default: a new one, printed first")
     parser.add_argument("--clients", type=int, choices=range(1, 33), default=6, metavar="N", help="default 6")
     parser.add_argument("--json", action="store_true", help="print the report as JSON")
     parser.add_argument("--dir", type=Path, help="keep logs, history and disks here, also of a clean run")
     parser.add_argument("--keep", action="store_true", help="do not remove the temporary directory of a clean run")
     parser.add_argument("--node-script", type=Path, help="Python file to run in place of nodes, to test the test")
-    given = parser.parse_args()
-    seed = secrets.randbelow(2**31) if given.seed is None else given.seed
-    print(f"powercut: seed {seed}, {given.rounds} rounds", file=sys.stderr, flush=True)
-    options = Options(seed, given.rounds, given.clients, given.dir, given.keep, given.node_script)
-    return carry_out("powercut", lambda: run(options), as_json if given.json else text)
+    args = parser.parse_args()
+    seed = secrets.randbelow(2**31) if args.seed is None else args.seed
+    print(f"powercut: seed {seed}, {args.rounds} rounds", file=sys.stderr, flush=True)
+    options = Options(seed, args.rounds, args.clients, args.dir, args.keep, args.node_script)
+    return run_and_report("powercut", lambda: run(options), format_json if args.json else format_text)
 
 
-def _rounds(text: str) -> int:
+def _parse_rounds(text: str) -> int:
     value = int(text)
     if not 1 <= value <= 100_000:
         raise argparse.ArgumentTypeError("from 1 to 100000 rounds")

@@ -13,10 +13,10 @@ import threading
 from pathlib import Path
 from typing import Any, Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, call
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
 from raftfs.testing.processes import raftfs_environment
 
-ANSWER_S_MAX: Final = 60.0
+REPLY_S_MAX: Final = 60.0
 
 
 def check_fuse() -> None:
@@ -31,7 +31,7 @@ def check_fuse() -> None:
         raise CannotRun("no /dev/fuse here: this kernel (or this container) has no FUSE")
 
 
-class PowerDisk:
+class PowerCutDisk:
     """A disk that is mounted while it has power. A "cycle" lasts from one ``power_on`` to the next, and ``trees``
     receives one directory per cycle with the files that are durable at its start.
 
@@ -39,23 +39,23 @@ class PowerDisk:
     and repeat; ``close`` at the end. Between the cut and ``power_off``, all requests to the disk hang.
     """
 
-    def __init__(self, folder: Path, trees: Path, seed: str) -> None:
-        self.folder, self._trees, self._seed = folder, trees, seed
-        self.life = 0
-        self.counts: dict[str, int] = {}
+    def __init__(self, mountpoint: Path, trees: Path, seed: str) -> None:
+        self.mountpoint, self._trees_dir, self._seed = mountpoint, trees, seed
+        self.cycle = 0
+        self.last_stats: dict[str, int] = {}
         """For the last cycle: the number of changes and syncs, and of files and names left unsynced at its end."""
-        folder.mkdir(parents=True)
-        self.tree.mkdir(parents=True)
+        mountpoint.mkdir(parents=True)
+        self.cycle_dir.mkdir(parents=True)
         self._process: subprocess.Popen[str] | None = None
         self._was_cut = threading.Event()
 
     @property
-    def tree(self) -> Path:
+    def cycle_dir(self) -> Path:
         """The directory with the files as they were at the start of the current cycle."""
-        return self._trees / f"{self.life:04d}"
+        return self._trees_dir / f"{self.cycle:04d}"
 
     @property
-    def is_on(self) -> bool:
+    def is_mounted(self) -> bool:
         return self._process is not None
 
     @property
@@ -63,99 +63,106 @@ class PowerDisk:
         """True if the power was cut in the current cycle."""
         return self._was_cut.is_set()
 
-    def wait_cut(self, timeout_s: float) -> bool:
+    def wait_for_cut(self, timeout_s: float) -> bool:
         return self._was_cut.wait(timeout_s)
 
     def power_on(self) -> None:
         """Mount the disk with its durable files. Raise CannotRun if that fails."""
         self._was_cut.clear()
         self._process = subprocess.Popen(
-            [sys.executable, "-P", "-m", "raftfs.fault_injection.powercut.mount", str(self.tree), str(self.folder)],
+            [
+                sys.executable,
+                "-P",
+                "-m",
+                "raftfs.fault_injection.powercut.mount",
+                str(self.cycle_dir),
+                str(self.mountpoint),
+            ],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             text=True,
             env=raftfs_environment(),
             process_group=0,
         )
-        self._answers: list[dict[str, Any]] = []
-        self._answered = threading.Condition()
-        self._ended = False
-        self._listener = threading.Thread(target=self._listen, args=(self._process,), daemon=True)
-        self._listener.start()
-        self._wait("ready")
+        self._replies: list[dict[str, Any]] = []
+        self._replied = threading.Condition()
+        self._has_exited = False
+        self._reader = threading.Thread(target=self._read_replies, args=(self._process,), daemon=True)
+        self._reader.start()
+        self._wait_for_reply("ready")
 
-    def cut(self) -> None:
+    def cut_power(self) -> None:
         if not self.was_cut:
-            self._tell("cut")
-            self._wait("cut")
+            self._send_command("cut")
+            self._wait_for_reply("cut")
 
     def cut_after(self, changes: int) -> None:
         """Schedule a power cut after ``changes`` more changes. ``was_cut`` becomes True when it happens."""
-        self._tell(f"cut-after {changes}")
-        self._wait("armed")
+        self._send_command(f"cut-after {changes}")
+        self._wait_for_reply("armed")
 
     def power_off(self) -> None:
         """Discard or tear the data that is not durable, and unmount. The disk can then be powered on again."""
-        self.cut()
-        after = self._trees / f"{self.life + 1:04d}"
-        self._tell(f"survive {after} {self._seed}/{self.life}")
-        answer = self._wait("survived")
-        del answer["survived"]
-        self.counts = answer
-        self._end()
-        self.life += 1
+        self.cut_power()
+        after = self._trees_dir / f"{self.cycle + 1:04d}"
+        self._send_command(f"survive {after} {self._seed}/{self.cycle}")
+        reply = self._wait_for_reply("survived")
+        del reply["survived"]
+        self.last_stats = reply
+        self._reap_and_unmount()
+        self.cycle += 1
 
-    def forget_lives(self, keep: int) -> None:
+    def prune_cycles(self, keep: int) -> None:
         """Delete the saved files of all but the last ``keep`` cycles."""
-        for folder in sorted(self._trees.iterdir())[:-keep]:
-            shutil.rmtree(folder)
+        for directory in sorted(self._trees_dir.iterdir())[:-keep]:
+            shutil.rmtree(directory)
 
     def close(self) -> None:
         """Unmount the disk in any state. Idempotent."""
         if self._process is not None:
             self._process.kill()
-            self._end()
+            self._reap_and_unmount()
 
-    def _end(self) -> None:
+    def _reap_and_unmount(self) -> None:
         assert self._process is not None
         assert self._process.stdin is not None
         assert self._process.stdout is not None
-        self._process.wait(ANSWER_S_MAX)
-        self._listener.join(ANSWER_S_MAX)
+        self._process.wait(REPLY_S_MAX)
+        self._reader.join(REPLY_S_MAX)
         self._process.stdin.close()
         self._process.stdout.close()
         self._process = None
-        call("umount", "--lazy", str(self.folder), check=False)
+        run_cmd("umount", "--lazy", str(self.mountpoint), check=False)
 
-    def _tell(self, line: str) -> None:
+    def _send_command(self, line: str) -> None:
         assert self._process is not None
         assert self._process.stdin is not None
         try:
             self._process.stdin.write(line + "\n")
             self._process.stdin.flush()
         except BrokenPipeError:
-            raise CannotRun(f"the file system of {self.folder} has ended") from None
+            raise CannotRun(f"the file system of {self.mountpoint} has ended") from None
 
-    def _listen(self, process: subprocess.Popen[str]) -> None:
+    def _read_replies(self, process: subprocess.Popen[str]) -> None:
         assert process.stdout is not None
         for line in process.stdout:
-            answer = json.loads(line)
-            with self._answered:
-                if "cut" in answer:
+            reply = json.loads(line)
+            with self._replied:
+                if "cut" in reply:
                     self._was_cut.set()
-                self._answers.append(answer)
-                self._answered.notify_all()
-        with self._answered:
-            self._ended = True
-            self._answered.notify_all()
+                self._replies.append(reply)
+                self._replied.notify_all()
+        with self._replied:
+            self._has_exited = True
+            self._replied.notify_all()
 
-    def _wait(self, key: str) -> dict[str, Any]:
-        with self._answered:
-            done = self._answered.wait_for(
-                lambda: self._ended or any(key in one for one in self._answers), ANSWER_S_MAX
+    def _wait_for_reply(self, key: str) -> dict[str, Any]:
+        with self._replied:
+            done = self._replied.wait_for(
+                lambda: self._has_exited or any(key in one for one in self._replies), REPLY_S_MAX
             )
-            found = next((one for one in self._answers if key in one), None)
+            found = next((one for one in self._replies if key in one), None)
             if not done or found is None:
-                raise CannotRun(f"the file system of {self.folder} gives no answer ({key}); see what it printed")
-            self._answers = [one for one in self._answers if one is not found]
+                raise CannotRun(f"the file system of {self.mountpoint} gives no answer ({key}); see what it printed")
+            self._replies = [one for one in self._replies if one is not found]
             return dict(found)

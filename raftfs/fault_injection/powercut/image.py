@@ -26,15 +26,15 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, NamedTuple
 
-ROOT: Final = 1
+ROOT_INODE: Final = 1
 SECTOR_BYTES: Final = (512, 4096)
 """The units in which a write can be torn: a disk sector, or a page of the kernel's cache."""
 
-_GARBAGE: Final = 0.15
+_GARBAGE_CHANCE: Final = 0.15
 """The probability that the unwritten part of a torn file contains garbage instead of zeros."""
 
 
-class Change(NamedTuple):
+class PendingWrite(NamedTuple):
     """An unsynced write at byte ``offset``, or an unsynced truncation, for which ``new`` is empty."""
 
     offset: int
@@ -45,18 +45,18 @@ class Change(NamedTuple):
 
 
 @dataclass
-class File:
+class FileInode:
     """A file in the image. ``data`` is the content that programs read; ``synced_ns`` is the durable mtime."""
 
     data: bytearray = field(default_factory=bytearray)
-    pending: list[Change] = field(default_factory=list)  # changes since the last sync, oldest first
+    pending: list[PendingWrite] = field(default_factory=list)  # changes since the last sync, oldest first
     mode: int = stat.S_IFREG | 0o600
     mtime_ns: int = 0
     synced_ns: int = 0
 
     def write(self, data: bytes, offset: int, now_ns: int) -> None:
         size, end = len(self.data), offset + len(data)
-        self.pending.append(Change(offset, bytes(self.data[offset:end]), data, size, max(size, end)))
+        self.pending.append(PendingWrite(offset, bytes(self.data[offset:end]), data, size, max(size, end)))
         if offset > size:
             self.data.extend(bytes(offset - size))
         self.data[offset:end] = data
@@ -66,7 +66,7 @@ class File:
         old = len(self.data)
         if size == old:
             return
-        self.pending.append(Change(size, bytes(self.data[size:]), b"", old, size))
+        self.pending.append(PendingWrite(size, bytes(self.data[size:]), b"", old, size))
         if size < old:
             del self.data[size:]
         else:
@@ -78,7 +78,7 @@ class File:
         if not data_only:
             self.synced_ns = self.mtime_ns
 
-    def durable(self) -> bytes:
+    def durable_content(self) -> bytes:
         """Return the content as of the last sync."""
         data = bytearray(self.data)
         for change in reversed(self.pending):
@@ -89,16 +89,18 @@ class File:
                 del data[change.old_size :]
         return bytes(data)
 
-    def torn(self, dice: random.Random) -> bytes:
+    def torn_content(self, rng: random.Random) -> bytes:
         """Return one random content that a power cut could leave."""
         if not self.pending:
             return bytes(self.data)
-        durable, count = self.durable(), len(self.pending)
-        sector = dice.choice(SECTOR_BYTES)
-        kept = _Kept(count, dice)
-        size = self._torn_size(len(durable), kept, dice)
+        durable, count = self.durable_content(), len(self.pending)
+        sector = rng.choice(SECTOR_BYTES)
+        progress = _SectorProgress(count, rng)
+        size = self._torn_size(len(durable), progress, rng)
         largest = max(size, max(change.new_size for change in self.pending), len(durable))
-        fill = dice.randbytes(largest - len(durable)) if dice.random() < _GARBAGE else bytes(largest - len(durable))
+        fill = (
+            rng.randbytes(largest - len(durable)) if rng.random() < _GARBAGE_CHANCE else bytes(largest - len(durable))
+        )
         torn = bytearray(durable + fill)
         for number, change in enumerate(self.pending):
             end = change.offset + len(change.new)
@@ -107,53 +109,51 @@ class File:
             else:
                 new = change.new
             for start in range(change.offset - change.offset % sector, end, sector):
-                if number < kept.of(start // sector):
+                if number < progress.writes_at(start // sector):
                     low, high = max(start, change.offset), min(start + sector, end)
                     torn[low:high] = new[low - change.offset : high - change.offset]
         return bytes(torn[:size])
 
-    def _torn_size(self, durable: int, kept: _Kept, dice: random.Random) -> int:
-        number = kept.of(-1)
+    def _torn_size(self, durable: int, progress: _SectorProgress, rng: random.Random) -> int:
+        number = progress.writes_at(-1)
         size = self.pending[number - 1].new_size if number else durable
         following = self.pending[number].new_size if number < len(self.pending) else size
-        return dice.randint(size, following) if following > size and dice.random() < 0.5 else size
+        return rng.randint(size, following) if following > size and rng.random() < 0.5 else size
 
 
-class _Kept:
+class _SectorProgress:
     """How many of the ``count`` pending writes have reached each sector, drawn at random on first use."""
 
-    def __init__(self, count: int, dice: random.Random) -> None:
-        self._dice, self._count = dice, count
-        self._manner = dice.choice(("none", "all", "beginning", "any", "mostly", "hardly"))
-        self._beginning = dice.randint(0, count)
-        self._of: dict[int, int] = {}
+    def __init__(self, count: int, rng: random.Random) -> None:
+        self._rng, self._count = rng, count
+        self._strategy = rng.choice(("none", "all", "beginning", "any", "mostly", "hardly"))
+        self._prefix_length = rng.randint(0, count)
+        self._by_sector: dict[int, int] = {}
 
-    def of(self, sector: int) -> int:
-        if sector not in self._of:
-            self._of[sector] = self._draw()
-        return self._of[sector]
+    def writes_at(self, sector: int) -> int:
+        if sector not in self._by_sector:
+            self._by_sector[sector] = self._draw_count()
+        return self._by_sector[sector]
 
-    def _draw(self) -> int:
-        dice = self._dice
-        match self._manner:
+    def _draw_count(self) -> int:
+        rng = self._rng
+        match self._strategy:
             case "none":
                 return 0
             case "all":
                 return self._count
             case "beginning":
-                return self._beginning
+                return self._prefix_length
             case "any":
-                return dice.randint(0, self._count)
+                return rng.randint(0, self._count)
             case manner:
                 return (
-                    self._count
-                    if dice.random() < (0.9 if manner == "mostly" else 0.1)
-                    else dice.randint(0, self._count)
+                    self._count if rng.random() < (0.9 if manner == "mostly" else 0.1) else rng.randint(0, self._count)
                 )
 
 
 @dataclass
-class Directory:
+class DirectoryInode:
     """A directory in the image. ``names`` maps the visible names to inodes, and ``synced`` the durable names."""
 
     names: dict[str, int] = field(default_factory=dict)
@@ -162,7 +162,7 @@ class Directory:
     mtime_ns: int = 0
 
 
-class Name(NamedTuple):
+class NameChange(NamedTuple):
     """A change of a directory entry: ``name`` now refers to ``inode``, or is removed if ``inode`` is None."""
 
     directory: int
@@ -170,40 +170,40 @@ class Name(NamedTuple):
     inode: int | None
 
 
-class Image:
+class DiskImage:
     """A file tree that tracks which changes are durable. Paths are absolute; errors are OSError with an ``errno``."""
 
     def __init__(self) -> None:
-        self.inodes: dict[int, File | Directory] = {ROOT: Directory()}
-        self._numbers = itertools.count(ROOT + 1)
-        self._pending: list[list[Name]] = []
+        self.inodes: dict[int, FileInode | DirectoryInode] = {ROOT_INODE: DirectoryInode()}
+        self._inode_numbers = itertools.count(ROOT_INODE + 1)
+        self._pending_names: list[list[NameChange]] = []
 
     @classmethod
-    def load(cls, tree: Path) -> Image:
+    def load(cls, tree: Path) -> DiskImage:
         """Return an image in which all files of the directory ``tree`` are durable."""
         image = cls()
-        image._load(ROOT, tree)
+        image._load_directory(ROOT_INODE, tree)
         return image
 
-    def _load(self, inode: int, tree: Path) -> None:
+    def _load_directory(self, inode: int, tree: Path) -> None:
         directory = self.inodes[inode]
-        assert isinstance(directory, Directory)
+        assert isinstance(directory, DirectoryInode)
         for entry in os.scandir(tree):
-            number, status = next(self._numbers), entry.stat()
+            number, status = next(self._inode_numbers), entry.stat()
             if entry.is_dir():
-                self.inodes[number] = Directory(mode=status.st_mode, mtime_ns=status.st_mtime_ns)
-                self._load(number, Path(entry.path))
+                self.inodes[number] = DirectoryInode(mode=status.st_mode, mtime_ns=status.st_mtime_ns)
+                self._load_directory(number, Path(entry.path))
             else:
                 data = bytearray(Path(entry.path).read_bytes())
                 time_ns = status.st_mtime_ns
-                self.inodes[number] = File(data, mode=status.st_mode, mtime_ns=time_ns, synced_ns=time_ns)
+                self.inodes[number] = FileInode(data, mode=status.st_mode, mtime_ns=time_ns, synced_ns=time_ns)
             directory.names[entry.name] = directory.synced[entry.name] = number
 
     # --- lookups -------------------------------------------------------------------------------------------------
 
-    def find(self, path: str) -> int:
+    def lookup(self, path: str) -> int:
         """Return the inode number of a path. Raise OSError with ENOENT or ENOTDIR."""
-        number = ROOT
+        number = ROOT_INODE
         for name in path.split("/"):
             if name:
                 found = self.directory(number).names.get(name)
@@ -212,28 +212,28 @@ class Image:
                 number = found
         return number
 
-    def file(self, inode: int) -> File:
+    def file(self, inode: int) -> FileInode:
         found = self.inodes[inode]
-        if not isinstance(found, File):
+        if not isinstance(found, FileInode):
             raise OSError(errno.EISDIR, str(inode))
         return found
 
-    def directory(self, inode: int) -> Directory:
+    def directory(self, inode: int) -> DirectoryInode:
         found = self.inodes[inode]
-        if not isinstance(found, Directory):
+        if not isinstance(found, DirectoryInode):
             raise OSError(errno.ENOTDIR, str(inode))
         return found
 
     def used_bytes(self) -> int:
-        return sum(len(node.data) for node in self.inodes.values() if isinstance(node, File))
+        return sum(len(node.data) for node in self.inodes.values() if isinstance(node, FileInode))
 
-    def collect(self, opened: Iterable[int]) -> None:
+    def collect_garbage(self, opened: Iterable[int]) -> None:
         """Delete inodes that are not open and have no name, either now or after any possible power cut."""
-        used = {ROOT, *opened}
-        for one in itertools.chain.from_iterable(self._pending):
+        used = {ROOT_INODE, *opened}
+        for one in itertools.chain.from_iterable(self._pending_names):
             used |= {one.directory} if one.inode is None else {one.directory, one.inode}
         for node in self.inodes.values():
-            if isinstance(node, Directory):
+            if isinstance(node, DirectoryInode):
                 used.update(node.names.values(), node.synced.values())
         for inode in [number for number in self.inodes if number not in used]:
             del self.inodes[inode]
@@ -241,127 +241,132 @@ class Image:
     # --- changing names ------------------------------------------------------------------------------------------
 
     def create(self, path: str, mode: int, now_ns: int) -> int:
-        return self._add(path, File(mode=stat.S_IFREG | mode, mtime_ns=now_ns, synced_ns=now_ns))
+        return self._add_inode(path, FileInode(mode=stat.S_IFREG | mode, mtime_ns=now_ns, synced_ns=now_ns))
 
-    def make_directory(self, path: str, mode: int, now_ns: int) -> int:
-        return self._add(path, Directory(mode=stat.S_IFDIR | mode, mtime_ns=now_ns))
+    def create_directory(self, path: str, mode: int, now_ns: int) -> int:
+        return self._add_inode(path, DirectoryInode(mode=stat.S_IFDIR | mode, mtime_ns=now_ns))
 
-    def _add(self, path: str, node: File | Directory) -> int:
-        parent, name = self._parent(path)
+    def _add_inode(self, path: str, node: FileInode | DirectoryInode) -> int:
+        parent, name = self._resolve_parent(path)
         if name in self.directory(parent).names:
             raise OSError(errno.EEXIST, path)
-        number = next(self._numbers)
+        number = next(self._inode_numbers)
         self.inodes[number] = node
-        self._change([Name(parent, name, number)])
+        self._change_names([NameChange(parent, name, number)])
         return number
 
     def remove(self, path: str) -> None:
         """Remove a file or an empty directory. Its inode stays as long as it may still be used."""
-        parent, name = self._parent(path)
-        node = self.inodes[self.find(path)]
-        if isinstance(node, Directory) and node.names:
+        parent, name = self._resolve_parent(path)
+        node = self.inodes[self.lookup(path)]
+        if isinstance(node, DirectoryInode) and node.names:
             raise OSError(errno.ENOTEMPTY, path)
-        self._change([Name(parent, name, None)])
+        self._change_names([NameChange(parent, name, None)])
 
     def rename(self, source: str, target: str) -> None:
-        number = self.find(source)
-        (from_parent, from_name), (to_parent, to_name) = self._parent(source), self._parent(target)
+        number = self.lookup(source)
+        (from_parent, from_name), (to_parent, to_name) = self._resolve_parent(source), self._resolve_parent(target)
         replaced = self.directory(to_parent).names.get(to_name)
         if replaced == number:
             return
         if replaced is not None:
             self._check_replaceable(self.inodes[number], self.inodes[replaced], target)
-        self._change([Name(to_parent, to_name, number), Name(from_parent, from_name, None)])
+        self._change_names([NameChange(to_parent, to_name, number), NameChange(from_parent, from_name, None)])
 
-    def _check_replaceable(self, node: File | Directory, replaced: File | Directory, path: str) -> None:
-        if isinstance(replaced, File):
-            if isinstance(node, Directory):
+    def _check_replaceable(
+        self, node: FileInode | DirectoryInode, replaced: FileInode | DirectoryInode, path: str
+    ) -> None:
+        if isinstance(replaced, FileInode):
+            if isinstance(node, DirectoryInode):
                 raise OSError(errno.ENOTDIR, path)
-        elif isinstance(node, File):
+        elif isinstance(node, FileInode):
             raise OSError(errno.EISDIR, path)
         elif replaced.names:
             raise OSError(errno.ENOTEMPTY, path)
 
-    def _parent(self, path: str) -> tuple[int, str]:
-        folder, _, name = path.rpartition("/")
-        parent = self.find(folder)
+    def _resolve_parent(self, path: str) -> tuple[int, str]:
+        directory, _, name = path.rpartition("/")
+        parent = self.lookup(directory)
         self.directory(parent)
         return parent, name
 
-    def _change(self, change: list[Name]) -> None:
+    def _change_names(self, change: list[NameChange]) -> None:
         for one in change:
-            _apply_name(self.directory(one.directory).names, one)
-        self._pending.append(change)
+            _apply_name_change(self.directory(one.directory).names, one)
+        self._pending_names.append(change)
 
     # --- durability ----------------------------------------------------------------------------------------------
 
     def sync_directory(self, inode: int) -> None:
         """Make a directory's names durable. A rename out of it becomes durable at both ends, so no file is lost."""
         self.directory(inode)
-        remaining: list[list[Name]] = []
-        for change in self._pending:
+        remaining: list[list[NameChange]] = []
+        for change in self._pending_names:
             whole = any(one.directory == inode and one.inode is None for one in change)
             for one in change:
                 if whole or one.directory == inode:
-                    _apply_name(self.directory(one.directory).synced, one)
+                    _apply_name_change(self.directory(one.directory).synced, one)
                     if one.directory != inode:
                         # Older pending changes of this name must not replace the durable one.
                         key = (one.directory, one.name)
-                        remaining = [[old for old in kept if (old.directory, old.name) != key] for kept in remaining]
+                        remaining = [[old for old in older if (old.directory, old.name) != key] for older in remaining]
             if not whole and (rest := [one for one in change if one.directory != inode]):
                 remaining.append(rest)
-        self._pending = [change for change in remaining if change]
+        self._pending_names = [change for change in remaining if change]
 
-    def pending_names(self) -> list[list[Name]]:
-        return [list(change) for change in self._pending]
+    def pending_names(self) -> list[list[NameChange]]:
+        return [list(change) for change in self._pending_names]
 
-    def survivors(self, dice: random.Random) -> Iterator[tuple[str, File | None]]:
+    def survivors(self, rng: random.Random) -> Iterator[tuple[str, FileInode | None]]:
         """Yield each relative path that survives a power cut, parents first, with its file (None for a directory)."""
-        names = {number: dict(node.synced) for number, node in self.inodes.items() if isinstance(node, Directory)}
-        for change in self._surviving_changes(dice):
+        names = {number: dict(node.synced) for number, node in self.inodes.items() if isinstance(node, DirectoryInode)}
+        for change in self._surviving_changes(rng):
             for one in change:
-                _apply_name(names[one.directory], one)
-        yield from self._walk(names, ROOT, "", dice)
+                _apply_name_change(names[one.directory], one)
+        yield from self._walk(names, ROOT_INODE, "", rng)
 
-    def _surviving_changes(self, dice: random.Random) -> list[list[Name]]:
-        manner, pending = dice.choice(("none", "all", "beginning", "beginning", "any")), self._pending
-        match manner:
+    def _surviving_changes(self, rng: random.Random) -> list[list[NameChange]]:
+        strategy, pending = rng.choice(("none", "all", "beginning", "beginning", "any")), self._pending_names
+        match strategy:
             case "none":
                 return []
             case "all":
                 return pending
             case "beginning":
-                return pending[: dice.randint(0, len(pending))]
-        chance = dice.choice((0.1, 0.5, 0.9))
-        return [change for change in pending if dice.random() < chance]
+                return pending[: rng.randint(0, len(pending))]
+        chance = rng.choice((0.1, 0.5, 0.9))
+        return [change for change in pending if rng.random() < chance]
 
     def _walk(
-        self, names: dict[int, dict[str, int]], inode: int, at: str, dice: random.Random
-    ) -> Iterator[tuple[str, File | None]]:
+        self, names: dict[int, dict[str, int]], inode: int, prefix: str, rng: random.Random
+    ) -> Iterator[tuple[str, FileInode | None]]:
         for name, number in sorted(names[inode].items()):
-            node, path = self.inodes[number], f"{at}/{name}" if at else name
-            if isinstance(node, Directory):
+            node, path = self.inodes[number], f"{prefix}/{name}" if prefix else name
+            if isinstance(node, DirectoryInode):
                 yield path, None
-                yield from self._walk(names, number, path, dice)
+                yield from self._walk(names, number, path, rng)
             else:
-                time_ns = dice.choice((node.synced_ns, node.mtime_ns))
-                yield path, File(bytearray(node.torn(dice)), mode=node.mode, mtime_ns=time_ns, synced_ns=time_ns)
+                time_ns = rng.choice((node.synced_ns, node.mtime_ns))
+                yield (
+                    path,
+                    FileInode(bytearray(node.torn_content(rng)), mode=node.mode, mtime_ns=time_ns, synced_ns=time_ns),
+                )
 
-    def lose_power(self, dice: random.Random, tree: Path) -> dict[str, int]:
+    def lose_power(self, rng: random.Random, tree: Path) -> dict[str, int]:
         """Write what survives a power cut to the new directory ``tree``. Return counts of unsynced files and names."""
-        dirty = sum(1 for node in self.inodes.values() if isinstance(node, File) and node.pending)
-        open_names = len(self._pending)
+        dirty = sum(1 for node in self.inodes.values() if isinstance(node, FileInode) and node.pending)
+        unsynced_names = len(self._pending_names)
         tree.mkdir()
-        for path, file in self.survivors(dice):
+        for path, file in self.survivors(rng):
             if file is None:
                 (tree / path).mkdir()
             else:
                 (tree / path).write_bytes(file.data)
                 os.utime(tree / path, ns=(file.mtime_ns, file.mtime_ns))
-        return {"unsynced_files": dirty, "unsynced_names": open_names}
+        return {"unsynced_files": dirty, "unsynced_names": unsynced_names}
 
 
-def _apply_name(names: dict[str, int], change: Name) -> None:
+def _apply_name_change(names: dict[str, int], change: NameChange) -> None:
     if change.inode is None:
         names.pop(change.name, None)
     else:

@@ -28,58 +28,58 @@ import traceback
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from raftfs.fault_injection.powercut.image import File, Image
+from raftfs.fault_injection.powercut.image import DiskImage, FileInode
 
 if (_library := ctypes.util.find_library("fuse3")) is not None:
     os.environ["FUSE_LIBRARY_PATH"] = _library
 import mfusepy
 
-SIZE_BYTES: Final = 4 * 1024**3
+CAPACITY_BYTES: Final = 4 * 1024**3
 _BLOCK_BYTES: Final = 4096
 _FOREVER_S: Final = 1e9
-_COLLECT_CHANGES: Final = 2000
+_CHANGES_PER_GC: Final = 2000
 
 
-class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
+class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
     """Serves the kernel's requests from a disk image, one at a time, until the power is cut."""
 
     use_ns = True
 
-    def __init__(self, image: Image) -> None:
+    def __init__(self, image: DiskImage) -> None:
         self.image = image
-        self.off = False
+        self.is_off = False
         self.changes = 0
         self.syncs = 0
         self._cut_at: int | None = None
-        self._power = threading.Lock()
+        self._lock = threading.Lock()
         self._handles: dict[int, int] = {}
         self._next_handle = 1
 
     # --- power ---------------------------------------------------------------------------------------------------
 
-    def cut(self) -> None:
+    def cut_power(self) -> None:
         """Cut the power. No request is processed after this returns."""
-        with self._power:
-            self.off = True
+        with self._lock:
+            self.is_off = True
 
     def cut_after(self, changes: int) -> None:
-        with self._power:
+        with self._lock:
             self._cut_at = self.changes + changes
 
-    def _begin(self, *, change: bool) -> threading.Lock:
+    def _admit_request(self, *, change: bool) -> threading.Lock:
         """Return the lock that a request must hold while it is processed, or hang forever if the power is cut."""
-        with self._power:
-            if change and not self.off:
+        with self._lock:
+            if change and not self.is_off:
                 self.changes += 1
                 if self._cut_at is not None and self.changes >= self._cut_at:
-                    self.off = True
-                    say(cut=self.changes)
-                elif self.changes % _COLLECT_CHANGES == 0:
-                    self.image.collect(self._handles.values())
-            off = self.off
+                    self.is_off = True
+                    send_reply(cut=self.changes)
+                elif self.changes % _CHANGES_PER_GC == 0:
+                    self.image.collect_garbage(self._handles.values())
+            off = self.is_off
         if off:
             self._hang()
-        return self._power
+        return self._lock
 
     def _hang(self) -> NoReturn:
         while True:
@@ -90,15 +90,15 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
     def init_with_config(self, conn_info: Any, config_3: Any) -> None:
         # No other process changes the files, so the kernel may cache them. Inode numbers are those of the image.
         config_3.kernel_cache = config_3.use_ino = config_3.hard_remove = 1
-        say(ready=True)
+        send_reply(ready=True)
 
     def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
-        with self._begin(change=False):
-            inode = self._inode(path, fh)
+        with self._admit_request(change=False):
+            inode = self._resolve_inode(path, fh)
             node = self.image.inodes[inode]
-            size = len(node.data) if isinstance(node, File) else 0
+            size = len(node.data) if isinstance(node, FileInode) else 0
             times = dict.fromkeys(("st_mtime", "st_ctime", "st_atime"), node.mtime_ns)
-            links = 1 if isinstance(node, File) else 2
+            links = 1 if isinstance(node, FileInode) else 2
             blocks = -(-size // 512)
             return {
                 "st_ino": inode,
@@ -110,30 +110,30 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
             }
 
     def readdir(self, path: str, fh: int) -> list[tuple[str, dict[str, int], int]]:
-        with self._begin(change=False):
-            inode = self.image.find(path)
+        with self._admit_request(change=False):
+            inode = self.image.lookup(path)
             names = {".": inode, "..": inode, **self.image.directory(inode).names}
             return [(name, {"st_ino": of, "st_mode": self.image.inodes[of].mode}, 0) for name, of in names.items()]
 
     def statfs(self, path: str) -> dict[str, int]:
-        with self._begin(change=False):
-            free = max(0, SIZE_BYTES - self.image.used_bytes()) // _BLOCK_BYTES
-        blocks = SIZE_BYTES // _BLOCK_BYTES
+        with self._admit_request(change=False):
+            free = max(0, CAPACITY_BYTES - self.image.used_bytes()) // _BLOCK_BYTES
+        blocks = CAPACITY_BYTES // _BLOCK_BYTES
         sizes = {"f_bsize": _BLOCK_BYTES, "f_frsize": _BLOCK_BYTES, "f_namemax": 255}
         return {**sizes, "f_blocks": blocks, "f_bfree": free, "f_bavail": free}
 
     def mkdir(self, path: str, mode: int) -> int:
         # Not counted as a change, because a new chunk store creates 256 directories.
-        with self._begin(change=False):
-            self.image.make_directory(path, stat.S_IMODE(mode), time.time_ns())
+        with self._admit_request(change=False):
+            self.image.create_directory(path, stat.S_IMODE(mode), time.time_ns())
         return 0
 
     def create(self, path: str, mode: int, flags: int) -> int:
-        with self._begin(change=True):
-            return self._open(self.image.create(path, stat.S_IMODE(mode), time.time_ns()))
+        with self._admit_request(change=True):
+            return self._open_handle(self.image.create(path, stat.S_IMODE(mode), time.time_ns()))
 
     def unlink(self, path: str) -> int:
-        with self._begin(change=True):
+        with self._admit_request(change=True):
             self.image.remove(path)
         return 0
 
@@ -141,54 +141,54 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
         return self.unlink(path)
 
     def rename(self, old: str, new: str) -> int:
-        with self._begin(change=True):
+        with self._admit_request(change=True):
             self.image.rename(old, new)
         return 0
 
     def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
-        with self._begin(change=True):
+        with self._admit_request(change=True):
             self.syncs += 1
-            self.image.sync_directory(self.image.find(path))
+            self.image.sync_directory(self.image.lookup(path))
         return 0
 
     # --- files ---------------------------------------------------------------------------------------------------
 
     def open(self, path: str, flags: int) -> int:
-        with self._begin(change=bool(flags & os.O_TRUNC)):
-            inode = self.image.find(path)
+        with self._admit_request(change=bool(flags & os.O_TRUNC)):
+            inode = self.image.lookup(path)
             file = self.image.file(inode)
             if flags & os.O_TRUNC:
                 file.truncate(0, time.time_ns())
-            return self._open(inode)
+            return self._open_handle(inode)
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
-        with self._begin(change=False):
+        with self._admit_request(change=False):
             return bytes(memoryview(self.image.file(self._handles[fh]).data)[offset : offset + size])
 
     def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
-        with self._begin(change=True):
+        with self._admit_request(change=True):
             self.image.file(self._handles[fh]).write(data, offset, time.time_ns())
         return len(data)
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> int:
-        with self._begin(change=True):
-            self.image.file(self._inode(path, fh)).truncate(length, time.time_ns())
+        with self._admit_request(change=True):
+            self.image.file(self._resolve_inode(path, fh)).truncate(length, time.time_ns())
         return 0
 
     def fsync(self, path: str, datasync: int, fh: int) -> int:
-        with self._begin(change=True):
+        with self._admit_request(change=True):
             self.syncs += 1
             self.image.file(self._handles[fh]).sync(data_only=bool(datasync))
         return 0
 
     def utimens(self, path: str, times: tuple[int, int] | None = None) -> int:
-        with self._begin(change=True):
-            self.image.inodes[self.image.find(path)].mtime_ns = time.time_ns() if times is None else times[1]
+        with self._admit_request(change=True):
+            self.image.inodes[self.image.lookup(path)].mtime_ns = time.time_ns() if times is None else times[1]
         return 0
 
     def chmod(self, path: str, mode: int) -> int:
-        with self._begin(change=False):
-            node = self.image.inodes[self.image.find(path)]
+        with self._admit_request(change=False):
+            node = self.image.inodes[self.image.lookup(path)]
             node.mode = stat.S_IFMT(node.mode) | stat.S_IMODE(mode)
         return 0
 
@@ -196,57 +196,57 @@ class PowerOffFS(mfusepy.Operations):  # type: ignore[misc]
         return 0
 
     def release(self, path: str, fh: int) -> int:
-        with self._begin(change=False):
+        with self._admit_request(change=False):
             del self._handles[fh]
         return 0
 
-    def _open(self, inode: int) -> int:
+    def _open_handle(self, inode: int) -> int:
         handle, self._next_handle = self._next_handle, self._next_handle + 1
         self._handles[handle] = inode
         return handle
 
-    def _inode(self, path: str | None, handle: int | None) -> int:
+    def _resolve_inode(self, path: str | None, handle: int | None) -> int:
         if handle is not None and handle in self._handles:
             return self._handles[handle]
         if path is None:
             raise OSError(errno.ENOENT, "a file without a name")
-        return self.image.find(path)
+        return self.image.lookup(path)
 
 
-def say(**values: Any) -> None:
+def send_reply(**values: Any) -> None:
     """Write one line of JSON with a single system call."""
     os.write(1, (json.dumps(values) + "\n").encode())
 
 
-def obey(files: PowerOffFS) -> NoReturn:
+def serve_commands(files: PowerCutFS) -> NoReturn:
     """Execute the commands on standard input, and exit the process at end of file or after an error."""
     try:
         for line in sys.stdin:
-            _do(files, *line.split())
+            _execute_command(files, *line.split())
     except BaseException:
         traceback.print_exc()
     os._exit(0)
 
 
-def _do(files: PowerOffFS, word: str, *rest: str) -> None:
-    match word:
+def _execute_command(files: PowerCutFS, command: str, *args: str) -> None:
+    match command:
         case "cut":
-            files.cut()
-            say(cut=files.changes)
+            files.cut_power()
+            send_reply(cut=files.changes)
         case "cut-after":
-            files.cut_after(int(rest[0]))
-            say(armed=True)
+            files.cut_after(int(args[0]))
+            send_reply(armed=True)
         case "survive":
-            files.cut()
-            counts = files.image.lose_power(random.Random(rest[1]), Path(rest[0]))
-            say(survived=True, changes=files.changes, syncs=files.syncs, **counts)
+            files.cut_power()
+            counts = files.image.lose_power(random.Random(args[1]), Path(args[0]))
+            send_reply(survived=True, changes=files.changes, syncs=files.syncs, **counts)
             os._exit(0)
 
 
 def main() -> None:
     tree, mountpoint = sys.argv[1:3]
-    files = PowerOffFS(Image.load(Path(tree)))
-    threading.Thread(target=obey, args=(files,), daemon=True).start()
+    files = PowerCutFS(DiskImage.load(Path(tree)))
+    threading.Thread(target=serve_commands, args=(files,), daemon=True).start()
     mfusepy.FUSE(
         files,
         mountpoint,

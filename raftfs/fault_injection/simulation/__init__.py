@@ -5,6 +5,6 @@ Simulated code must never use the real clock, real randomness or the iteration o
 exactly the same events in any process.
 """
 
-from raftfs.fault_injection.simulation.simulation import Plant, Report, Simulation, SimulationFailed
+from raftfs.fault_injection.simulation.simulation import BugSpec, Report, Simulation, SimulationFailed
 
-__all__ = ["Plant", "Report", "Simulation", "SimulationFailed"]
+__all__ = ["BugSpec", "Report", "Simulation", "SimulationFailed"]

@@ -8,7 +8,7 @@ from typing import Final
 
 from raftfs.fault_injection.simulation.simulation import Report
 
-KINDS: Final = {
+EVENT_KINDS: Final = {
     "break wire": "a connection breaks",
     "connection: half open": "the sender notices a broken connection seconds later",
     "message: lost": "a message is lost with its connection",
@@ -79,13 +79,13 @@ KINDS: Final = {
 }
 
 
-def total(reports: Iterable[Report]) -> Counter[str]:
+def sum_event_counts(reports: Iterable[Report]) -> Counter[str]:
     """Return how often each kind of event occurred in all reports, including zero counts."""
-    seen: Counter[str] = Counter(dict.fromkeys(KINDS, 0))
+    seen: Counter[str] = Counter(dict.fromkeys(EVENT_KINDS, 0))
     for report in reports:
         seen.update(report.seen)
     return seen
 
 
-def table(seen: Counter[str]) -> str:
-    return "\n".join(f"{seen[kind]:8d}  {kind:46s} {what}" for kind, what in KINDS.items())
+def format_coverage_table(counts: Counter[str]) -> str:
+    return "\n".join(f"{counts[kind]:8d}  {kind:46s} {what}" for kind, what in EVENT_KINDS.items())

@@ -21,65 +21,65 @@ import msgspec
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.checks.guarantees import Judge
-from raftfs.fault_injection.simulation.checks.large_files import large_path, read_back
-from raftfs.fault_injection.simulation.environment.chunk_files import SimulatedChunks
-from raftfs.fault_injection.simulation.environment.disk import SimulatedJournal, SimulatedKernel
-from raftfs.fault_injection.simulation.environment.durable_names import ForgetsNames
-from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
-from raftfs.fault_injection.simulation.environment.network import IN_FLIGHT_BYTES, Network
-from raftfs.fault_injection.simulation.environment.node import Flows, Machine, NoChunks, Node
-from raftfs.fault_injection.simulation.faults.chunk_loss import Thief
-from raftfs.fault_injection.simulation.faults.disk_rollback import Restorer
-from raftfs.fault_injection.simulation.faults.eviction_schedules import TrimScripts
-from raftfs.fault_injection.simulation.faults.full_disks import FullDisks
-from raftfs.fault_injection.simulation.faults.schedule import Nemesis
-from raftfs.fault_injection.simulation.single_faults import Rest
-from raftfs.fault_injection.simulation.workloads.client import Client, Ways
+from raftfs.fault_injection.simulation.checks.guarantees import Oracle
+from raftfs.fault_injection.simulation.checks.large_files import large_file_path, verify_large_files
+from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
+from raftfs.fault_injection.simulation.environment.disk import SimJournal, SimKernel
+from raftfs.fault_injection.simulation.environment.durable_names import SkipNamePredicate
+from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from raftfs.fault_injection.simulation.environment.network import FLOW_WINDOW_BYTES, SimNetwork
+from raftfs.fault_injection.simulation.environment.node import EmptyChunkStore, FlowLimits, SimMachine, SimNode
+from raftfs.fault_injection.simulation.faults.chunk_loss import ChunkLossInjector
+from raftfs.fault_injection.simulation.faults.disk_rollback import DiskRollbackInjector
+from raftfs.fault_injection.simulation.faults.eviction_schedules import EvictionScenarios
+from raftfs.fault_injection.simulation.faults.full_disks import FullDiskScenario
+from raftfs.fault_injection.simulation.faults.schedule import FaultScheduler
+from raftfs.fault_injection.simulation.single_faults import SingleFaultScenarios
+from raftfs.fault_injection.simulation.workloads.client import ClientNet, SimClient
 from raftfs.fault_injection.simulation.workloads.compose import ComposingClient
 from raftfs.fault_injection.simulation.workloads.forget import ForgettingClient
 from raftfs.fault_injection.simulation.workloads.locking import LockingClient
-from raftfs.fault_injection.simulation.workloads.membership import Operator, member
-from raftfs.fault_injection.simulation.workloads.placement import Placer
+from raftfs.fault_injection.simulation.workloads.membership import MembershipOperator, member_config
+from raftfs.fault_injection.simulation.workloads.placement import PlacementOperator
 from raftfs.fault_injection.simulation.workloads.uploads import APPENDED_BYTES_MAX, UploadingClient
 from raftfs.limits import COLLECT_PERIOD_S_DEFAULT
 from raftfs.server.consensus import Configuration
-from raftfs.server.consensus.core.engine import engine_time
-from raftfs.server.consensus.interfaces import Components, LogSizes
+from raftfs.server.consensus.core.engine import patch_engine_clock
+from raftfs.server.consensus.interfaces import LogSizes, MemberComponents
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.service.service import Service
 from raftfs.server.state import StateMachine
 from raftfs.settings import MemberConfig, NodeSettings, RaftTimes
 
-_SAFETY_S: Final = (1.5, 3.5)
-_LONGER: Final = 2.0  # lengthens the fault phase of seeds with membership changes or large files
-_BACKFILL_S: Final = 0.2  # short, because a new member votes only after a backfill pass
-_LIVE_S_MAX: Final = 20.0
-_EARLY: Final = 0.25  # share of seeds whose faults start before the cluster has formed
-_CHANGES: Final = 0.25  # share of seeds with membership changes
-_PRUNES: Final = 0.2  # share of seeds that prune history continuously
-_ERASES: Final = 0.5  # share of pruning seeds that also erase the deleted data
-_PRUNING_S: Final = 0.3
+_FAULT_PHASE_S: Final = (1.5, 3.5)
+_LONG_RUN_FACTOR: Final = 2.0  # lengthens the fault phase of seeds with membership changes or large files
+_BACKFILL_PERIOD_S: Final = 0.2  # short, because a new member votes only after a backfill pass
+_LIVENESS_TIMEOUT_S: Final = 20.0
+_EARLY_FAULTS_PROBABILITY: Final = 0.25  # share of seeds whose faults start before the cluster has formed
+_MEMBERSHIP_PROBABILITY: Final = 0.25  # share of seeds with membership changes
+_PRUNING_PROBABILITY: Final = 0.2  # share of seeds that prune history continuously
+_ERASURE_PROBABILITY: Final = 0.5  # share of pruning seeds that also erase the deleted data
+_PRUNING_PERIOD_S: Final = 0.3
 _WIPING_GRACE_S: Final = 2.0  # members wipe several times per grace period
-_COLLECT_S: Final = 0.5  # each collection scans 256 directories
-_COMPOSES: Final = 0.25
-_LOCKS: Final = 0.25
-_FORGETS: Final = 0.25  # share of non-pruning seeds that delete versions from history
-_UPLOADS: Final = 0.2
-_PLACES: Final = 0.5  # share of large-file seeds that use a placement table
-_ROLLBACKS: Final = 0.25  # among seeds with fixed membership and full replication
-_CHUNKS_LOOK_S: Final = 0.03
-_GRACE_S: Final = (0.5, 1.5)  # short, because a run lasts only a few simulated seconds
-_EXPIRY_S: Final = 3.0
-_RESTS: Final = 0.4  # share of seeds that end with a single-fault scenario
-_FILLS: Final = 0.1  # among seeds with fixed membership and no large files
-_TIMES: Final = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)
+_CHUNK_GC_PERIOD_S: Final = 0.5  # each collection scans 256 directories
+_COMPOSE_PROBABILITY: Final = 0.25
+_LOCKING_PROBABILITY: Final = 0.25
+_FORGET_PROBABILITY: Final = 0.25  # share of non-pruning seeds that delete versions from history
+_LARGE_FILES_PROBABILITY: Final = 0.2
+_PLACEMENT_PROBABILITY: Final = 0.5  # share of large-file seeds that use a placement table
+_ROLLBACK_PROBABILITY: Final = 0.25  # among seeds with fixed membership and full replication
+_CHUNK_CHECK_PERIOD_S: Final = 0.03
+_CHUNK_GRACE_CHOICES_S: Final = (0.5, 1.5)  # short, because a run lasts only a few simulated seconds
+_UPLOAD_EXPIRY_S: Final = 3.0
+_SINGLE_FAULT_PROBABILITY: Final = 0.4  # share of seeds that end with a single-fault scenario
+_FULL_DISKS_PROBABILITY: Final = 0.1  # among seeds with fixed membership and no large files
+_RAFT_TIMES: Final = RaftTimes(heartbeat_ms=100, election_timeout_ms_min=300, election_timeout_ms_max=1000)
 _LOG_SIZES: Final = (LogSizes(768, 2), LogSizes(2048, 2), LogSizes(64 * 1024, 4))
-_TAIL_BYTES: Final = 2048
-_APPEND_BYTES: Final = (100, 600, 2**20)
+_JOURNAL_TAIL_BYTES: Final = 2048
+_APPEND_BYTES_CHOICES: Final = (100, 600, 2**20)
 """Limits on the entry bytes per message. Low limits make a leader send several messages, as large entries would."""
-_CONVERGED_S_MAX: Final = 300.0
+_CONVERGENCE_TIMEOUT_S: Final = 300.0
 
 
 @dataclass(frozen=True)
@@ -112,7 +112,7 @@ class SimulationFailed(AssertionError):
 
 
 @dataclass(frozen=True)
-class Plant:
+class BugSpec:
     """A bug to plant in the code, and the scenario that exposes it.
 
     The bug replaces the consensus ``components``, the ``roster`` or the chunk ``store``; or ``machine`` and ``service``
@@ -126,12 +126,12 @@ class Plant:
     workloads and faults: ``uploads`` adds large files, ``places`` a placement table, ``rollbacks`` disk rollbacks.
     """
 
-    parts: Components = field(default_factory=Components)
+    components: MemberComponents = field(default_factory=MemberComponents)
     forgets: str | None = None
-    forgets_names: ForgetsNames = lambda _path: False
-    keys: bool = True
+    forgets_names: SkipNamePredicate = lambda _path: False
+    idempotency_keys: bool = True
     harm: tuple[str, ...] = ()
-    trial: str | None = None
+    single_fault: str | None = None
     slow: tuple[float, ...] = ()
     append_bytes: int | None = None
     changes: tuple[str, ...] = ()
@@ -142,7 +142,7 @@ class Plant:
     forgets_versions: bool = False
     locks: bool = False
     rollbacks: bool = False
-    store: type[SimulatedChunks] = SimulatedChunks
+    store: type[SimChunkStore] = SimChunkStore
     service: Callable[[Service], None] = lambda _service: None
     uploads: bool = False
     places: bool = False
@@ -160,130 +160,138 @@ class Simulation:
     """
 
     def __init__(
-        self, seed: int, *, nodes: int | None = None, plant: Plant | None = None, trace: TextIO | None = None
+        self, seed: int, *, nodes: int | None = None, plant: BugSpec | None = None, trace: TextIO | None = None
     ) -> None:
         self.seed = seed
         self._rng = random.Random(f"raftfs {seed}")
         count = self._rng.choice((3, 3, 3, 3, 5))
-        self._plant = plant or Plant()
+        self._plant = plant or BugSpec()
         self._names = [f"n{number + 1}" for number in range(nodes or self._plant.nodes or count)]
-        self._rng_of_changes = random.Random(f"raftfs members {seed}")
-        changes = plant is None and self._rng_of_changes.random() < _CHANGES
-        self._changes = changes or bool(self._plant.changes)
-        self._operator: Operator | None = None
-        self._early = plant is None and random.Random(f"raftfs formation {seed}").random() < _EARLY
-        uploads = plant is None and random.Random(f"raftfs big files {seed}").random() < _UPLOADS
-        self._uploads = self._plant.uploads or uploads
-        self._loses_chunks = self._plant.loses_chunks or (uploads and not self._changes)
-        placed = random.Random(f"raftfs placement {seed}").random() < _PLACES and len(self._names) > 2
-        self._places = self._plant.places or (uploads and placed)
-        self._placer: Placer | None = None
-        prunes = plant is None and random.Random(f"raftfs pruning {seed}").random() < _PRUNES
-        self._prunes = prunes or self._uploads
-        self._erases = prunes and random.Random(f"raftfs erasure {seed}").random() < _ERASES
-        composes = plant is None and random.Random(f"raftfs composition {seed}").random() < _COMPOSES
-        self._composes = composes or self._plant.composes
-        forgets = plant is None and random.Random(f"raftfs forgetting {seed}").random() < _FORGETS
-        self._forgets = self._plant.forgets_versions or (forgets and not self._prunes)
-        self._locks = self._plant.locks or (plant is None and random.Random(f"raftfs locks {seed}").random() < _LOCKS)
-        fills = plant is None and random.Random(f"raftfs full disks {seed}").random() < _FILLS
-        self._fills_disks = self._plant.fills_disks or (fills and not self._uploads)
-        rollbacks = plant is None and random.Random(f"raftfs rollbacks {seed}").random() < _ROLLBACKS
-        self._rollbacks = self._plant.rollbacks or (rollbacks and not self._changes and not self._places)
-        self._out = trace
-        self._hash = hashlib.blake2b(digest_size=16)
-        self._loop: VirtualLoop
-        self._nodes: dict[str, Node] = {}
-        self._clients: list[Client] = []
+        self._membership_rng = random.Random(f"raftfs members {seed}")
+        changes = plant is None and self._membership_rng.random() < _MEMBERSHIP_PROBABILITY
+        self._reconfigures = changes or bool(self._plant.changes)
+        self._membership: MembershipOperator | None = None
+        self._has_early_faults = (
+            plant is None and random.Random(f"raftfs formation {seed}").random() < _EARLY_FAULTS_PROBABILITY
+        )
+        uploads = plant is None and random.Random(f"raftfs big files {seed}").random() < _LARGE_FILES_PROBABILITY
+        self._has_large_files = self._plant.uploads or uploads
+        self._loses_chunks = self._plant.loses_chunks or (uploads and not self._reconfigures)
+        placed = random.Random(f"raftfs placement {seed}").random() < _PLACEMENT_PROBABILITY and len(self._names) > 2
+        self._uses_placement = self._plant.places or (uploads and placed)
+        self._placement: PlacementOperator | None = None
+        prunes = plant is None and random.Random(f"raftfs pruning {seed}").random() < _PRUNING_PROBABILITY
+        self._prunes_history = prunes or self._has_large_files
+        self._erases_data = prunes and random.Random(f"raftfs erasure {seed}").random() < _ERASURE_PROBABILITY
+        composes = plant is None and random.Random(f"raftfs composition {seed}").random() < _COMPOSE_PROBABILITY
+        self._composes_files = composes or self._plant.composes
+        forgets = plant is None and random.Random(f"raftfs forgetting {seed}").random() < _FORGET_PROBABILITY
+        self._forgets_versions = self._plant.forgets_versions or (forgets and not self._prunes_history)
+        self._uses_locks = self._plant.locks or (
+            plant is None and random.Random(f"raftfs locks {seed}").random() < _LOCKING_PROBABILITY
+        )
+        fills = plant is None and random.Random(f"raftfs full disks {seed}").random() < _FULL_DISKS_PROBABILITY
+        self._fills_disks = self._plant.fills_disks or (fills and not self._has_large_files)
+        rollbacks = plant is None and random.Random(f"raftfs rollbacks {seed}").random() < _ROLLBACK_PROBABILITY
+        self._rolls_back_disks = self._plant.rollbacks or (
+            rollbacks and not self._reconfigures and not self._uses_placement
+        )
+        self._trace_file = trace
+        self._trace_hash = hashlib.blake2b(digest_size=16)
+        self._loop: SimLoop
+        self._nodes: dict[str, SimNode] = {}
+        self._clients: list[SimClient] = []
 
     def run(self) -> Report:
         with ExitStack() as stack:
-            stack.enter_context(_abandoning_generators())
-            stack.enter_context(_without_collections())
+            stack.enter_context(_ignore_abandoned_generators())
+            stack.enter_context(_python_gc_disabled())
             self._loop = stack.enter_context(_virtual_loop())
-            stack.enter_context(engine_time(self._loop.time))
-            stack.enter_context(fsync.simulated(SimulatedKernel()))
-            if self._out is None:
-                stack.enter_context(_quiet())
-            self._build(Path(stack.enter_context(_memory_directory())))
+            stack.enter_context(patch_engine_clock(self._loop.time))
+            stack.enter_context(fsync.simulated(SimKernel()))
+            if self._trace_file is None:
+                stack.enter_context(_logging_disabled())
+            self._build_cluster(Path(stack.enter_context(_tmpfs_directory())))
             try:
-                self._loop.run_until_complete(self._phases())
-                self._judge.finish()
+                self._loop.run_until_complete(self._run_phases())
+                self._oracle.check_client_results()
             except BaseException as error:
-                raise self._failed(self._loop.failure or error) from error
+                raise self._to_failure(self._loop.failure or error) from error
             finally:
                 for node in self._nodes.values():
                     node.stop()
-        return self._report()
+        return self._build_report()
 
-    def _failed(self, error: BaseException) -> BaseException:
+    def _to_failure(self, error: BaseException) -> BaseException:
         if isinstance(error, Violation):
             return SimulationFailed(self.seed, error.rule, str(error))
         if isinstance(error, Exception):
             return SimulationFailed(self.seed, "the code does not raise", f"{type(error).__name__}: {error}")
         return error
 
-    def _random(self) -> random.Random:
+    def _new_rng(self) -> random.Random:
         return random.Random(self._rng.random())
 
-    def _build(self, root: Path) -> None:
-        loop, rng = self._loop, self._random()
-        self._judge = Judge(self._fail, self._nodes)
-        self._judge.walls.members_change = self._judge.chunks.members_change = self._changes
-        self._network = Network(loop, self._names, self._random(), self._trace)
-        self._network.on_violation = self._fail
-        self._ways = Ways(self._network.passes)
-        members = [member(name) for name in self._names]
+    def _build_cluster(self, root: Path) -> None:
+        loop, rng = self._loop, self._new_rng()
+        self._oracle = Oracle(self._record_failure, self._nodes)
+        self._oracle.cluster_time.membership_changes = self._oracle.chunks.membership_changes = self._reconfigures
+        self._network = SimNetwork(loop, self._names, self._new_rng(), self._trace)
+        self._network.on_violation = self._record_failure
+        self._client_net = ClientNet(self._network.can_reach)
+        members = [member_config(name) for name in self._names]
         sizes, flows = (
             rng.choice(_LOG_SIZES),
-            Flows(self._plant.append_bytes or rng.choice(_APPEND_BYTES), IN_FLIGHT_BYTES),
+            FlowLimits(self._plant.append_bytes or rng.choice(_APPEND_BYTES_CHOICES), FLOW_WINDOW_BYTES),
         )
-        self._network.in_flight_bytes_max = 3 * IN_FLIGHT_BYTES + self._uploads * APPENDED_BYTES_MAX
-        parts = _on_simulated_disks(self._plant.parts)
+        self._network.in_flight_bytes_max = 3 * FLOW_WINDOW_BYTES + self._has_large_files * APPENDED_BYTES_MAX
+        parts = _with_simulated_journal(self._plant.components)
 
-        def make(name: str, members: list[MemberConfig], rng: random.Random) -> Node:
-            machine = Machine(loop, root / name, rng)
-            machine.disk.forgets, machine.disk.forgets_names = self._plant.forgets, self._plant.forgets_names
-            return Node(
-                self._settings(name, root / name, members), machine, self._network, self._judge, parts, sizes, flows,
-                self._trace, roster=self._plant.roster, identities=self._changes,
-                spoil=self._plant.machine, spoil_service=self._plant.service,
-                store=self._plant.store if self._uploads else NoChunks,
+        def create_node(name: str, members: list[MemberConfig], rng: random.Random) -> SimNode:
+            machine = SimMachine(loop, root / name, rng)
+            machine.disk.unsynced_suffix, machine.disk.skips_name = self._plant.forgets, self._plant.forgets_names
+            return SimNode(
+                self._settings(name, root / name, members), machine, self._network, self._oracle, parts, sizes, flows,
+                self._trace, roster=self._plant.roster, checks_uuids=self._reconfigures,
+                patch_state=self._plant.machine, patch_service=self._plant.service,
+                store=self._plant.store if self._has_large_files else EmptyChunkStore,
             )  # fmt: skip
 
         for name in self._names:
-            self._nodes[name] = make(name, members, self._random())
+            self._nodes[name] = create_node(name, members, self._new_rng())
         paths = [f"/file{number}" for number in range(rng.choice((1, 2, 3)))]
         self._clients = [
-            Client(
-                f"c{number + 1}", loop, self._nodes, self._judge, self._ways, self._random(), self._trace, paths,
-                keys=self._plant.keys,
+            SimClient(
+                f"c{number + 1}", loop, self._nodes, self._oracle, self._client_net, self._new_rng(), self._trace, paths,
+                idempotency_keys=self._plant.idempotency_keys,
             )
             for number in range(rng.choice((3, 4, 5)))
         ]  # fmt: skip
-        self._clients += self._special_clients(paths)
-        self._nemesis = Nemesis(
+        self._clients += self._create_workload_clients(paths)
+        self._fault_scheduler = FaultScheduler(
             loop,
             self._nodes,
             self._network,
-            self._ways,
-            self._random(),
+            self._client_net,
+            self._new_rng(),
             self._trace,
             self._plant.harm,
             self._plant.slow,
         )
-        self._rest = Rest(loop, self._nodes, self._network, self._random(), _TIMES, self._trace)
-        self._safety_s = rng.uniform(*_SAFETY_S)
+        self._single_faults = SingleFaultScenarios(
+            loop, self._nodes, self._network, self._new_rng(), _RAFT_TIMES, self._trace
+        )
+        self._fault_phase_s = rng.uniform(*_FAULT_PHASE_S)
         if self._plant.script is not None:
-            self._safety_s = 0.0
-        elif self._changes or self._uploads or self._plant.rollbacks:
-            self._safety_s *= _LONGER
-        if self._changes:
-            own = self._rng_of_changes
-            self._operator = Operator(
+            self._fault_phase_s = 0.0
+        elif self._reconfigures or self._has_large_files or self._plant.rollbacks:
+            self._fault_phase_s *= _LONG_RUN_FACTOR
+        if self._reconfigures:
+            own = self._membership_rng
+            self._membership = MembershipOperator(
                 loop, self._nodes, self._network, own, self._trace,
-                lambda name, members: make(name, members, random.Random(own.random())), self._plant.changes,
-                directly=not self._uploads,
+                lambda name, members: create_node(name, members, random.Random(own.random())), self._plant.changes,
+                allow_direct=not self._has_large_files,
             )  # fmt: skip
 
     def _settings(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeSettings:
@@ -292,202 +300,208 @@ class Simulation:
             cluster_id="simulated",
             data_dir=directory,
             members=members,
-            times=_TIMES,
-            backfill_period_s=_BACKFILL_S if self._changes or self._uploads else 30.0,
-            collect_period_s=_PRUNING_S if self._prunes else COLLECT_PERIOD_S_DEFAULT,
+            times=_RAFT_TIMES,
+            backfill_period_s=_BACKFILL_PERIOD_S if self._reconfigures or self._has_large_files else 30.0,
+            collect_period_s=_PRUNING_PERIOD_S if self._prunes_history else COLLECT_PERIOD_S_DEFAULT,
         )
-        if not self._uploads:
-            return msgspec.structs.replace(settings, chunk_grace_s=_WIPING_GRACE_S) if self._erases else settings
-        grace_s = self._plant.grace_s or random.Random(f"raftfs grace {self.seed}").choice(_GRACE_S)
-        collect_s = min(_COLLECT_S, grace_s / 2)
+        if not self._has_large_files:
+            return msgspec.structs.replace(settings, chunk_grace_s=_WIPING_GRACE_S) if self._erases_data else settings
+        grace_s = self._plant.grace_s or random.Random(f"raftfs grace {self.seed}").choice(_CHUNK_GRACE_CHOICES_S)
+        collect_s = min(_CHUNK_GC_PERIOD_S, grace_s / 2)
         return msgspec.structs.replace(
-            settings, collect_period_s=collect_s, chunk_grace_s=grace_s, upload_expiry_s=_EXPIRY_S
+            settings, collect_period_s=collect_s, chunk_grace_s=grace_s, upload_expiry_s=_UPLOAD_EXPIRY_S
         )
 
-    def _special_clients(self, paths: list[str]) -> list[Client]:
-        kinds: list[tuple[str, type[Client]]] = [("composer", ComposingClient)] if self._composes else []
-        if self._forgets:
+    def _create_workload_clients(self, paths: list[str]) -> list[SimClient]:
+        kinds: list[tuple[str, type[SimClient]]] = [("composer", ComposingClient)] if self._composes_files else []
+        if self._forgets_versions:
             kinds += [("forgetter1", ForgettingClient), ("forgetter2", ForgettingClient)]
-        if self._locks:
+        if self._uses_locks:
             kinds += [("locker1", LockingClient), ("locker2", LockingClient)]
-        large = [large_path(number) for number in range(3)]
-        if self._uploads:
+        large = [large_file_path(number) for number in range(3)]
+        if self._has_large_files:
             kinds += [(f"uploader{number + 1}", UploadingClient) for number in range(3)]
         return [
             kind(
-                name, self._loop, self._nodes, self._judge, self._ways, random.Random(f"raftfs {name} {self.seed}"),
+                name, self._loop, self._nodes, self._oracle, self._client_net, random.Random(f"raftfs {name} {self.seed}"),
                 self._trace, large if kind is UploadingClient else paths,
             )
             for name, kind in kinds
         ]  # fmt: skip
 
-    async def _phases(self) -> None:
+    async def _run_phases(self) -> None:
         for node in self._nodes.values():
             node.start()
         running = [asyncio.ensure_future(client.run()) for client in self._clients]
-        if self._prunes:
-            running.append(asyncio.ensure_future(self._clients[0].forget_history()))
-        if self._erases:
-            running.append(asyncio.ensure_future(self._clients[0].seal_repeatedly()))
-        if self._uploads:
-            self._watch_chunks()
-        if self._early:
-            self._loop.seen["formation among faults"] += 1
+        if self._prunes_history:
+            running.append(asyncio.ensure_future(self._clients[0].enable_history_pruning()))
+        if self._erases_data:
+            running.append(asyncio.ensure_future(self._clients[0].seal_erasures_repeatedly()))
+        if self._has_large_files:
+            self._check_chunks_periodically()
+        if self._has_early_faults:
+            self._loop.event_counts["formation among faults"] += 1
         else:
             await asyncio.sleep(0.5)
-            if self._operator is not None:
-                await self._operator.formed()
-        doing = [self._nemesis.run]
-        if self._operator is not None:
-            doing.append(self._operator.run)
-        if self._places:
+            if self._membership is not None:
+                await self._membership.await_formation()
+        injectors = [self._fault_scheduler.run]
+        if self._membership is not None:
+            injectors.append(self._membership.run)
+        if self._uses_placement:
             rng = random.Random(f"raftfs placer {self.seed}")
-            self._placer = Placer(self._loop, self._nodes, rng, self._trace, removes=self._changes)
-            doing.append(self._placer.run)
-        if self._rollbacks:
+            self._placement = PlacementOperator(self._loop, self._nodes, rng, self._trace, removes=self._reconfigures)
+            injectors.append(self._placement.run)
+        if self._rolls_back_disks:
             rng = random.Random(f"raftfs restorer {self.seed}")
-            doing.append(Restorer(self._loop, self._nodes, self._judge, rng, self._trace).run)
+            injectors.append(DiskRollbackInjector(self._loop, self._nodes, self._oracle, rng, self._trace).run)
         if self._loses_chunks:
-            thief = Thief(self._loop, self._nodes, self._judge, random.Random(f"raftfs thief {self.seed}"), self._trace)
-            doing.append(thief.run)
-        harm = [asyncio.ensure_future(one()) for one in doing]
-        await asyncio.sleep(self._safety_s)
-        for one in harm:
+            chunk_loss = ChunkLossInjector(
+                self._loop, self._nodes, self._oracle, random.Random(f"raftfs thief {self.seed}"), self._trace
+            )
+            injectors.append(chunk_loss.run)
+        fault_tasks = [asyncio.ensure_future(one()) for one in injectors]
+        await asyncio.sleep(self._fault_phase_s)
+        for one in fault_tasks:
             one.cancel()
-        for outcome in await asyncio.gather(*harm, return_exceptions=True):
+        for outcome in await asyncio.gather(*fault_tasks, return_exceptions=True):
             if isinstance(outcome, Exception):
                 raise outcome
         self._trace("faults end")
-        if self._early and self._operator is not None:
-            self._nemesis.heal()
-            await self._operator.form_at_last(self._judge)
+        if self._has_early_faults and self._membership is not None:
+            self._fault_scheduler.heal_all_faults()
+            await self._membership.ensure_cluster_formed(self._oracle)
         written_s = self._loop.now_s
-        await self._become_live()
+        await self._check_liveness()
         for client in self._clients:
             client.stopped = True
         await asyncio.gather(*running)
         serving = list(self._nodes.values())
-        if self._operator is not None:
-            ids = (await self._settle_members(self._operator)).ids
+        if self._membership is not None:
+            ids = (await self._await_stable_membership(self._membership)).ids
             serving = [node for node in serving if node.name in ids]
-        if self._placer is not None:
-            await self._placer.finish([node.name for node in serving])
-        await self._converge(serving)
-        if self._uploads:
-            await self._settle_chunks(serving)
+        if self._placement is not None:
+            await self._placement.finalize_placement([node.name for node in serving])
+        await self._await_convergence(serving)
+        if self._has_large_files:
+            await self._await_chunk_convergence(serving)
         if self._plant.script is not None:
-            await TrimScripts(self._loop, self._nodes, self._network, self._judge, self._trace).run(self._plant.script)
+            await EvictionScenarios(self._loop, self._nodes, self._network, self._oracle, self._trace).run(
+                self._plant.script
+            )
         for node in serving:
-            for damage in node.service.reader.verify_contents(0)[2]:
-                self._judge.node_failed(node.name, damage)
-            for what, _ in node.service.repair.damages():  # no simulated fault may corrupt a pack
-                self._judge.node_failed(node.name, CorruptData(what))
-        self._judge.walls.check_state(serving[0].service.reader.clock_ms(), written_s)
+            for corruption in node.service.reader.verify_contents(0)[2]:
+                self._oracle.report_node_failure(node.name, corruption)
+            for what, _ in node.service.repair.list_corruptions():  # no simulated fault may corrupt a pack
+                self._oracle.report_node_failure(node.name, CorruptData(what))
+        self._oracle.cluster_time.check_state_time(serving[0].service.reader.clock_ms(), written_s)
         for node in self._nodes.values():
-            self._judge.ended(node.name, node.oldest_call_s(), self._loop.now_s)
-        await self._finish(serving)
+            self._oracle.check_no_stuck_calls(node.name, node.oldest_call_start_s(), self._loop.now_s)
+        await self._run_final_scenario(serving)
 
-    async def _finish(self, serving: Sequence[Node]) -> None:
+    async def _run_final_scenario(self, serving: Sequence[SimNode]) -> None:
         """Run one of the scenarios that need an otherwise fault-free cluster."""
-        if self._operator is not None:
-            await self._rest.stay_quiet(serving)
+        if self._membership is not None:
+            await self._single_faults.check_leader_is_stable(serving)
         elif self._fills_disks:
             rng = random.Random(f"raftfs operator of full disks {self.seed}")
-            await FullDisks(self._loop, self._nodes, self._network, rng, self._trace).run()
-        elif (self._rng.random() < _RESTS or self._plant.trial is not None) and len(self._names) > 2:
-            await self._rest.run(self._plant.trial)
+            await FullDiskScenario(self._loop, self._nodes, self._network, rng, self._trace).run()
+        elif (self._rng.random() < _SINGLE_FAULT_PROBABILITY or self._plant.single_fault is not None) and len(
+            self._names
+        ) > 2:
+            await self._single_faults.run(self._plant.single_fault)
 
-    async def _settle_members(self, operator: Operator) -> Configuration:
+    async def _await_stable_membership(self, operator: MembershipOperator) -> Configuration:
         """Wait until all members are voters. Meanwhile, reassign the slots of any member that lost its disk."""
-        if self._placer is None:
-            return await operator.finish()
-        sparing = asyncio.ensure_future(self._placer.spare(lambda: operator.emptied))
+        if self._placement is None:
+            return await operator.complete_changes()
+        draining = asyncio.ensure_future(self._placement.drain_wiped_member(lambda: operator.wiped_member))
         try:
-            return await operator.finish()
+            return await operator.complete_changes()
         finally:
-            sparing.cancel()
+            draining.cancel()
 
-    async def _become_live(self) -> None:
+    async def _check_liveness(self) -> None:
         """Check that a write succeeds soon after the faults end."""
-        ends_s = self._loop.now_s + _LIVE_S_MAX
-        while self._loop.now_s < ends_s:
-            self._nemesis.heal()  # the delayed end of one fault may have caused another
+        deadline_s = self._loop.now_s + _LIVENESS_TIMEOUT_S
+        while self._loop.now_s < deadline_s:
+            self._fault_scheduler.heal_all_faults()  # the delayed end of one fault may have caused another
             if await self._clients[0].write("/live", timeout_s=2.0) and all(node.up for node in self._nodes.values()):
                 return
-        raise Violation("liveness", f"no write succeeded in {_LIVE_S_MAX:g} s after the faults had stopped")
+        raise Violation("liveness", f"no write succeeded in {_LIVENESS_TIMEOUT_S:g} s after the faults had stopped")
 
-    async def _converge(self, nodes: Sequence[Node]) -> None:
+    async def _await_convergence(self, nodes: Sequence[SimNode]) -> None:
         """Check that all nodes reach the same applied index. A lagging node may take long, because the flow control
         window is small, but it must keep making progress."""
-        lowest, ends_s, last_s = -1, self._loop.now_s + _LIVE_S_MAX, self._loop.now_s + _CONVERGED_S_MAX
-        while self._loop.now_s < min(ends_s, last_s):
+        lowest, stall_s, last_s = -1, self._loop.now_s + _LIVENESS_TIMEOUT_S, self._loop.now_s + _CONVERGENCE_TIMEOUT_S
+        while self._loop.now_s < min(stall_s, last_s):
             await asyncio.sleep(0.2)
             reached = [node.consensus.applied_index if node.up else -1 for node in nodes]
-            if min(reached) == max(reached) >= 0 and not any(node.consensus.rejoining for node in nodes):
+            if min(reached) == max(reached) >= 0 and not any(node.consensus.rejoin_reason for node in nodes):
                 return
             if min(reached) > lowest:
-                lowest, ends_s = min(reached), self._loop.now_s + _LIVE_S_MAX
+                lowest, stall_s = min(reached), self._loop.now_s + _LIVENESS_TIMEOUT_S
         raise Violation("liveness", "the nodes did not come to the same index")
 
-    def _watch_chunks(self) -> None:
-        self._judge.chunks.look(max(self._judge.hashes, default=0))
-        self._loop.call_later(_CHUNKS_LOOK_S, self._watch_chunks)
+    def _check_chunks_periodically(self) -> None:
+        self._oracle.chunks.check_referenced_chunks(max(self._oracle.state_hashes, default=0))
+        self._loop.call_later(_CHUNK_CHECK_PERIOD_S, self._check_chunks_periodically)
 
-    async def _settle_chunks(self, nodes: Sequence[Node]) -> None:
+    async def _await_chunk_convergence(self, nodes: Sequence[SimNode]) -> None:
         """Check that every member soon stores exactly its assigned chunks, and reads all large files correctly."""
-        ends_s = self._loop.now_s + _LIVE_S_MAX
-        while (wrong := self._judge.chunks.astray(nodes)) is not None:
-            if self._loop.now_s > ends_s:
-                raise Violation("chunks come and go", wrong)
+        deadline_s = self._loop.now_s + _LIVENESS_TIMEOUT_S
+        while (problem := self._oracle.chunks.describe_misplaced_chunks(nodes)) is not None:
+            if self._loop.now_s > deadline_s:
+                raise Violation("chunks come and go", problem)
             for node in nodes:
                 if node.up:
-                    await node.call(_scrub)
-            await asyncio.sleep(_COLLECT_S)
-        await read_back(self._judge.large, nodes)
+                    await node.call(_trigger_scrub)
+            await asyncio.sleep(_CHUNK_GC_PERIOD_S)
+        await verify_large_files(self._oracle.large_files, nodes)
 
-    def _fail(self, error: BaseException) -> None:
+    def _record_failure(self, error: BaseException) -> None:
         if self._loop.failure is None:
             self._loop.failure = error
 
     def _trace(self, *event: Any) -> None:
         line = f"{self._loop.now_s - 1000:.6f} " + " ".join(map(str, event))
-        self._hash.update(line.encode())
-        if self._out is not None:
-            print(line, file=self._out)
+        self._trace_hash.update(line.encode())
+        if self._trace_file is not None:
+            print(line, file=self._trace_file)
 
-    def _report(self) -> Report:
+    def _build_report(self) -> Report:
         return Report(
             seed=self.seed,
             nodes=len(self._names),
             virtual_s=self._loop.now_s - 1000,
             steps=self._loop.steps,
-            acknowledged=sum(client.acknowledged for client in self._clients),
-            operations=len(self._judge.history),
-            elections=len(self._judge.checker.leaders),
-            trace_hash=self._hash.hexdigest(),
-            seen=dict(sorted(self._loop.seen.items())),
+            acknowledged=sum(client.acknowledged_writes for client in self._clients),
+            operations=len(self._oracle.history),
+            elections=len(self._oracle.invariants.leaders_by_term),
+            trace_hash=self._trace_hash.hexdigest(),
+            seen=dict(sorted(self._loop.event_counts.items())),
         )
 
 
-async def _scrub(service: Service) -> None:
-    service.scrub.now()
+async def _trigger_scrub(service: Service) -> None:
+    service.scrub.start_unthrottled()
 
 
-def _on_simulated_disks(parts: Components) -> Components:
+def _with_simulated_journal(components: MemberComponents) -> MemberComponents:
     """Return the components with a journal that uses the simulated disk and caches little of the log in memory. A
     journal class with a planted bug is kept."""
-    original = parts.journal
+    original = components.journal
 
     def journal(directory: Path, **options: Any) -> Journal:
-        make = SimulatedJournal if original is Journal else original
-        return make(directory, **options, tail_bytes_max=_TAIL_BYTES)
+        make = SimJournal if original is Journal else original
+        return make(directory, **options, tail_bytes_max=_JOURNAL_TAIL_BYTES)
 
-    return msgspec.structs.replace(parts, journal=journal)
+    return msgspec.structs.replace(components, journal=journal)
 
 
 @contextmanager
-def _virtual_loop() -> Iterator[VirtualLoop]:
-    loop = VirtualLoop()
+def _virtual_loop() -> Iterator[SimLoop]:
+    loop = SimLoop()
     try:
         yield loop
     finally:
@@ -495,7 +509,7 @@ def _virtual_loop() -> Iterator[VirtualLoop]:
 
 
 @contextmanager
-def _abandoning_generators() -> Iterator[None]:
+def _ignore_abandoned_generators() -> Iterator[None]:
     """Suppress Python's report about an async generator that was suspended when its process died. Such a generator
     counts as running and cannot be closed."""
     report = sys.unraisablehook
@@ -512,7 +526,7 @@ def _abandoning_generators() -> Iterator[None]:
 
 
 @contextmanager
-def _without_collections() -> Iterator[None]:
+def _python_gc_disabled() -> Iterator[None]:
     """Disable Python's garbage collector, which would cost time and finalize abandoned generators at moments that the
     seed does not control. The final collection skips objects that existed before."""
     before = gc.isenabled()
@@ -528,7 +542,7 @@ def _without_collections() -> Iterator[None]:
 
 
 @contextmanager
-def _memory_directory() -> Iterator[str]:
+def _tmpfs_directory() -> Iterator[str]:
     """Yield a temporary directory, in memory if possible, where fsync is free. Power losses are simulated anyway."""
     memory = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
     with tempfile.TemporaryDirectory(prefix="raftfs-simulation-", dir=memory, ignore_cleanup_errors=True) as directory:
@@ -536,7 +550,7 @@ def _memory_directory() -> Iterator[str]:
 
 
 @contextmanager
-def _quiet() -> Iterator[None]:
+def _logging_disabled() -> Iterator[None]:
     before = logging.root.manager.disable
     logging.disable(logging.CRITICAL)
     try:
@@ -545,6 +559,6 @@ def _quiet() -> Iterator[None]:
         logging.disable(before)
 
 
-def run_seeds(seeds: Sequence[int], *, plant: Plant | None = None) -> list[Report]:
+def run_seeds(seeds: Sequence[int], *, plant: BugSpec | None = None) -> list[Report]:
     """Run the seeds in order, and raise ``SimulationFailed`` for the first one that fails."""
     return [Simulation(seed, plant=plant).run() for seed in seeds]

@@ -11,64 +11,64 @@ from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
 from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
-from raftfs.fault_injection.simulation.environment.network import Network
-from raftfs.fault_injection.simulation.environment.node import Node
+from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from raftfs.fault_injection.simulation.environment.network import SimNetwork
+from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import encode_batch
 from raftfs.settings import RaftTimes
 
 _SETTLE_S: Final = 3.0
-_QUIET_S: Final = 3.0
+_OBSERVATION_S: Final = 3.0
 _BROKEN_LINK_S: Final = 1.5
-_MINORITY: Final = 2
+_MINORITY_SIZE: Final = 2
 _SLACK_S: Final = 0.1  # the time that a node may take to notice a deadline
 
 
-class Rest:
+class SingleFaultScenarios:
     """Single-fault scenarios for an idle cluster. ``run`` runs the named or a random one, and may raise
     ``Violation``."""
 
     def __init__(
-        self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random, times: RaftTimes,
+        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random, times: RaftTimes,
         trace: Callable[..., None],
     ) -> None:  # fmt: skip
         self._loop, self._nodes, self._network, self._rng, self._trace = loop, nodes, network, rng, trace
-        self._shortest_s = times.election_timeout_ms_min / 1000
-        self._longest_s = times.election_timeout_ms_max / 1000
+        self._election_timeout_min_s = times.election_timeout_ms_min / 1000
+        self._election_timeout_max_s = times.election_timeout_ms_max / 1000
 
     async def run(self, named: str | None = None) -> None:
-        self._network.settle()
+        self._network.notify_broken_connections()
         await asyncio.sleep(_SETTLE_S)
-        trials = {
+        scenarios = {
             "break_a_link": self._break_a_link,
             "kill_the_leader": self._kill_the_leader,
-            "silence_the_leader": self._silence_the_leader,
+            "silence_the_leader": self._isolate_the_leader,
         }
-        if len(self._nodes) > _MINORITY + 2:
-            trials["deliver_an_old_answer"] = self._deliver_an_old_answer
-        name = self._rng.choice(list(trials)) if named is None else named
-        self._loop.seen[f"at rest: {name.replace('_', ' ')}"] += 1
-        await trials[name]()
+        if len(self._nodes) > _MINORITY_SIZE + 2:
+            scenarios["deliver_an_old_answer"] = self._deliver_a_stale_ack
+        name = self._rng.choice(list(scenarios)) if named is None else named
+        self._loop.event_counts[f"at rest: {name.replace('_', ' ')}"] += 1
+        await scenarios[name]()
 
-    async def stay_quiet(self, members: Sequence[Node]) -> None:
+    async def check_leader_is_stable(self, members: Sequence[SimNode]) -> None:
         """Check that removed members that are still running do not disrupt the cluster."""
-        self._network.settle()
+        self._network.notify_broken_connections()
         await asyncio.sleep(_SETTLE_S)
         before = {node.name: (node.consensus.term, node.consensus.leader_id) for node in members}
-        self._loop.seen["at rest: removed members are quiet"] += len(members) < len(self._nodes)
-        await asyncio.sleep(_QUIET_S)
+        self._loop.event_counts["at rest: removed members are quiet"] += len(members) < len(self._nodes)
+        await asyncio.sleep(_OBSERVATION_S)
         after = {node.name: (node.consensus.term, node.consensus.leader_id) for node in members}
         if before != after or len(set(after.values())) != 1:
             raise Violation("loyalty", f"the members were {before}, and are {after}, without any fault")
 
-    def _leader(self) -> Node:
+    def _leader(self) -> SimNode:
         leaders = [node for node in self._nodes.values() if node.consensus.is_leader]
         if len(leaders) != 1:
             raise Violation("liveness", f"{len(leaders)} leaders long after the faults had stopped")
         return leaders[0]
 
-    def _others(self, leader: Node) -> list[str]:
+    def _follower_names(self, leader: SimNode) -> list[str]:
         return [name for name in self._nodes if name != leader.name]
 
     async def _break_a_link(self) -> None:
@@ -76,14 +76,14 @@ class Rest:
         the leader, so it must remain the leader. No client writes meanwhile; otherwise the follower's log would be too
         stale to win an election anyway."""
         leader = self._leader()
-        term, follower = leader.consensus.term, self._rng.choice(self._others(leader))
+        term, follower = leader.consensus.term, self._rng.choice(self._follower_names(leader))
         links = [(leader.name, follower), (follower, leader.name)]
         cut = links if self._rng.random() < 0.5 else links[:1]
         self._trace("one link cut", cut)
         self._network.cut_off(cut)
-        self._network.break_wire(leader.name, follower)
+        self._network.break_connection(leader.name, follower)
         await asyncio.sleep(_BROKEN_LINK_S)
-        self._network.mend(cut)
+        self._network.heal_links(cut)
         await asyncio.sleep(0.5)
         if leader.consensus.term != term or not leader.consensus.is_leader:
             raise Violation("loyalty", f"{leader.name} lost its office to one broken link")
@@ -93,59 +93,61 @@ class Rest:
         leader = self._leader()
         term = leader.consensus.term
         leader.crash(power=False)
-        await asyncio.sleep(self._shortest_s)
-        others = [self._nodes[name] for name in self._others(leader)]
+        await asyncio.sleep(self._election_timeout_min_s)
+        others = [self._nodes[name] for name in self._follower_names(leader)]
         if not any(node.consensus.is_leader and node.consensus.term > term for node in others):
-            raise Violation("quick failover", f"no node leads {self._shortest_s:g} s after the death of {leader.name}")
+            raise Violation(
+                "quick failover", f"no node leads {self._election_timeout_min_s:g} s after the death of {leader.name}"
+            )
         leader.start()
 
-    async def _silence_the_leader(self) -> None:
+    async def _isolate_the_leader(self) -> None:
         """Partition the leader in both directions. It must step down within the maximum election timeout."""
         leader = self._leader()
-        cut = [link for name in self._others(leader) for link in ((leader.name, name), (name, leader.name))]
+        cut = [link for name in self._follower_names(leader) for link in ((leader.name, name), (name, leader.name))]
         self._trace("leader silenced", leader.name)
         self._network.cut_off(cut)
-        await asyncio.sleep(self._longest_s + _SLACK_S)
+        await asyncio.sleep(self._election_timeout_max_s + _SLACK_S)
         if leader.consensus.is_leader:
             raise Violation("check-quorum", f"{leader.name} leads on without a quorum")
-        self._network.mend(cut)
+        self._network.heal_links(cut)
 
-    async def _deliver_an_old_answer(self) -> None:
+    async def _deliver_a_stale_ack(self) -> None:
         """Deliver a follower's old acknowledgement after the leader was deposed, had its log overwritten, and was
         re-elected. The acknowledgement must not count. Needs five nodes, so that these two are a minority."""
         leader = self._leader()
-        near, *far = self._rng.sample(self._others(leader), len(self._nodes) - 1)
+        near, *far = self._rng.sample(self._follower_names(leader), len(self._nodes) - 1)
         self._network.cut_off([link for a in (leader.name, near) for b in far for link in ((a, b), (b, a))])
-        await _append(leader, 8)
+        await _append_empty_entries(leader, 8)
         await asyncio.sleep(_SLACK_S)
-        answer = m.AppendAck(leader.consensus.term, 1, self._nodes[near].consensus._journal.durable_index, False)
-        await asyncio.sleep(2 * self._longest_s)
-        self._network.mend(self._network.cut)
+        stale_ack = m.AppendAck(leader.consensus.term, 1, self._nodes[near].consensus._journal.durable_index, False)
+        await asyncio.sleep(2 * self._election_timeout_max_s)
+        self._network.heal_links(self._network.cut_links)
         await asyncio.sleep(_SETTLE_S)
-        present = self._leader()
-        if present is not leader:
-            await _run(present, present.consensus.transfer(timeout_s=1.0, to=leader.name))
+        current = self._leader()
+        if current is not leader:
+            await _run_on_node(current, current.consensus.transfer_leadership(timeout_s=1.0, to=leader.name))
             await asyncio.sleep(_SLACK_S)
         if not leader.consensus.is_leader:
             return
         self._trace("old answer", near, leader.name)
         mute = [(leader.name, name) for name in (near, *far[1:])]
         self._network.cut_off(mute)
-        await _append(leader, 1)
-        self._network.slip_in(near, leader.name, m.encode(answer))
+        await _append_empty_entries(leader, 1)
+        self._network.inject_message(near, leader.name, m.encode(stale_ack))
         await asyncio.sleep(_SLACK_S)
-        self._network.mend(mute)
+        self._network.heal_links(mute)
 
 
-async def _run(node: Node, work: Coroutine[Any, Any, object]) -> None:
+async def _run_on_node(node: SimNode, work: Coroutine[Any, Any, object]) -> None:
     assert node.process is not None
     await node.process.spawn(work)
 
 
-async def _append(leader: Node, count: int) -> None:
+async def _append_empty_entries(leader: SimNode, count: int) -> None:
     async def work() -> None:
         for _ in range(count):
             leader.consensus._raft.propose(encode_batch([]))
-        leader.consensus._request_turn()
+        leader.consensus._request_tick()
 
-    await _run(leader, work())
+    await _run_on_node(leader, work())

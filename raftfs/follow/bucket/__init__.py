@@ -5,8 +5,8 @@ bucket has all changes up to the marker's revision, and possibly later ones. Sta
 """
 
 from raftfs.follow.bucket.enrollment import verify_bucket
-from raftfs.follow.bucket.marker import Record, promote_bucket, read_record
+from raftfs.follow.bucket.marker import MarkerRecord, promote_bucket, read_record
 from raftfs.follow.bucket.replicator import follow_to_bucket
 from raftfs.follow.bucket.requests import Bucket
 
-__all__ = ["Bucket", "Record", "follow_to_bucket", "promote_bucket", "read_record", "verify_bucket"]
+__all__ = ["Bucket", "MarkerRecord", "follow_to_bucket", "promote_bucket", "read_record", "verify_bucket"]

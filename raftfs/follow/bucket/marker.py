@@ -16,11 +16,11 @@ from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.failures import FailureList
 from raftfs.models.replication import FailedPath, Marker
 
-NAME: Final = ".raftfs-follow.json"
-_LEGACY_LEFT_OUT_MAX: Final = 100  # earlier releases recorded no more skipped files than this
+MARKER_NAME: Final = ".raftfs-follow.json"
+_LEGACY_SKIPPED_MAX: Final = 100  # earlier releases recorded no more skipped files than this
 
 
-class Record(BaseModel):
+class MarkerRecord(BaseModel):
     """The JSON content of the marker object. ``left_out``: path of skipped files → reason. ``left_out_files``: path →
     number of skipped files, if more than one; None in records of earlier releases. ``must_verify``: a comparison
     skipped files, so retries must verify the bytes of existing objects. ``uploads``: hash of a large file's version →
@@ -33,14 +33,14 @@ class Record(BaseModel):
     uploads: dict[str, tuple[str, str]] = Field(default_factory=dict)
 
     def failures(self) -> FailureList:
-        counts, tops = self.left_out_files or {}, self.marker.paths
+        counts, roots = self.left_out_files or {}, self.marker.paths
         entries = [
             FailedPath(path=path, reason=why[: limits.FAILURE_REASON_CHARACTERS_MAX], files=counts.get(path, 1))
             for path, why in self.left_out.items()
         ]
-        if self.left_out_files is None and len(entries) >= _LEGACY_LEFT_OUT_MAX:
-            entries += [FailedPath(path=top, reason="more files may have been skipped") for top in tops]
-        return FailureList(tops, entries)
+        if self.left_out_files is None and len(entries) >= _LEGACY_SKIPPED_MAX:
+            entries += [FailedPath(path=root, reason="more files may have been skipped") for root in roots]
+        return FailureList(roots, entries)
 
     def set_failures(self, failures: FailureList) -> None:
         self.left_out = {entry.path: entry.reason for entry in failures.entries}
@@ -50,68 +50,72 @@ class Record(BaseModel):
 class StoredRecord:
     """A marker record together with the ETag of its object, which is None until the object exists."""
 
-    def __init__(self, bucket: Bucket, record: Record, etag: str | None) -> None:
+    def __init__(self, bucket: Bucket, record: MarkerRecord, etag: str | None) -> None:
         self._bucket, self.record, self._etag = bucket, record, etag
-        self._saving, self._checking, self._saved_s = asyncio.Lock(), asyncio.Lock(), -math.inf
+        self._save_lock, self._check_lock, self._saved_s = asyncio.Lock(), asyncio.Lock(), -math.inf
 
     async def save(self, **changes: object) -> None:
         """Save the record with ``changes`` to its marker. Raises PreconditionFailed after a concurrent write."""
-        async with self._saving:
+        async with self._save_lock:
             record = self.record.model_copy(update={"marker": self.record.marker.model_copy(update=changes)})
             condition = {"IfNoneMatch": "*"} if self._etag is None else {"IfMatch": self._etag}
-            body, begun_s = record.model_dump_json().encode() + b"\n", time.monotonic()
+            body, start_s = record.model_dump_json().encode() + b"\n", time.monotonic()
             try:
                 if self._etag is not None:  # a provider that ignores the condition would undo a promotion
                     await self.require_unchanged()
-                answer = await self._bucket.call(
-                    "put_object", Key=self._bucket.prefix + NAME, Body=body, ContentType="application/json", **condition
+                response = await self._bucket.call(
+                    "put_object",
+                    Key=self._bucket.prefix + MARKER_NAME,
+                    Body=body,
+                    ContentType="application/json",
+                    **condition,
                 )
             except ProviderError as error:
                 raise error.kind(error.detail) from None  # the error concerns the whole bucket, not one file
-            self.record.marker, self._etag, self._saved_s = record.marker, answer["ETag"], begun_s
+            self.record.marker, self._etag, self._saved_s = record.marker, response["ETag"], start_s
 
     async def check_provider(self, age_s: float = 0.0) -> None:
         """Raise the provider's error unless it accepts a write now, or did within ``age_s``. This distinguishes an
         outage, revoked credentials or a missing bucket from the failure of a single key."""
         since_s = time.monotonic() - age_s
-        async with self._checking:
+        async with self._check_lock:
             if self._saved_s < since_s:
                 await self.save()
 
     async def require_unchanged(self) -> None:
         """Raise PreconditionFailed if another process has changed the marker object, for example by a promotion."""
-        found = await self._bucket.head(self._bucket.prefix + NAME)
+        found = await self._bucket.head(self._bucket.prefix + MARKER_NAME)
         if found is None or found["ETag"] != self._etag:
             raise PreconditionFailed(f"the replication marker of {self._bucket.url} was changed by another client")
 
 
-async def load(bucket: Bucket) -> StoredRecord | None:
+async def load_record(bucket: Bucket) -> StoredRecord | None:
     """Read the marker object. Return None if the bucket has never been a replication target."""
     try:
-        answer = await bucket.call("get_object", Key=bucket.prefix + NAME)
-        return StoredRecord(bucket, Record.model_validate_json(answer["Body"]), answer["ETag"])
+        response = await bucket.call("get_object", Key=bucket.prefix + MARKER_NAME)
+        return StoredRecord(bucket, MarkerRecord.model_validate_json(response["Body"]), response["ETag"])
     except NotFound:
         return None
     except ValidationError:
         raise BadAnswer(
-            f"{bucket.url}/{NAME} is not a valid replication marker: restore its previous version"
+            f"{bucket.url}/{MARKER_NAME} is not a valid replication marker: restore its previous version"
         ) from None
 
 
-async def _require(bucket: Bucket) -> StoredRecord:
-    if (stored := await load(bucket)) is None:
-        raise NotFound(f"{bucket.url} is not a replication target: it has no {NAME}")
+async def _require_record(bucket: Bucket) -> StoredRecord:
+    if (stored := await load_record(bucket)) is None:
+        raise NotFound(f"{bucket.url} is not a replication target: it has no {MARKER_NAME}")
     return stored
 
 
-async def read_record(bucket: Bucket) -> Record:
+async def read_record(bucket: Bucket) -> MarkerRecord:
     """Return the bucket's replication state. Raises NotFound if it has never been a replication target."""
-    return (await _require(bucket)).record
+    return (await _require_record(bucket)).record
 
 
-async def promote_bucket(bucket: Bucket) -> Record:
+async def promote_bucket(bucket: Bucket) -> MarkerRecord:
     """End replication and return the record. A running replicator may finish its current batch. Raises NotFound."""
-    while not (stored := await _require(bucket)).record.marker.is_promoted:
+    while not (stored := await _require_record(bucket)).record.marker.is_promoted:
         with suppress(PreconditionFailed):  # a replicator saved the marker first
             await stored.save(is_promoted=True)
     return stored.record

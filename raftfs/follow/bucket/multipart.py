@@ -14,14 +14,14 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client.api.leases import HeldLease
-from raftfs.client.api.transfer import each
+from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
-from raftfs.client.synchronization.chunk_lists import Chunk, locate_chunks
+from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.errors import InvalidRequest, NotFound
 from raftfs.follow.bucket.marker import StoredRecord
 from raftfs.follow.bucket.object_headers import Headers, stored_digest
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
-from raftfs.follow.contents import Link
+from raftfs.follow.contents import SourceReader
 
 log = logging.getLogger(__name__)
 
@@ -29,38 +29,40 @@ PART_BYTES: Final = 2 * limits.CHUNK_BYTES
 PART_BYTES_MIN: Final = 5 * 1024**2  # the smallest part that S3 accepts
 
 
-class Origin(NamedTuple):
+class CopySource(NamedTuple):
     """An existing object from which the provider can copy bytes, with its headers and chunks at lookup time."""
 
     key: str
     head: Headers
-    chunks: list[Chunk]
+    chunks: list[LocatedChunk]
 
-    def arguments(self, bucket: Bucket) -> Headers:
+    def copy_arguments(self, bucket: Bucket) -> Headers:
         return {"CopySource": {"Bucket": bucket.name, "Key": self.key}, "CopySourceIfMatch": self.head["ETag"]}
 
 
-class Version(NamedTuple):
+class PendingObject(NamedTuple):
     """A version of a source file to be written. ``put_args`` holds the object's key and the write conditions."""
 
     entry: TreeEntry
     revision: int
-    place: Headers
+    put_args: Headers
 
 
-def part_bytes(size: int, least: int = PART_BYTES) -> int:
+def choose_part_bytes(size: int, least: int = PART_BYTES) -> int:
     while least * limits.S3_PARTS_MAX < size:  # doubling keeps the part size stable while a file grows
         least *= 2
     return least
 
 
-async def read_range(link: Link, version: Version, chunks: Sequence[Chunk], start: int, stop: int) -> bytes:
-    inside = _overlapping(chunks, start, stop)
-    data = b"".join([await link.read(version.entry.path, version.revision, chunk) for chunk in inside])
+async def read_range(
+    reader: SourceReader, version: PendingObject, chunks: Sequence[LocatedChunk], start: int, stop: int
+) -> bytes:
+    inside = _overlapping_chunks(chunks, start, stop)
+    data = b"".join([await reader.read_chunk(version.entry.path, version.revision, chunk) for chunk in inside])
     return data[start - inside[0].start : stop - inside[0].start]
 
 
-def _overlapping(chunks: Sequence[Chunk], start: int, stop: int) -> Sequence[Chunk]:
+def _overlapping_chunks(chunks: Sequence[LocatedChunk], start: int, stop: int) -> Sequence[LocatedChunk]:
     first = bisect_right(chunks, start, key=lambda chunk: chunk.start) - 1
     return chunks[first : bisect_left(chunks, stop, key=lambda chunk: chunk.start)]
 
@@ -69,52 +71,62 @@ class MultipartUploads:
     """Writes, resumes and aborts multipart uploads. ``in_memory`` limits the buffered parts across all files."""
 
     def __init__(
-        self, link: Link, bucket: Bucket, stored: StoredRecord, lease: HeldLease, in_memory: asyncio.Semaphore
+        self, reader: SourceReader, bucket: Bucket, stored: StoredRecord, lease: HeldLease, in_memory: asyncio.Semaphore
     ) -> None:
-        self._link, self._bucket, self._stored, self._lease, self._in_memory = link, bucket, stored, lease, in_memory
+        self._reader, self._bucket, self._stored, self._lease, self._in_memory = (
+            reader,
+            bucket,
+            stored,
+            lease,
+            in_memory,
+        )
 
-    async def write(self, version: Version, origin: Origin | None, least_bytes: int, headers: Headers) -> None:
+    async def write(
+        self, version: PendingObject, origin: CopySource | None, least_bytes: int, headers: Headers
+    ) -> None:
         """Write an object in parts of at least ``least_bytes``. The provider copies the parts that ``origin`` has."""
-        new, key, bucket = version.entry, version.place["Key"], self._bucket
+        new, key, bucket = version.entry, version.put_args["Key"], self._bucket
         chunks, held = locate_chunks(new.chunks), set(origin.chunks if origin else ())
-        size = part_bytes(new.size, least_bytes)
+        size = choose_part_bytes(new.size, least_bytes)
         identity = (key, headers, new.chunks, size, origin and (origin.key, origin.chunks))
         name = blake3(msgspec.msgpack.encode(identity)).hexdigest(16)
-        upload, etags = await self._begin(name, key, headers)
+        upload, etags = await self._start_or_resume(name, key, headers)
 
-        async def send(number: int) -> None:
+        async def send_part(number: int) -> None:
             start, stop = (number - 1) * size, min(number * size, new.size)
             # Copy even a part that an earlier attempt copied: that attempt may not have verified the copy source.
-            if origin is not None and held.issuperset(_overlapping(chunks, start, stop)):
-                how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.arguments(bucket)}
-                answer = await bucket.call("upload_part_copy", PartNumber=number, **upload, **how)
-                etags[number] = answer["CopyPartResult"]["ETag"]
+            if origin is not None and held.issuperset(_overlapping_chunks(chunks, start, stop)):
+                how = {"CopySourceRange": f"bytes={start}-{stop - 1}", **origin.copy_arguments(bucket)}
+                response = await bucket.call("upload_part_copy", PartNumber=number, **upload, **how)
+                etags[number] = response["CopyPartResult"]["ETag"]
             elif number not in etags:
                 async with self._in_memory:
-                    data = await read_range(self._link, version, chunks, start, stop)
+                    data = await read_range(self._reader, version, chunks, start, stop)
                     etags[number] = (await bucket.call("upload_part", PartNumber=number, Body=data, **upload))["ETag"]
 
         numbers = range(1, -(-new.size // size) + 1)
-        await each(numbers, send, self._link.jobs)
+        await for_each(numbers, send_part, self._reader.jobs)
         if origin is not None:
             await self._require_unchanged(origin)
         parts = [{"PartNumber": number, "ETag": etags[number]} for number in numbers]
         self._lease.check()
         try:
-            await bucket.call("complete_multipart_upload", MultipartUpload={"Parts": parts}, **version.place | upload)
+            await bucket.call(
+                "complete_multipart_upload", MultipartUpload={"Parts": parts}, **version.put_args | upload
+            )
         except ProviderError as error:
             if isinstance(error, InvalidRequest) and not error.is_too_large:  # resuming it would fail again
                 await self._abort(name)
             raise
         self._stored.record.uploads.pop(name, None)
 
-    async def _require_unchanged(self, origin: Origin) -> None:
+    async def _require_unchanged(self, origin: CopySource) -> None:
         """Raise NotFound if the copy source has changed, which some providers ignore. The parts are not yet visible."""
         head = await self._bucket.head(origin.key)
         if head is None or (head["ETag"], stored_digest(head)) != (origin.head["ETag"], stored_digest(origin.head)):
             raise provider_error(NotFound, f"{origin.key} was replaced while it was being copied", "upload_part_copy")
 
-    async def _begin(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
+    async def _start_or_resume(self, name: str, key: str, headers: Headers) -> tuple[Headers, dict[int, str]]:
         """Return the key and ID of the upload ``name``, and the ETags of the parts that it already has."""
         uploads, etags = self._stored.record.uploads, dict[int, str]()
         if name in uploads:

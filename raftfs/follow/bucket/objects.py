@@ -15,19 +15,19 @@ from raftfs.client.export_pages import TreeEntry
 from raftfs.client.synchronization.chunk_lists import locate_chunks
 from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
 from raftfs.follow.bucket import object_headers
-from raftfs.follow.bucket.marker import NAME, StoredRecord
-from raftfs.follow.bucket.multipart import PART_BYTES, PART_BYTES_MIN, MultipartUploads, Origin, Version
-from raftfs.follow.bucket.object_headers import Headers, digest, legacy_digest, matches, stored_digest
+from raftfs.follow.bucket.marker import MARKER_NAME, StoredRecord
+from raftfs.follow.bucket.multipart import PART_BYTES, PART_BYTES_MIN, CopySource, MultipartUploads, PendingObject
+from raftfs.follow.bucket.object_headers import Headers, content_digest, headers_match, legacy_digest, stored_digest
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
-from raftfs.follow.bucket.verification import has_bytes
-from raftfs.follow.contents import Link
-from raftfs.follow.tree_comparison import Side
+from raftfs.follow.bucket.verification import contents_match
+from raftfs.follow.contents import SourceReader
+from raftfs.follow.tree_comparison import RemoteTree
 
 _KEY_BYTES_MAX: Final = 1024
 _COPY_BYTES_MAX: Final = 1024**3  # per request
 _PUT_BYTES_MAX: Final = 128 * 1024**2  # buffered in memory, for a provider that rejects multipart uploads
 
-_Method = Callable[[Headers], Awaitable[object]]
+_WriteMethod = Callable[[Headers], Awaitable[object]]
 
 
 def key_of(bucket: Bucket, path: str) -> str:
@@ -38,137 +38,153 @@ def path_of(bucket: Bucket, key: str) -> str:
     return "/" + key.removeprefix(bucket.prefix).removesuffix("/")
 
 
-def key_fits(key: str) -> bool:
+def is_key_length_valid(key: str) -> bool:
     return len(key.encode()) <= _KEY_BYTES_MAX
 
 
-class Objects:
+class ObjectWriter:
     """Writes to a bucket while ``lease`` is held."""
 
-    def __init__(self, link: Link, bucket: Bucket, stored: StoredRecord, lease: HeldLease) -> None:
-        self._link, self._bucket, self._stored, self._lease = link, bucket, stored, lease
-        self._in_memory, self._large_put = asyncio.Semaphore(link.jobs), asyncio.Semaphore(1)
-        self.uploads = MultipartUploads(link, bucket, stored, lease, self._in_memory)
+    def __init__(self, reader: SourceReader, bucket: Bucket, stored: StoredRecord, lease: HeldLease) -> None:
+        self._reader, self._bucket, self._stored, self._lease = reader, bucket, stored, lease
+        self._in_memory, self._large_put_lock = asyncio.Semaphore(reader.jobs), asyncio.Semaphore(1)
+        self.uploads = MultipartUploads(reader, bucket, stored, lease, self._in_memory)
 
-    async def change(self, operation: str, **arguments: Any) -> Any:
+    async def mutate(self, operation: str, **arguments: Any) -> Any:
         """Send a request whose effect is visible to readers of the bucket. Raises LeaseLost."""
         self._lease.check()
         return await self._bucket.call(operation, **arguments)
 
-    async def why_unusable(self, key: str) -> str | None:
+    async def find_key_problem(self, key: str) -> str | None:
         """Return the reason why the replicator must not use a key, or None if the key is usable."""
-        if key == self._bucket.prefix + NAME:
+        if key == self._bucket.prefix + MARKER_NAME:
             return "this name is reserved for the replication marker: rename the file"
-        if not key_fits(key):
+        if not is_key_length_valid(key):
             return (
                 f"an S3 key can have at most {_KEY_BYTES_MAX} bytes, but this one has {len(key.encode())}: use a "
                 "shorter path"
             )
-        if await self._bucket.alters(key.removeprefix(self._bucket.prefix), NAME):
+        if await self._bucket.would_alter_key(key.removeprefix(self._bucket.prefix), MARKER_NAME):
             return "the provider treats a backslash as a slash, so it would overwrite another object: rename the file"
         return None
 
     async def write(
-        self, new: TreeEntry, revision: int, came_from: str, *, is_new: bool, verify: bool, after: ProviderError | None
+        self, new: TreeEntry, revision: int, old_path: str, *, is_new: bool, verify: bool, after: ProviderError | None
     ) -> None:
         """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
         ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.
         ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt."""
-        key, forms = key_of(self._bucket, new.path), object_headers.forms(new)
-        if unusable := await self.why_unusable(key):
+        key, forms = key_of(self._bucket, new.path), object_headers.encode_forms(new)
+        if unusable := await self.find_key_problem(key):
             raise provider_error(InvalidRequest, unusable)
-        if is_new and came_from == new.path and new.size <= limits.INLINE_BYTES_MAX and forms.complete and not after:
+        if is_new and old_path == new.path and new.size <= limits.INLINE_BYTES_MAX and forms.complete and not after:
             with suppress(ProviderError):
-                return await self._put(Version(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0])
+                return await self._put_object(
+                    PendingObject(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0]
+                )
         head = await self._bucket.head(key)
         condition = {"IfNoneMatch": "*"} if head is None else {"IfMatch": head["ETag"]}
         # The marker was still unchanged after a failed precondition, so the cause was not another replicator.
-        version = Version(new, revision, {"Key": key} | ({} if isinstance(after, PreconditionFailed) else condition))
+        version = PendingObject(
+            new, revision, {"Key": key} | ({} if isinstance(after, PreconditionFailed) else condition)
+        )
         if head is not None and not await self._is_intact(version, head, verify=verify):
             head = None
-        if head and any(matches(head, form) for form in (*forms.complete, object_headers.legacy_form(new))):
+        if head and any(headers_match(head, form) for form in (*forms.complete, object_headers.legacy_form(new))):
             return None
-        origin = await self._find_origin(new, came_from, head) if new.size > limits.INLINE_BYTES_MAX else None
-        lacked = set(locate_chunks(new.chunks)).difference(origin.chunks if origin else ())
-        await self._link.require_readable(new.path, revision, lacked)
-        write = partial(self._write_somehow, version, origin, is_last_attempt=after is not None)
-        reason = object_headers.TOO_LARGE
+        origin = await self._find_copy_source(new, old_path, head) if new.size > limits.INLINE_BYTES_MAX else None
+        missing = set(locate_chunks(new.chunks)).difference(origin.chunks if origin else ())
+        await self._reader.require_readable(new.path, revision, missing)
+        write = partial(self._write_with_fallbacks, version, origin, is_last_attempt=after is not None)
+        reason = object_headers.TOO_LARGE_REASON
         for form in forms.complete:
             try:
                 return await write(form)
             except ProviderError as error:
-                if not error.may_concern_headers:
+                if not error.may_be_due_to_headers:
                     raise
                 reason = error.detail
-        if head is None or not matches(head, forms.reduced):
+        if head is None or not headers_match(head, forms.reduced):
             await write(forms.reduced)
         raise provider_error(InvalidRequest, f"the file's contents were replicated, but not its metadata: {reason}")
 
-    async def _is_intact(self, version: Version, head: Headers, *, verify: bool) -> bool:
+    async def _is_intact(self, version: PendingObject, head: Headers, *, verify: bool) -> bool:
         """Return False if an object contradicts its stored digest or, with ``verify``, lacks the file's bytes."""
         new = version.entry
-        if stored_digest(head) not in (digest(new), legacy_digest(new)):
+        if stored_digest(head) not in (content_digest(new), legacy_digest(new)):
             return not verify
         if head.get("ContentLength", new.size) != new.size:
             return False
         if not verify:
             return True
         async with self._in_memory:
-            return await has_bytes(self._link, self._bucket, version, head["ETag"])
+            return await contents_match(self._reader, self._bucket, version, head["ETag"])
 
-    async def _find_origin(self, new: TreeEntry, came_from: str, head: Headers | None) -> Origin | None:
+    async def _find_copy_source(self, new: TreeEntry, old_path: str, head: Headers | None) -> CopySource | None:
         """Return an object that has the same bytes as ``new``, or the file's version at the marker's revision."""
-        key, since = key_of(self._bucket, came_from), self._stored.record.marker.revision
-        if came_from != new.path:
+        key, since = key_of(self._bucket, old_path), self._stored.record.marker.revision
+        if old_path != new.path:
             head = None
             with suppress(ProviderError):
-                head = await self._bucket.head(key) if key_fits(key) else None
+                head = await self._bucket.head(key) if is_key_length_valid(key) else None
         if head is None:
             return None
         same: TreeEntry | None = new
-        if stored_digest(head) not in (digest(new), legacy_digest(new)) and since is not None:
+        if stored_digest(head) not in (content_digest(new), legacy_digest(new)) and since is not None:
             with suppress(Pruned):
-                same = await Side(self._link.source, since).entry(came_from)
+                same = await RemoteTree(self._reader.source, since).entry(old_path)
         if same is None:
             return None
         is_legacy = stored_digest(head) == legacy_digest(same)
-        is_usable = await self._bucket.guards_copies(NAME) if is_legacy else stored_digest(head) == digest(same)
-        return Origin(key, head, locate_chunks(same.chunks)) if is_usable else None
+        is_usable = (
+            await self._bucket.checks_copy_source(MARKER_NAME)
+            if is_legacy
+            else stored_digest(head) == content_digest(same)
+        )
+        return CopySource(key, head, locate_chunks(same.chunks)) if is_usable else None
 
-    async def _write_somehow(
-        self, version: Version, origin: Origin | None, headers: Headers, *, is_last_attempt: bool
+    async def _write_with_fallbacks(
+        self, version: PendingObject, origin: CopySource | None, headers: Headers, *, is_last_attempt: bool
     ) -> None:
         """Try each write method until one succeeds, starting with the cheapest."""
         size = version.entry.size
         for method in await self._copy_methods(version, origin):
-            if await _attempt(method, headers, is_last_attempt=is_last_attempt) is None:
+            if await _try_write_method(method, headers, is_last_attempt=is_last_attempt) is None:
                 return
-        put, in_parts = partial(self._put, version), partial(self.uploads.write, version, None)
+        put, in_parts = partial(self._put_object, version), partial(self.uploads.write, version, None)
         first = put if size <= PART_BYTES else partial(in_parts, PART_BYTES)
-        if (error := await _attempt(first, headers, is_last_attempt=is_last_attempt)) is None:
+        if (error := await _try_write_method(first, headers, is_last_attempt=is_last_attempt)) is None:
             return
-        others: list[_Method] = [put] * (PART_BYTES < size <= _PUT_BYTES_MAX and not error.is_too_large)
+        others: list[_WriteMethod] = [put] * (PART_BYTES < size <= _PUT_BYTES_MAX and not error.is_too_large)
         is_request_too_large = error.is_too_large and error.operation != "complete_multipart_upload"
         if (size and is_request_too_large) or PART_BYTES_MIN < size <= PART_BYTES:
             others.append(partial(in_parts, PART_BYTES_MIN))
         for method in others:
-            if await _attempt(method, headers, is_last_attempt=is_last_attempt) is None:
+            if await _try_write_method(method, headers, is_last_attempt=is_last_attempt) is None:
                 return
         raise error
 
-    async def _copy_methods(self, version: Version, origin: Origin | None) -> list[_Method]:
+    async def _copy_methods(self, version: PendingObject, origin: CopySource | None) -> list[_WriteMethod]:
         """Return the usable server-side copy methods. A single-request copy is visible immediately, so it is safe only
         if the provider enforces its condition. A multipart copy is verified before it is completed."""
         if origin is None:
             return []
         new, chunks = version.entry, locate_chunks(version.entry.chunks)
-        methods: list[_Method] = []
-        if origin.chunks == chunks and new.size <= _COPY_BYTES_MAX and await self._bucket.guards_copies(NAME):
-            copy = {"Key": version.place["Key"], "MetadataDirective": "REPLACE", **origin.arguments(self._bucket)}
+        methods: list[_WriteMethod] = []
+        if (
+            origin.chunks == chunks
+            and new.size <= _COPY_BYTES_MAX
+            and await self._bucket.checks_copy_source(MARKER_NAME)
+        ):
+            copy = {
+                "Key": version.put_args["Key"],
+                "MetadataDirective": "REPLACE",
+                **origin.copy_arguments(self._bucket),
+            }
 
             async def copy_whole(headers: Headers) -> None:
                 tags = {"TaggingDirective": "REPLACE"} if "Tagging" in headers else {}
-                await self.change("copy_object", **copy, **tags, **headers)
+                await self.mutate("copy_object", **copy, **tags, **headers)
 
             methods.append(copy_whole)
         is_worthwhile = new.size > PART_BYTES or (origin.chunks == chunks and new.size > limits.CHUNK_BYTES)
@@ -176,13 +192,13 @@ class Objects:
             methods.append(partial(self.uploads.write, version, origin, PART_BYTES))
         return methods
 
-    async def _put(self, version: Version, headers: Headers) -> None:
-        async with self._in_memory if version.entry.size <= PART_BYTES else self._large_put:
-            data = await self._link.read_whole(version.entry, version.revision)
-            await self.change("put_object", Body=data, **version.place, **headers)
+    async def _put_object(self, version: PendingObject, headers: Headers) -> None:
+        async with self._in_memory if version.entry.size <= PART_BYTES else self._large_put_lock:
+            data = await self._reader.read_file(version.entry, version.revision)
+            await self.mutate("put_object", Body=data, **version.put_args, **headers)
 
 
-async def _attempt(method: _Method, headers: Headers, *, is_last_attempt: bool) -> ProviderError | None:
+async def _try_write_method(method: _WriteMethod, headers: Headers, *, is_last_attempt: bool) -> ProviderError | None:
     """Return None on success, or an error that justifies trying another method. Before the last attempt, a possibly
     transient error is raised instead, because the other methods cost more."""
     try:

@@ -19,9 +19,9 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 
 SCHEME: Final = "s3://"
-_CONDITIONS: Final = ("IfMatch", "IfNoneMatch", "CopySourceIfMatch")
+_CONDITION_ARGUMENTS: Final = ("IfMatch", "IfNoneMatch", "CopySourceIfMatch")
 _THREADS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_MAX
-_UNSUPPORTED: Final = ("NotImplemented", "NotSupported", "UnsupportedHeader", "InvalidArgument", "InvalidRequest")
+_UNSUPPORTED_CODES: Final = ("NotImplemented", "NotSupported", "UnsupportedHeader", "InvalidArgument", "InvalidRequest")
 _TIMEOUT_S: Final = 60.0
 _TIMEOUT_S_MAX: Final = 900.0
 
@@ -41,12 +41,12 @@ class ProviderError(errors.RaftfsError):
         return self.operation in ("copy_object", "upload_part_copy")
 
     @property
-    def may_concern_headers(self) -> bool:
+    def may_be_due_to_headers(self) -> bool:
         is_rejected = self.kind is errors.InvalidRequest or self.provider_code == "SignatureDoesNotMatch"
         return is_rejected and not self.is_too_large and self.operation in ("put_object", "create_multipart_upload")
 
 
-_MARKED: Final[dict[type[errors.RaftfsError], type[ProviderError]]] = {
+_PROVIDER_ERROR_CLASSES: Final[dict[type[errors.RaftfsError], type[ProviderError]]] = {
     kind: type(kind.__name__, (kind, ProviderError), {"kind": kind})
     for kind in (
         errors.Forbidden, errors.InvalidRequest, errors.NotFound, errors.PreconditionFailed, errors.Unavailable,
@@ -56,7 +56,7 @@ _MARKED: Final[dict[type[errors.RaftfsError], type[ProviderError]]] = {
 
 
 def provider_error(kind: type[errors.RaftfsError], text: str, operation: str = "", code: str = "") -> ProviderError:
-    error = _MARKED[kind](text)
+    error = _PROVIDER_ERROR_CLASSES[kind](text)
     error.operation, error.provider_code = operation, code
     return error
 
@@ -80,18 +80,18 @@ class Bucket:
             raise errors.ConfigError(f"{url} has no bucket name: use s3://BUCKET or s3://BUCKET/PREFIX")
         self.prefix = f"{prefix.strip('/')}/" if prefix.strip("/") else ""
         self.url = f"{SCHEME}{self.name}/{self.prefix}".rstrip("/")
-        self._timeout_s, self._replacing = timeout_s, threading.Lock()
+        self._timeout_s, self._reconnect_lock = timeout_s, threading.Lock()
         try:
             self._make_client = partial(boto3.session.Session().client, "s3", verify=ca, **options)
             self._client = self._connect()
         except (BotoCoreError, ValueError) as error:
             raise errors.ConfigError(f"{self.url}: {error}") from None
         self._threads = ThreadPoolExecutor(_THREADS, "bucket")
-        self._running: set[Future[Any]] = set()
-        self._unconditional: set[str] = set()  # operations whose conditions the provider rejects
-        self._guards_copies: bool | None = None
+        self._in_flight: set[Future[Any]] = set()
+        self._no_condition_ops: set[str] = set()  # operations whose conditions the provider rejects
+        self._checks_copy_source: bool | None = None
         self._alters_backslashes: bool | None = None
-        self._probing = asyncio.Lock()
+        self._probe_lock = asyncio.Lock()
 
     def _connect(self) -> Any:
         from botocore.config import Config
@@ -113,7 +113,7 @@ class Bucket:
     async def call(self, operation: str, **arguments: Any) -> Any:
         """Call a boto3 operation and return its response, with any ``Body`` read into bytes. Raises ConfigError or a
         ProviderError: NotFound, PreconditionFailed, Forbidden, InvalidRequest, or Unavailable (transient)."""
-        return await self._run(operation, partial(self._call, operation, arguments))
+        return await self._run_in_thread(operation, partial(self._call_blocking, operation, arguments))
 
     async def head(self, key: str) -> dict[str, Any] | None:
         """Return the attributes of an object, or None if it does not exist."""
@@ -122,18 +122,20 @@ class Bucket:
         except errors.NotFound:
             return None
 
-    async def keys(self, prefix: str) -> AsyncIterator[list[str]]:
-        place: dict[str, str] = {}
+    async def list_key_pages(self, prefix: str) -> AsyncIterator[list[str]]:
+        cursor: dict[str, str] = {}
         while True:
-            page = await self.call("list_objects_v2", Prefix=prefix, **place)
+            page = await self.call("list_objects_v2", Prefix=prefix, **cursor)
             yield [one["Key"] for one in page.get("Contents", ())]
             if not page.get("IsTruncated"):
                 return
-            place = {"ContinuationToken": page["NextContinuationToken"]}
+            cursor = {"ContinuationToken": page["NextContinuationToken"]}
 
     async def download(self, key: str, lengths: Iterable[int]) -> AsyncGenerator[bytes, None]:
         """Yield an object's bytes in pieces of the given lengths. Pieces are shorter if the object ends early."""
-        body = (await self._run("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key)))["Body"]
+        body = (await self._run_in_thread("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key)))[
+            "Body"
+        ]
 
         def read(length: int) -> bytes:
             data = b""
@@ -143,19 +145,19 @@ class Bucket:
 
         with closing(body):
             for length in lengths:
-                yield await self._run("get_object", partial(read, length))
+                yield await self._run_in_thread("get_object", partial(read, length))
 
-    async def guards_copies(self, name: str) -> bool:
+    async def checks_copy_source(self, name: str) -> bool:
         """Return True if the provider rejects a copy whose source has changed. Some silently ignore the condition, so
         this is probed once, in a never-completed upload that copies ``name``, an existing object below the prefix."""
-        async with self._probing:
-            if self._guards_copies is None:
-                self._guards_copies = await self._probe(self.prefix + name)
-                if not self._guards_copies:
+        async with self._probe_lock:
+            if self._checks_copy_source is None:
+                self._checks_copy_source = await self._probe_copy_condition(self.prefix + name)
+                if not self._checks_copy_source:
                     log.info("%s does not enforce conditional copies: small files are uploaded again instead", self.url)
-        return self._guards_copies and not self._unconditional
+        return self._checks_copy_source and not self._no_condition_ops
 
-    async def _probe(self, source: str) -> bool:
+    async def _probe_copy_condition(self, source: str) -> bool:
         upload, is_enforced = {"Key": f"{source}.probe"}, False
         copy = {"CopySource": {"Bucket": self.name, "Key": source}, "CopySourceIfMatch": f'"{"0" * 32}"'}
         try:
@@ -168,7 +170,7 @@ class Bucket:
                 await self.call("abort_multipart_upload", **upload)
         return is_enforced
 
-    async def alters(self, key: str, name: str) -> bool:
+    async def would_alter_key(self, key: str, name: str) -> bool:
         """Return True if the provider would store ``key`` under another name, as some turn backslashes into slashes.
         ``name`` is an existing object below the prefix, which is used to probe for this."""
         if "\\" in key and self._alters_backslashes is None:
@@ -180,47 +182,47 @@ class Bucket:
 
     async def drain(self) -> None:
         """Wait for the requests of cancelled tasks, which could otherwise overwrite later writes."""
-        if running := [asyncio.wrap_future(one) for one in self._running.copy()]:
+        if running := [asyncio.wrap_future(one) for one in self._in_flight.copy()]:
             await asyncio.gather(*running, return_exceptions=True)
 
-    async def _run(self, operation: str, request: Callable[[], T]) -> T:
-        future = self._threads.submit(self._translating, operation, request)
-        self._running.add(future)
-        future.add_done_callback(self._running.discard)
+    async def _run_in_thread(self, operation: str, request: Callable[[], T]) -> T:
+        future = self._threads.submit(self._run_translating_errors, operation, request)
+        self._in_flight.add(future)
+        future.add_done_callback(self._in_flight.discard)
         return await asyncio.wrap_future(future)
 
-    def _call(self, operation: str, arguments: dict[str, Any]) -> Any:
+    def _call_blocking(self, operation: str, arguments: dict[str, Any]) -> Any:
         from botocore.exceptions import ClientError
 
         def send(given: dict[str, Any]) -> Any:
-            answer = getattr(self._client, operation)(Bucket=self.name, **given)
-            return {**answer, "Body": answer["Body"].read()} if "Body" in answer else answer
+            response = getattr(self._client, operation)(Bucket=self.name, **given)
+            return {**response, "Body": response["Body"].read()} if "Body" in response else response
 
         if "Body" in arguments:  # buckets with object lock require Content-MD5
             md5 = hashlib.md5(arguments["Body"], usedforsecurity=False)
             arguments = {**arguments, "ContentMD5": base64.b64encode(md5.digest()).decode()}
-        plain = {name: value for name, value in arguments.items() if name not in _CONDITIONS}
-        if len(plain) == len(arguments) or operation == "copy_object":  # only its condition protects such a copy
+        stripped = {name: value for name, value in arguments.items() if name not in _CONDITION_ARGUMENTS}
+        if len(stripped) == len(arguments) or operation == "copy_object":  # only its condition protects such a copy
             return send(arguments)
-        if operation in self._unconditional:
-            return send(plain)
+        if operation in self._no_condition_ops:
+            return send(stripped)
         try:
             return send(arguments)
         except ClientError as error:
-            status, code = _status(error)
-            if status != 501 and code not in _UNSUPPORTED:
+            status, code = _status_and_code(error)
+            if status != 501 and code not in _UNSUPPORTED_CODES:
                 raise
-        answer = send(plain)
-        if not self._unconditional:
+        response = send(stripped)
+        if not self._no_condition_ops:
             log.warning(
                 "%s does not support conditional writes: only the lease prevents two replicators from writing "
                 "concurrently",
                 self.url,
             )
-        self._unconditional.add(operation)
-        return answer
+        self._no_condition_ops.add(operation)
+        return response
 
-    def _translating(self, operation: str, request: Callable[[], T]) -> T:
+    def _run_translating_errors(self, operation: str, request: Callable[[], T]) -> T:
         from botocore import exceptions
         from botocore.parsers import ResponseParserError
 
@@ -228,7 +230,7 @@ class Bucket:
         try:
             return request()
         except exceptions.ClientError as error:
-            raise _translate(*_status(error), f"{self.url}: {error}", operation) from None
+            raise _translate_error(*_status_and_code(error), f"{self.url}: {error}", operation) from None
         except (exceptions.NoCredentialsError, exceptions.PartialCredentialsError) as error:
             advice = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE"
             raise errors.ConfigError(f"{self.url}: {error}; {advice}") from None
@@ -242,17 +244,17 @@ class Bucket:
     def _extend_timeout(self, expired_s: float) -> None:
         """Double the timeout. It applies to each socket operation, so progress normally resets it. But no progress is
         visible while buffers drain into a slow network link, or while the provider copies an object."""
-        with self._replacing:
+        with self._reconnect_lock:
             if self._timeout_s == expired_s < _TIMEOUT_S_MAX:
                 self._timeout_s *= 2
                 self._client = self._connect()
 
 
-def _status(error: Any) -> tuple[int, str]:
-    return error.response["ResponseMetadata"]["HTTPStatusCode"], error.response["Error"].get("Code", "")
+def _status_and_code(error: Any) -> tuple[int, str]:
+    return error.scrape_response["ResponseMetadata"]["HTTPStatusCode"], error.scrape_response["Error"].get("Code", "")
 
 
-def _translate(status: int, code: str, text: str, operation: str) -> errors.RaftfsError:
+def _translate_error(status: int, code: str, text: str, operation: str) -> errors.RaftfsError:
     if code == "NoSuchBucket":
         return errors.ConfigError(f"{text}; create the bucket first")
     kind: type[errors.RaftfsError]

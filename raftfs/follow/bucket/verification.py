@@ -11,50 +11,50 @@ from blake3 import blake3
 
 from raftfs.client.synchronization.chunk_lists import locate_chunks
 from raftfs.errors import Unavailable
-from raftfs.follow.bucket.multipart import Version, part_bytes, read_range
+from raftfs.follow.bucket.multipart import PendingObject, choose_part_bytes, read_range
 from raftfs.follow.bucket.requests import Bucket, ProviderError
-from raftfs.follow.contents import UNREADABLE, Link
+from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 
-_DOWNLOADED_BYTES_MAX: Final = 1024**2  # a larger object is downloaded only if its ETag is inconclusive
+_ALWAYS_DOWNLOAD_BYTES_MAX: Final = 1024**2  # a larger object is downloaded only if its ETag is inconclusive
 
 
-async def has_bytes(link: Link, bucket: Bucket, version: Version, etag: str) -> bool:
+async def contents_match(reader: SourceReader, bucket: Bucket, version: PendingObject, etag: str) -> bool:
     """Return True if an object, already known to have the file's size, also has the file's bytes."""
-    is_small = version.entry.size <= _DOWNLOADED_BYTES_MAX
-    if not is_small and await _has_etag(link, version, etag):
+    is_small = version.entry.size <= _ALWAYS_DOWNLOAD_BYTES_MAX
+    if not is_small and await _etag_matches(reader, version, etag):
         return True
     try:
-        return await _has_chunks(link, bucket, version)
+        return await _download_matches(reader, bucket, version)
     except ProviderError as error:  # for example, the object is in an archive tier
         if isinstance(error, Unavailable):
             raise
-        return is_small and await _has_etag(link, version, etag)
+        return is_small and await _etag_matches(reader, version, etag)
 
 
-async def _has_chunks(link: Link, bucket: Bucket, version: Version) -> bool:
+async def _download_matches(reader: SourceReader, bucket: Bucket, version: PendingObject) -> bool:
     chunks = version.entry.chunks
     expected = iter(chunks)
-    async with aclosing(bucket.download(version.place["Key"], [length for _, length in chunks])) as pieces:
+    async with aclosing(bucket.download(version.put_args["Key"], [length for _, length in chunks])) as pieces:
         async for data in pieces:
-            await link.pace.wait(len(data))
+            await reader.limiter.wait(len(data))
             if (await asyncio.to_thread(blake3, data)).hexdigest() != next(expected)[0]:
                 return False
     return True
 
 
-async def _has_etag(link: Link, version: Version, etag: str) -> bool:
+async def _etag_matches(reader: SourceReader, version: PendingObject, etag: str) -> bool:
     """Return True if the ETag is the file's MD5 or multipart MD5. With some encryption or providers, it is neither."""
     new, chunks, etag = version.entry, locate_chunks(version.entry.chunks), etag.strip('"')
-    size, is_multipart = part_bytes(new.size), "-" in etag
+    size, is_multipart = choose_part_bytes(new.size), "-" in etag
     starts, total = range(0, new.size, size), hashlib.md5(usedforsecurity=False)
     if is_multipart and not etag.endswith(f"-{len(starts)}"):
         return False
     try:
         for start in starts:
-            data = await read_range(link, version, chunks, start, min(start + size, new.size))
+            data = await read_range(reader, version, chunks, start, min(start + size, new.size))
             if is_multipart:
                 data = (await asyncio.to_thread(hashlib.md5, data, usedforsecurity=False)).digest()
             await asyncio.to_thread(total.update, data)
-    except UNREADABLE:  # the object may be the last good copy
+    except UNREADABLE_ERRORS:  # the object may be the last good copy
         return False
     return total.hexdigest() == etag.partition("-")[0]

@@ -11,13 +11,13 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from raftfs.models import Entry
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.store_client import Seen
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.store_client import ObservedEntry
 
 log = logging.getLogger(__name__)
 
 
-class Shelved(NamedTuple):
+class SpilledInode(NamedTuple):
     """The database row of an ``Inode``. ``parent`` is the node ID of its directory, or 0 if it was unlinked. ``entry``
     (as JSON) and ``revision`` come from ``Inode.observed``."""
 
@@ -26,47 +26,49 @@ class Shelved(NamedTuple):
     name: str
     entry: str
     revision: int
-    inode: int
+    st_ino: int
     is_current: bool
-    lookups: int
+    lookup_count: int
     moved_revision: int
     names_revision: int
-    cached_revision: int
-    changed_ns: int
-    kept_s: float
+    page_cache_revision: int
+    names_changed_ns: int
+    kernel_cached_s: float
 
     @classmethod
-    def of(cls, node: Node) -> Shelved:
+    def from_inode(cls, node: Inode) -> SpilledInode:
         return cls(
-            node.number, 0 if node.parent is None else node.parent.number, node.name, node.entry.model_dump_json(),
-            node.seen.revision, node.inode, node.is_current, node.lookups, node.moved_revision, node.names_revision,
-            node.cached_revision, node.changed_ns, node.kept_s,
+            node.node_id, 0 if node.parent is None else node.parent.node_id, node.name, node.entry.model_dump_json(),
+            node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision, node.names_revision,
+            node.page_cache_revision, node.names_changed_ns, node.kernel_cached_s,
         )  # fmt: skip
 
-    def node(self, parent: Node | None) -> Node:
-        node = Node(self.number, parent, self.name, Seen(Entry.model_validate_json(self.entry), self.revision))
-        node.inode, node.is_current, node.lookups = self.inode, bool(self.is_current), self.lookups
+    def to_inode(self, parent: Inode | None) -> Inode:
+        node = Inode(
+            self.number, parent, self.name, ObservedEntry(Entry.model_validate_json(self.entry), self.revision)
+        )
+        node.st_ino, node.is_current, node.lookup_count = self.st_ino, bool(self.is_current), self.lookup_count
         node.moved_revision, node.names_revision = self.moved_revision, self.names_revision
-        node.cached_revision, node.changed_ns = self.cached_revision, self.changed_ns
-        node.kept_s, node.has_kept_attributes = self.kept_s, True
+        node.page_cache_revision, node.names_changed_ns = self.page_cache_revision, self.names_changed_ns
+        node.kernel_cached_s, node.kernel_has_attributes = self.kernel_cached_s, True
         return node
 
 
-class Shelf:
+class InodeSpillStore:
     """A temporary database of idle inodes, created on the first ``put``."""
 
     def __init__(self) -> None:
         self._db: sqlite3.Connection | None = None
         self._has_failed = False
 
-    def put(self, nodes: Sequence[Shelved]) -> bool:
+    def put(self, nodes: Sequence[SpilledInode]) -> bool:
         """Store these inodes. Return False, and store none, if the write fails, as on a full disk."""
         try:
             if self._db is None:
-                self._db = _create()
+                self._db = _create_database()
             with self._db:
                 self._db.execute("BEGIN")
-                self._db.executemany(f"REPLACE INTO node VALUES ({', '.join('?' * len(Shelved._fields))})", nodes)
+                self._db.executemany(f"REPLACE INTO node VALUES ({', '.join('?' * len(SpilledInode._fields))})", nodes)
         except sqlite3.Error as error:
             if not self._has_failed:
                 log.warning(
@@ -76,31 +78,31 @@ class Shelf:
             return False
         return True
 
-    def take(self, number: int) -> Shelved | None:
+    def pop_by_id(self, node_id: int) -> SpilledInode | None:
         """Remove and return the inode with this node ID, if any."""
-        return self._take("number = ?", number)
+        return self._pop_where("number = ?", node_id)
 
-    def take_named(self, parent: int, name: str) -> Shelved | None:
+    def pop_by_name(self, parent: int, name: str) -> SpilledInode | None:
         """Remove and return the inode with this name in the directory ``parent``, if any."""
-        return self._take("parent = ? AND name = ?", parent, name)
+        return self._pop_where("parent = ? AND name = ?", parent, name)
 
-    def _take(self, where: str, *values: int | str) -> Shelved | None:
+    def _pop_where(self, where: str, *values: int | str) -> SpilledInode | None:
         if (
             self._db is None
             or (row := self._db.execute(f"SELECT * FROM node WHERE {where}", values).fetchone()) is None
         ):
             return None
         self._db.execute("DELETE FROM node WHERE number = ?", row[:1])
-        return Shelved(*row)
+        return SpilledInode(*row)
 
     def close(self) -> None:
         if self._db is not None:
             self._db.close()
 
 
-def _create() -> sqlite3.Connection:
+def _create_database() -> sqlite3.Connection:
     db = sqlite3.connect("", isolation_level=None)
     db.execute("PRAGMA journal_mode = MEMORY")
-    db.execute(f"CREATE TABLE node (number INTEGER PRIMARY KEY, {', '.join(Shelved._fields[1:])})")
+    db.execute(f"CREATE TABLE node (number INTEGER PRIMARY KEY, {', '.join(SpilledInode._fields[1:])})")
     db.execute("CREATE INDEX node_by_name ON node (parent, name)")
     return db

@@ -16,147 +16,149 @@ from typing import Final
 
 from raftfs import limits, paths
 from raftfs.models import Entry
-from raftfs.mount.cache.inode_spill import Shelf, Shelved
-from raftfs.mount.cache.inodes import PATH_ONLY, Node
+from raftfs.mount.cache.inode_spill import InodeSpillStore, SpilledInode
+from raftfs.mount.cache.inodes import PATH_ONLY_REVISION, Inode
 from raftfs.mount.kernel import abi
-from raftfs.mount.kernel.channel import Refusal
-from raftfs.mount.store_client import Seen
+from raftfs.mount.kernel.channel import FuseError
+from raftfs.mount.store_client import ObservedEntry
 
-_NEW_INODE: Final = 1 << 60
+_LOCAL_INO_BIT: Final = 1 << 60
 """A bit that distinguishes the inode numbers that the mount assigns from the store's."""
-_SHELVED_AT_ONCE: Final = 500
+_SPILL_BATCH_SIZE: Final = 500
 
 
-def _resolve(node: Node) -> Node:
+def _resolve_merged(node: Inode) -> Inode:
     """Return the inode into which ``node`` was merged, or ``node`` itself."""
     while node.merged_into is not None:
         node = node.merged_into
     return node
 
 
-class Tree:
+class InodeTable:
     """The tree of known inodes below the mounted directory, indexed by node ID and by name."""
 
-    def __init__(self, top: str, seen: Seen) -> None:
-        self.top = top  # the path of the mounted directory in the store
-        self._depth = len(paths.components(top))
-        self._last_number = abi.ROOT
-        self.root = Node(abi.ROOT, None, "", seen)
-        self.root.lookups = 1
+    def __init__(self, root_path: str, observed: ObservedEntry) -> None:
+        self.root_path = root_path  # the path of the mounted directory in the store
+        self._root_depth = len(paths.components(root_path))
+        self._last_node_id = abi.ROOT_NODE_ID
+        self.root = Inode(abi.ROOT_NODE_ID, None, "", observed)
+        self.root.lookup_count = 1
         # All changes up to this revision are known: the mount made them, or the watch reported them.
-        self.known = seen.revision
-        self.root.changed_revision = self.known
+        self.applied_revision = observed.revision
+        self.root.children_revision = self.applied_revision
         # By every node ID that the kernel may use, least recently used first.
-        self._nodes = OrderedDict({abi.ROOT: self.root})
-        self.shelf = Shelf()
+        self._nodes = OrderedDict({abi.ROOT_NODE_ID: self.root})
+        self.spill_store = InodeSpillStore()
         # Set when too many inodes are in memory; ``spill_idle`` clears it.
-        self.crowded = asyncio.Event()
+        self.over_limit = asyncio.Event()
 
     def __repr__(self) -> str:
-        return f"<Tree of {self.top}, {len(self._nodes)} numbers, changes known up to {self.known}>"
+        return (
+            f"<InodeTable of {self.root_path}, {len(self._nodes)} numbers, changes known up to {self.applied_revision}>"
+        )
 
-    def __getitem__(self, number: int) -> Node:
+    def __getitem__(self, node_id: int) -> Inode:
         """Return the inode with this node ID, or raise FuseError (ESTALE)."""
-        node = self._find_number(number)
+        node = self._find_by_id(node_id)
         if node is None:
-            raise Refusal(errno.ESTALE)
+            raise FuseError(errno.ESTALE)
         return node
 
-    def _find_number(self, number: int) -> Node | None:
-        if (node := self._nodes.get(number)) is not None:
-            self._nodes.move_to_end(number)
+    def _find_by_id(self, node_id: int) -> Inode | None:
+        if (node := self._nodes.get(node_id)) is not None:
+            self._nodes.move_to_end(node_id)
             return node
-        shelved = self.shelf.take(number)
-        return None if shelved is None else self._unshelve(shelved)
+        spilled = self.spill_store.pop_by_id(node_id)
+        return None if spilled is None else self._restore_spilled(spilled)
 
-    def child(self, parent: Node, name: str) -> Node | None:
+    def child(self, parent: Inode, name: str) -> Inode | None:
         """Return the inode of a name in a directory, or None if it is not known."""
         if (node := parent.children.get(name)) is not None:
             return node
-        shelved = self.shelf.take_named(parent.number, name)
-        return None if shelved is None else self._unshelve(shelved)
+        spilled = self.spill_store.pop_by_name(parent.node_id, name)
+        return None if spilled is None else self._restore_spilled(spilled)
 
-    def refer(self, node: Node) -> None:
+    def add_lookup(self, node: Inode) -> None:
         """Count a new reference that the kernel receives."""
-        node.lookups += 1
-        if node.number in self._nodes:
-            self._nodes.move_to_end(node.number)
+        node.lookup_count += 1
+        if node.node_id in self._nodes:
+            self._nodes.move_to_end(node.node_id)
 
-    def path(self, node: Node) -> str | None:
+    def path(self, node: Inode) -> str | None:
         """Return the inode's path in the store, or None if the file was deleted or replaced."""
         names = []
-        node = _resolve(node)
+        node = _resolve_merged(node)
         while node.parent is not None:
             names.append(node.name)
-            node = _resolve(node.parent)
+            node = _resolve_merged(node.parent)
         if node is not self.root:
             return None
-        return paths.join(self.top, "/".join(reversed(names))) if names else self.top
+        return paths.join(self.root_path, "/".join(reversed(names))) if names else self.root_path
 
-    def names_to(self, path: str) -> list[str]:
+    def relative_parts(self, path: str) -> list[str]:
         """Return the components of a store path, relative to the mounted directory."""
-        return paths.components(path)[self._depth :]
+        return paths.components(path)[self._root_depth :]
 
-    def find(self, path: str) -> Node | None:
+    def find(self, path: str) -> Inode | None:
         """Return the inode at a store path, or None if it is unknown or outside the mounted directory."""
-        if not paths.is_inside(path, self.top):
+        if not paths.is_inside(path, self.root_path):
             return None
-        node: Node | None = self.root
-        for name in self.names_to(path):
+        node: Inode | None = self.root
+        for name in self.relative_parts(path):
             node = None if node is None else self.child(node, name)
         return node
 
-    def adopt(self, parent: Node, name: str, seen: Seen) -> Node:
+    def get_or_add(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
         """Return the inode for a directory entry: the known one if it is the same file, else a new replacement."""
-        parent = _resolve(parent)
-        old, known = self.child(parent, name), min(self.known, parent.changed_revision)
-        if old is not None and old.is_same_file(seen.entry):
-            old.learn(seen, known)
+        parent = _resolve_merged(parent)
+        old, applied_revision = self.child(parent, name), min(self.applied_revision, parent.children_revision)
+        if old is not None and old.is_same_file(observed.entry):
+            old.update_entry(observed, applied_revision)
             return old
-        node = self._add(parent, name, seen)
-        node.is_current = seen.revision >= known
-        parent.gain_name(name)
+        node = self._create_inode(parent, name, observed)
+        node.is_current = observed.revision >= applied_revision
+        parent.add_possible_name(name)
         if old is not None:
             # A PUT over HTTP or S3 keeps the inode number, but counts as another file (``IDENTITY_KEY``). Programs that
             # have the old file open must not see the same number for both.
-            if old.opened and old.inode == node.inode:
-                node.inode = _NEW_INODE | node.number
+            if old.ref_count and old.st_ino == node.st_ino:
+                node.st_ino = _LOCAL_INO_BIT | node.node_id
             self.detach(old)
         parent.children[name] = node
         return node
 
-    def adopt_listed(self, parent: Node, entry: Entry, revision: int) -> Node | None:
+    def get_or_add_listed(self, parent: Inode, entry: Entry, revision: int) -> Inode | None:
         """Return the inode for an entry of a listing, or None if a newer or different file is known under its name."""
         known = self.child(parent, entry.name)
         if known is not None and known.is_new:
             return known
         if revision < parent.names_revision or (known is not None and not known.is_same_file(entry)):
             return None
-        return self.adopt(parent, entry.name, Seen(entry, revision))
+        return self.get_or_add(parent, entry.name, ObservedEntry(entry, revision))
 
-    def make(self, parent: Node, name: str, seen: Seen) -> Node:
+    def add_unsaved(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
         """Add a file or directory that is not in the store yet, with one reference for ``Writeback``."""
-        node = parent.children[name] = self._add(parent, name, seen)
-        node.is_new, node.opened, node.inode = True, 1, _NEW_INODE | node.number
-        parent.gain_name(name)
+        node = parent.children[name] = self._create_inode(parent, name, observed)
+        node.is_new, node.ref_count, node.st_ino = True, 1, _LOCAL_INO_BIT | node.node_id
+        parent.add_possible_name(name)
         if node.is_directory:
             node.possible_names = set()
         return node
 
-    def _add(self, parent: Node, name: str, seen: Seen) -> Node:
+    def _create_inode(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
         """Create an inode with the next node ID, without adding it to its parent's children."""
-        self._last_number += 1
-        node = self._register(Node(self._last_number, parent, name, seen))
-        node.is_current = seen.revision >= self.known
+        self._last_node_id += 1
+        node = self._add_to_index(Inode(self._last_node_id, parent, name, observed))
+        node.is_current = observed.revision >= self.applied_revision
         return node
 
-    def _register(self, node: Node) -> Node:
-        self._nodes[node.number], node.changed_revision = node, self.known
+    def _add_to_index(self, node: Inode) -> Inode:
+        self._nodes[node.node_id], node.children_revision = node, self.applied_revision
         if len(self._nodes) > limits.MOUNT_NODES_MAX:
-            self.crowded.set()
+            self.over_limit.set()
         return node
 
-    def detach(self, node: Node) -> None:
+    def detach(self, node: Inode) -> None:
         """Unlink an inode that the store no longer has under its name. Open descriptors remain usable."""
         if node.merged_into is not None:
             self._unmerge(node)
@@ -168,88 +170,92 @@ class Tree:
             node.parent = None
             self._remove_unused(node)
 
-    def move(self, node: Node, parent: Node, name: str, revision: int) -> None:
+    def move(self, node: Inode, parent: Inode, name: str, revision: int) -> None:
         """Move an inode, and detach the one at the destination. Merge the two if they are the same file, which happens
         when a program looks it up at the destination before the watch reports the move."""
-        if (there := self.child(parent, name)) is not None and there is not node:
-            if there.is_new:  # once saved, the new file replaces the moved one
+        if (existing := self.child(parent, name)) is not None and existing is not node:
+            if existing.is_new:  # once saved, the new file replaces the moved one
                 self.detach(node)
                 return
-            if there.inode != node.inode:
-                self.detach(there)
-            elif there.content is not None and node.content is None:
-                self._merge(there, node)
-                node = there
+            if existing.st_ino != node.st_ino:
+                self.detach(existing)
+            elif existing.content is not None and node.content is None:
+                self._merge(existing, node)
+                node = existing
             else:
-                self._merge(node, there)
-        self.put(node, parent, name, revision)
+                self._merge(node, existing)
+        self.set_location(node, parent, name, revision)
 
-    def _merge(self, node: Node, other: Node) -> None:
+    def _merge(self, node: Inode, other: Inode) -> None:
         """Merge ``other`` into ``node``, which is the same file. If both are open, ``other`` becomes an open duplicate
         and retains its unsaved writes. Otherwise its node IDs become aliases of ``node``."""
         if other.parent is not None and other.parent.children.get(other.name) is other:
             del other.parent.children[other.name]
         other.parent, other.merged_into = None, node
-        node.note_entry_changed(other.changed_revision)
-        for name, below in list(other.children.items()):
+        node.note_child_changed(other.children_revision)
+        for name, child in list(other.children.items()):
             known = self.child(node, name)
-            if known is None or known.inode == below.inode or known.placed_revision < below.placed_revision:
-                self.move(below, node, name, below.moved_revision)
+            if known is None or known.st_ino == child.st_ino or known.location_revision < child.location_revision:
+                self.move(child, node, name, child.moved_revision)
             else:
-                self.detach(below)
+                self.detach(child)
         if other.content is not None:
-            node.twins.append(other)
+            node.open_duplicates.append(other)
             return
-        for number in (other.number, *other.other_numbers):
-            self._nodes[number] = node
-            node.other_numbers.append(number)
-        node.lookups, other.lookups = node.lookups + other.lookups, 0
+        for node_id in (other.node_id, *other.alias_ids):
+            self._nodes[node_id] = node
+            node.alias_ids.append(node_id)
+        node.lookup_count, other.lookup_count = node.lookup_count + other.lookup_count, 0
 
-    def _unmerge(self, node: Node) -> None:
+    def _unmerge(self, node: Inode) -> None:
         """Separate an inode from the one into which it was merged, and remove the latter if it is now unreferenced."""
         main, node.merged_into = node.merged_into, None
-        if main is not None and node in main.twins:
-            main.twins.remove(node)
+        if main is not None and node in main.open_duplicates:
+            main.open_duplicates.remove(node)
             self._remove_unused(main)
 
-    def put(self, node: Node, parent: Node, name: str, revision: int) -> None:
+    def set_location(self, node: Inode, parent: Inode, name: str, revision: int) -> None:
         """Set an inode's parent and name. The caller must move or detach any other inode there."""
         if node.parent is not None and node.parent.children.get(node.name) is node:
             del node.parent.children[node.name]
         node.parent, node.name, node.moved_revision = parent, name, revision
-        parent.gain_name(name)
-        self._nodes[node.number] = parent.children[name] = node
+        parent.add_possible_name(name)
+        self._nodes[node.node_id] = parent.children[name] = node
 
-    def directory(self, path: str) -> Node:
+    def ensure_directory(self, path: str) -> Inode:
         """Return the inode of a directory, adding path-only placeholders for it and its ancestors where necessary."""
         node = self.root
-        for name in self.names_to(path):
-            below = self.child(node, name)
-            if below is None:
+        for name in self.relative_parts(path):
+            child = self.child(node, name)
+            if child is None:
                 entry = Entry(path=path, name=name, type="directory", size=0, revision=0, created_ms=0, modified_ms=0)
-                below = node.children[name] = self._add(node, name, Seen(entry, PATH_ONLY))
-            node = below
+                child = node.children[name] = self._create_inode(node, name, ObservedEntry(entry, PATH_ONLY_REVISION))
+            node = child
         return node
 
-    def forget(self, number: int, lookups: int) -> None:
+    def forget(self, node_id: int, lookups: int) -> None:
         """Release references that the kernel has returned with FORGET."""
-        node = self._find_number(number)
+        node = self._find_by_id(node_id)
         if node is not None:
-            node.lookups -= lookups
+            node.lookup_count -= lookups
             self._remove_unused(node)
 
-    def close(self, node: Node) -> None:
+    def release(self, node: Inode) -> None:
         """Release one of the mount's own references (``Inode.ref_count``)."""
-        node.opened -= 1
+        node.ref_count -= 1
         self._remove_unused(node)
 
-    def _remove_unused(self, node: Node) -> None:
+    def _remove_unused(self, node: Inode) -> None:
         """Remove an unreferenced inode, and then each ancestor that becomes unreferenced. An open duplicate counts as a
         reference, because it gets its path from this inode."""
-        while node is not self.root and node.lookups <= 0 and not (node.opened or node.children or node.twins):
-            for number in (node.number, *node.other_numbers):
-                if self._nodes.get(number) is node:
-                    del self._nodes[number]
+        while (
+            node is not self.root
+            and node.lookup_count <= 0
+            and not (node.ref_count or node.children or node.open_duplicates)
+        ):
+            for node_id in (node.node_id, *node.alias_ids):
+                if self._nodes.get(node_id) is node:
+                    del self._nodes[node_id]
             self._unmerge(node)
             parent, node.parent = node.parent, None
             if parent is None:
@@ -258,50 +264,50 @@ class Tree:
                 del parent.children[node.name]
             node = parent
 
-    def doubt(self, node: Node, revision: int) -> Iterator[Node]:
+    def invalidate_subtree(self, node: Inode, revision: int) -> Iterator[Inode]:
         """Record that a subtree may have unreported changes up to ``revision``. Yield its in-memory inodes, which the
         caller must mark as stale."""
-        waiting = [node]
-        while waiting:
-            node = waiting.pop()
-            node.note_entry_changed(revision)
-            waiting += node.children.values()
+        stack = [node]
+        while stack:
+            node = stack.pop()
+            node.note_child_changed(revision)
+            stack += node.children.values()
             yield node
 
-    def shelve(self, busy: Container[int]) -> None:
+    def spill_idle(self, busy: Container[int]) -> None:
         """Evict a batch of the least recently used inodes from memory. ``busy``: the node IDs of requests in flight."""
-        self.crowded.clear()
-        oldest = list(islice(self._nodes.items(), _SHELVED_AT_ONCE))
-        for number, _ in oldest:
-            self._nodes.move_to_end(number)
-        idle = [node for number, node in oldest if number == node.number and number not in busy and _is_idle(node)]
-        kept = [node for node in idle if node.lookups > 0]
-        if not self.shelf.put([Shelved.of(node) for node in kept]):
-            idle = [node for node in idle if node.lookups <= 0]
+        self.over_limit.clear()
+        oldest = list(islice(self._nodes.items(), _SPILL_BATCH_SIZE))
+        for node_id, _ in oldest:
+            self._nodes.move_to_end(node_id)
+        idle = [node for node_id, node in oldest if node_id == node.node_id and node_id not in busy and _is_idle(node)]
+        referenced = [node for node in idle if node.lookup_count > 0]
+        if not self.spill_store.put([SpilledInode.from_inode(node) for node in referenced]):
+            idle = [node for node in idle if node.lookup_count <= 0]
         for node in idle:
-            node.lookups = 0
+            node.lookup_count = 0
             self._remove_unused(node)
         if idle and len(self._nodes) > limits.MOUNT_NODES_MAX:
-            self.crowded.set()
+            self.over_limit.set()
 
-    def _unshelve(self, shelved: Shelved) -> Node:
+    def _restore_spilled(self, spilled: SpilledInode) -> Inode:
         """Restore a spilled inode and its spilled ancestors. An inode counts as unlinked if its directory is no longer
         known or has another inode under its name."""
-        chain = [shelved]
-        while (above := self.shelf.take(chain[-1].parent)) is not None:
-            chain.append(above)
+        chain = [spilled]
+        while (ancestor := self.spill_store.pop_by_id(chain[-1].parent)) is not None:
+            chain.append(ancestor)
         for one in reversed(chain):
             parent = self._nodes.get(one.parent)
-            node = self._register(one.node(None if parent is None or one.name in parent.children else parent))
+            node = self._add_to_index(one.to_inode(None if parent is None or one.name in parent.children else parent))
             if node.parent is not None:
                 node.parent.children[node.name] = node
-                node.is_current &= node.seen.revision >= node.parent.changed_revision
+                node.is_current &= node.observed.revision >= node.parent.children_revision
         return node
 
 
-def _is_idle(node: Node) -> bool:
+def _is_idle(node: Inode) -> bool:
     """Return True if only the kernel references the inode, if anything, and spilling it would lose no state."""
-    if node.number == abi.ROOT or node.opened or node.children or node.is_changed or node.lost_errno:
+    if node.node_id == abi.ROOT_NODE_ID or node.ref_count or node.children or node.is_dirty or node.save_errno:
         return False
-    is_merged = node.twins or node.other_numbers or node.merged_into is not None
-    return not is_merged and (node.lookups <= 0 or node.parent is None or node.parent.lookups > 0)
+    is_merged = node.open_duplicates or node.alias_ids or node.merged_into is not None
+    return not is_merged and (node.lookup_count <= 0 or node.parent is None or node.parent.lookup_count > 0)

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from raftfs import limits
 from raftfs.disk.file_attributes import CTIME, MTIME, SYMLINK_TYPE, FileAttributes, read_attributes, time_text
 from raftfs.models import Entry
-from raftfs.mount.kernel.channel import Refusal
-from raftfs.mount.store_client import Changes, Seen, with_changes
+from raftfs.mount.kernel.channel import FuseError
+from raftfs.mount.store_client import MetadataChanges, ObservedEntry, apply_changes
 
 if TYPE_CHECKING:
-    from raftfs.mount.content.file_content import Content
+    from raftfs.mount.content.file_content import FileContent
 
-IDENTITY: Final = "inode"
+IDENTITY_KEY: Final = "inode"
 """The metadata key that a mount sets on files that it creates or modifies in place. While the value stays the same, new
 contents are a new version of the same file, and open descriptors see them. Otherwise new contents count as another file
 that was renamed over the old one, and open descriptors keep the old contents."""
 
-PATH_ONLY: Final = -1  # ``ObservedEntry.revision`` of a directory of which only the path is known
+PATH_ONLY_REVISION: Final = -1  # ``ObservedEntry.revision`` of a directory of which only the path is known
 
 
 def new_identity() -> str:
@@ -32,14 +32,14 @@ def new_identity() -> str:
 def decode_name(name: bytes) -> str:
     """Decode a file name from the kernel. Raise FuseError (ENAMETOOLONG, EILSEQ) if the store cannot hold it."""
     if len(name) > limits.COMPONENT_BYTES_MAX:
-        raise Refusal(errno.ENAMETOOLONG)
+        raise FuseError(errno.ENAMETOOLONG)
     try:
         return name.decode()
     except UnicodeDecodeError:
-        raise Refusal(errno.EILSEQ) from None
+        raise FuseError(errno.EILSEQ) from None
 
 
-def kind_of(entry: Entry, mode: int | None) -> int:
+def file_type_of(entry: Entry, mode: int | None) -> int:
     """Return the file type bits of ``st_mode``. Files that were not created through a mount have no stored mode: they
     are symbolic links if their content type says so, and regular files otherwise."""
     if entry.type == "directory":
@@ -48,15 +48,15 @@ def kind_of(entry: Entry, mode: int | None) -> int:
     return kind or (stat.S_IFLNK if entry.content_type == SYMLINK_TYPE else stat.S_IFREG)
 
 
-class Linked(NamedTuple):
+class LinkStatOverride(NamedTuple):
     """The inode number that the next ``stat`` shows to the thread that called ``link``, if before ``until_s``."""
 
     thread: int
-    inode: int
+    st_ino: int
     until_s: float
 
 
-class Node:
+class Inode:
     """A file or directory as the kernel and the mount know it.
 
     It stays in the ``InodeTable`` while the kernel (``lookup_count``), the mount (``ref_count``), a child or an open
@@ -65,113 +65,113 @@ class Node:
 
     __slots__ = (
         "_cached_attributes",
-        "cached_revision",
-        "changed_ns",
-        "changed_revision",
+        "alias_ids",
         "children",
+        "children_revision",
         "content",
+        "estale_thread",
         "former_path",
-        "has_kept_attributes",
-        "inode",
         "is_current",
         "is_moved_out",
         "is_new",
-        "kept_s",
-        "linked",
+        "kernel_cached_s",
+        "kernel_has_attributes",
+        "link_override",
         "looked_up_s",
-        "lookups",
-        "lost_errno",
+        "lookup_count",
         "merged_into",
-        "misnamed_s",
         "moved_revision",
         "name",
-        "named_s",
+        "name_stale_s",
+        "name_verified_s",
+        "names_changed_ns",
         "names_revision",
-        "number",
-        "opened",
-        "other_numbers",
+        "node_id",
+        "observed",
+        "open_duplicates",
+        "page_cache_revision",
         "parent",
-        "pending",
+        "pending_metadata",
         "possible_names",
-        "refused_thread",
-        "seen",
-        "twins",
+        "ref_count",
+        "save_errno",
+        "st_ino",
         "writers",
     )  # fmt: skip
 
-    def __init__(self, number: int, parent: Node | None, name: str, seen: Seen) -> None:
+    def __init__(self, node_id: int, parent: Inode | None, name: str, observed: ObservedEntry) -> None:
         # The kernel's ID for this inode; never reused.
-        self.number = number
+        self.node_id = node_id
         # ``parent.children[name]`` is this inode, except while a rename over it is being completed. ``parent`` is None
         # for the mounted directory, and for a deleted or replaced file, which programs may still use.
         self.parent, self.name = parent, name
         # The newest known entry. Its revision never decreases.
-        self.seen = seen
+        self.observed = observed
         # The store's inode number, which survives renames, or one that the mount has assigned.
-        self.inode = number if seen.entry.inode is None else seen.entry.inode
+        self.st_ino = node_id if observed.entry.inode is None else observed.entry.inode
         # False if the store may have a newer entry than ``observed``.
         self.is_current = True
         # True from its creation with ``-o writeback`` until it is saved, deleted or discarded.
         self.is_new = False
         # The errno that saving reports after the store has permanently rejected the file; otherwise 0.
-        self.lost_errno = 0
+        self.save_errno = 0
         # The revision of its last known move, which may be later than ``observed``; otherwise 0.
         self.moved_revision = 0
         # The known part of a directory's contents.
-        self.children: dict[str, Node] = {}
+        self.children: dict[str, Inode] = {}
         # The kernel's references: one per lookup reply, minus those returned with FORGET.
-        self.lookups = 0
+        self.lookup_count = 0
         # When a program last looked up its name, and the last time that the store certainly had it under that name.
         self.looked_up_s = 0.0
-        self.named_s = float("-inf")
+        self.name_verified_s = float("-inf")
         # When the kernel was last allowed to cache its name, and when a remote rename last made a cached name stale.
-        self.kept_s = self.misnamed_s = float("-inf")
-        self.has_kept_attributes = False
+        self.kernel_cached_s = self.name_stale_s = float("-inf")
+        self.kernel_has_attributes = False
         # Its path before that rename, or before it was deleted, if known.
         self.former_path: str | None = None
         # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
         self.is_moved_out = False
         # For a copy that ``link`` has just created; see ``CachedView.note_link``.
-        self.linked: Linked | None = None
+        self.link_override: LinkStatOverride | None = None
         # The inode that has represented this file since ``InodeTable.move`` merged them. ``parent`` is then None.
-        self.merged_into: Node | None = None
+        self.merged_into: Inode | None = None
         # The node IDs of inodes that were merged into this one, which the kernel may still use.
-        self.other_numbers: list[int] = []
+        self.alias_ids: list[int] = []
         # Inodes that were merged into this one while both were open. Each retains its own unsaved data.
-        self.twins: list[Node] = []
+        self.open_duplicates: list[Inode] = []
         # The last thread that got ESTALE for opening this file after it was unlinked; otherwise 0.
-        self.refused_thread = 0
+        self.estale_thread = 0
         # The mount's references: one per open handle, one for ``content``, and one per task that needs the inode.
         # ``writers`` counts the writable handles: 0 <= writers <= ref_count.
-        self.opened = self.writers = 0
+        self.ref_count = self.writers = 0
         # Set only while the file is open or has unsaved changes.
-        self.content: Content | None = None
+        self.content: FileContent | None = None
         # Metadata changes that will be saved with the next data.
-        self.pending: Changes = {}
+        self.pending_metadata: MetadataChanges = {}
         # For directories: when a name last changed, if that is later than the metadata says; otherwise 0.
-        self.changed_ns = 0
+        self.names_changed_ns = 0
         # For directories: the revision of the last known name change. Older responses about a name may be outdated.
         self.names_revision = 0
         # For directories: no child is known to have changed after this revision.
-        self.changed_revision = 0
+        self.children_revision = 0
         # For directories: a superset of the names in the store, so any other name is free. None if unknown.
         self.possible_names: set[str] | None = None
         # The ``contents_revision`` of the data that the kernel may have in its page cache; otherwise 0.
-        self.cached_revision = 0
+        self.page_cache_revision = 0
         # The entry and pending changes from which ``attributes`` was last computed, and the result.
-        self._cached_attributes: tuple[Entry | None, Changes, FileAttributes] = (None, {}, FileAttributes())
+        self._cached_attributes: tuple[Entry | None, MetadataChanges, FileAttributes] = (None, {}, FileAttributes())
 
     def __repr__(self) -> str:
-        return f"<Node {self.number}, {self.entry.path!r} at revision {self.seen.revision}>"
+        return f"<Inode {self.node_id}, {self.entry.path!r} at revision {self.observed.revision}>"
 
     @property
     def entry(self) -> Entry:
-        return self.seen.entry
+        return self.observed.entry
 
     @property
-    def placed_revision(self) -> int:
+    def location_revision(self) -> int:
         """The last revision at which the file is known to have had this parent and name."""
-        return max(self.seen.revision, self.moved_revision)
+        return max(self.observed.revision, self.moved_revision)
 
     @property
     def is_directory(self) -> bool:
@@ -180,21 +180,21 @@ class Node:
     @property
     def metadata(self) -> dict[str, str]:
         """The metadata, including unsaved changes."""
-        return with_changes(self.entry.metadata, self.pending)
+        return apply_changes(self.entry.metadata, self.pending_metadata)
 
     @property
     def attributes(self) -> FileAttributes:
         """The mode, owner, times and device number from ``metadata``; missing ones are None."""
         entry, pending, attributes = self._cached_attributes
-        if entry is not self.entry or pending != self.pending:
+        if entry is not self.entry or pending != self.pending_metadata:
             attributes = read_attributes(self.metadata)
-            self._cached_attributes = self.entry, dict(self.pending), attributes
+            self._cached_attributes = self.entry, dict(self.pending_metadata), attributes
         return attributes
 
     @property
-    def kind(self) -> int:
+    def file_type(self) -> int:
         """The file type bits of ``st_mode``."""
-        return kind_of(self.entry, self.attributes.mode)
+        return file_type_of(self.entry, self.attributes.mode)
 
     @property
     def size(self) -> int:
@@ -202,65 +202,67 @@ class Node:
         return self.entry.size if self.content is None else self.content.size
 
     @property
-    def is_changed(self) -> bool:
+    def is_dirty(self) -> bool:
         """Whether the file has local changes that the store does not have yet."""
-        return self.is_new or bool(self.pending) or (self.content is not None and self.content.is_changed)
+        return self.is_new or bool(self.pending_metadata) or (self.content is not None and self.content.is_dirty)
 
-    def may_have(self, name: str) -> bool:
+    def may_contain(self, name: str) -> bool:
         """Return False if the store certainly has no such name in this directory."""
         return self.possible_names is None or name in self.possible_names
 
-    def gain_name(self, name: str) -> None:
+    def add_possible_name(self, name: str) -> None:
         if self.possible_names is not None:
             self.possible_names.add(name)
             if len(self.possible_names) > limits.MOUNT_NAMES_MAX:
                 self.possible_names = None
 
-    def lose_name(self, name: str) -> None:
+    def remove_possible_name(self, name: str) -> None:
         if self.possible_names is not None:
             self.possible_names.discard(name)
 
     def touch(self) -> None:
         """Set mtime and ctime to now; they are saved with the next data."""
-        self.pending[MTIME] = self.pending[CTIME] = time_text(time.time_ns())
+        self.pending_metadata[MTIME] = self.pending_metadata[CTIME] = time_text(time.time_ns())
 
     def is_same_file(self, entry: Entry) -> bool:
         """Return True if ``entry``, now at this inode's path, is the same file, possibly with new contents."""
         old = self.entry
-        if self.seen.revision == PATH_ONLY:
+        if self.observed.revision == PATH_ONLY_REVISION:
             return entry.type == "directory"
         if old.type != entry.type or (old.inode != entry.inode and old.inode is not None):
             return False
-        if old.contents_revision == entry.contents_revision or self.is_directory or self.writers or self.is_changed:
+        if old.contents_revision == entry.contents_revision or self.is_directory or self.writers or self.is_dirty:
             return True
-        identity = old.metadata.get(IDENTITY)
-        return identity is not None and identity == entry.metadata.get(IDENTITY)
+        identity = old.metadata.get(IDENTITY_KEY)
+        return identity is not None and identity == entry.metadata.get(IDENTITY_KEY)
 
-    def learn(self, seen: Seen, known: int) -> None:
+    def update_entry(self, observed: ObservedEntry, applied_revision: int) -> None:
         """Update the inode from an entry of the same file, unless a newer one is known.
 
         An entry from before ``applied_revision`` does not count as current: it may have changed since, and the watch
         will not report that change again.
         """
-        if seen.revision < self.seen.revision:
+        if observed.revision < self.observed.revision:
             return
-        if self.seen.revision == PATH_ONLY and seen.entry.inode is not None:
-            self.inode = seen.entry.inode
-        has_changed = seen.entry.revision != self.entry.revision
-        self.seen, self.is_current = seen, seen.revision >= known
-        if has_changed and seen.entry.revision > self.names_revision:
-            self.changed_ns = 0
+        if self.observed.revision == PATH_ONLY_REVISION and observed.entry.inode is not None:
+            self.st_ino = observed.entry.inode
+        has_changed = observed.entry.revision != self.entry.revision
+        self.observed, self.is_current = observed, observed.revision >= applied_revision
+        if has_changed and observed.entry.revision > self.names_revision:
+            self.names_changed_ns = 0
         if has_changed and self.content is not None:
             self.content.refresh()
 
-    def saved(self, seen: Seen, changes: Changes, known: int) -> None:
+    def mark_saved(self, observed: ObservedEntry, changes: MetadataChanges, applied_revision: int) -> None:
         """Apply the entry that a save returned. Metadata modified after ``changes`` was sent stays pending."""
-        self.pending = {name: value for name, value in self.pending.items() if changes.get(name) != value}
-        self.learn(seen, known)
-        self.changed_ns = 0
+        self.pending_metadata = {
+            name: value for name, value in self.pending_metadata.items() if changes.get(name) != value
+        }
+        self.update_entry(observed, applied_revision)
+        self.names_changed_ns = 0
         if self.parent is not None:
-            self.parent.note_entry_changed(seen.revision)
+            self.parent.note_child_changed(observed.revision)
 
-    def note_entry_changed(self, revision: int) -> None:
+    def note_child_changed(self, revision: int) -> None:
         """Record that a child of this directory was modified, added or removed at ``revision``."""
-        self.changed_revision = max(self.changed_revision, revision)
+        self.children_revision = max(self.children_revision, revision)

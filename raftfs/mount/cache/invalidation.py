@@ -11,127 +11,127 @@ from typing import Final
 from raftfs import paths
 from raftfs.errors import RaftfsError
 from raftfs.models import Change, WatchEvent
-from raftfs.mount.cache.inodes import Node
+from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.kernel_names import note_moved
-from raftfs.mount.cache.view import View
-from raftfs.mount.kernel.channel import Refusal
+from raftfs.mount.cache.view import CachedView
+from raftfs.mount.kernel.channel import FuseError
 
-_PAUSE_S: Final = 1.0
-_KEEPS_NAMES: Final = frozenset({"modified", "metadata"})
+_RETRY_DELAY_S: Final = 1.0
+_IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
 """The kinds of change that leave all names pointing to the same files."""
 
 
-class Coherence:
+class CacheInvalidator:
     """Watches the mounted path, and applies its changes to the ``InodeTable``."""
 
-    def __init__(self, view: View) -> None:
-        self._view, self._tree, self._freshness = view, view.tree, view.freshness
-        self._refreshing: dict[Node, asyncio.Task[None]] = {}  # for stale open files
+    def __init__(self, view: CachedView) -> None:
+        self._view, self._tree, self._validator = view, view.tree, view.validator
+        self._refresh_tasks: dict[Inode, asyncio.Task[None]] = {}  # for stale open files
 
-    async def follow(self) -> None:
+    async def watch_changes(self) -> None:
         """Apply the store's changes until cancelled. Raise Pruned if the store no longer has all unreported changes.
 
         Changes from before the watch starts are not reported, so everything cached is first marked as stale.
         """
-        top = self._tree.top
+        top = self._tree.root_path
         since = (await self._view.store.read_entry(top, is_directory=True)).revision
-        self._mark_all_stale(self._tree.root, since)
-        self._freshness.note_reported(since)
-        self._view.top_changed()
+        self._mark_subtree_stale(self._tree.root, since)
+        self._validator.note_watch_progress(since)
+        self._view.invalidate_root()
         try:
-            async for revision, events in self._view.store.changes(top, since):
+            async for revision, events in self._view.store.watch_with_progress(top, since):
                 for event in events:
-                    self._apply(event)
-                self._freshness.note_reported(revision)
+                    self._apply_event(event)
+                self._validator.note_watch_progress(revision)
         finally:
-            self._view.top_changed(is_watching=False)
+            self._view.invalidate_root(is_watching=False)
 
     def close(self) -> None:
-        for task in self._refreshing.values():
+        for task in self._refresh_tasks.values():
             task.cancel()
 
-    def _apply(self, event: WatchEvent) -> None:
+    def _apply_event(self, event: WatchEvent) -> None:
         for change in event.changes:
-            if change.moved_out and (gone := self._tree.find(change.path)) is not None:
-                for each in self._tree.doubt(gone, event.revision):
+            if change.moved_out and (moved_out := self._tree.find(change.path)) is not None:
+                for each in self._tree.invalidate_subtree(moved_out, event.revision):
                     each.is_moved_out = each.content is not None
-            if change.change in _KEEPS_NAMES:
+            if change.change in _IN_PLACE_CHANGES:
                 node = self._tree.find(change.path)
-                if change.path != self._tree.top and (above := self._tree.find(paths.split(change.path)[0])):
-                    above.note_entry_changed(event.revision)
-                if node is not None and node.seen.revision < event.revision:
+                if change.path != self._tree.root_path and (parent := self._tree.find(paths.split(change.path)[0])):
+                    parent.note_child_changed(event.revision)
+                if node is not None and node.observed.revision < event.revision:
                     self._mark_stale(node)
                 if node is self._tree.root:
-                    self._view.top_changed()
-            elif change.path == self._tree.top:
-                self._mark_all_stale(self._tree.root, event.revision)
-                self._view.top_changed()
+                    self._view.invalidate_root()
+            elif change.path == self._tree.root_path:
+                self._mark_subtree_stale(self._tree.root, event.revision)
+                self._view.invalidate_root()
             else:
-                self._apply_names(change, event)
+                self._apply_name_change(change, event)
 
-    def _apply_names(self, change: Change, event: WatchEvent) -> None:
+    def _apply_name_change(self, change: Change, event: WatchEvent) -> None:
         """Apply a change that creates, deletes, renames or replaces a path."""
         moved = None
         if change.change == "renamed" and change.source is not None:
-            moved = self._node_before(change.source, event)
-            self._note_name(change.source, event)
-        self._note_name(change.path, event)
-        there = self._node_before(change.path, event)
+            moved = self._inode_before_event(change.source, event)
+            self._note_name_change(change.source, event)
+        self._note_name_change(change.path, event)
+        existing = self._inode_before_event(change.path, event)
         if moved is not None:
             # Descriptors of the file, or of files below the directory, stay valid.
             parent, name = paths.split(change.path)
             note_moved(moved, change.source or change.path)
-            self._tree.move(moved, self._tree.directory(parent), name, event.revision)
-        elif there is not None:
+            self._tree.move(moved, self._tree.ensure_directory(parent), name, event.revision)
+        elif existing is not None:
             if change.change in ("removed", "renamed"):
-                self._tree.detach(there)
+                self._tree.detach(existing)
             else:
-                self._mark_all_stale(there, event.revision)
+                self._mark_subtree_stale(existing, event.revision)
 
-    def _node_before(self, path: str, event: WatchEvent) -> Node | None:
+    def _inode_before_event(self, path: str, event: WatchEvent) -> Inode | None:
         """Return the inode that was at ``path`` before this event, or None if there is none or it arrived later."""
         node = self._tree.find(path)
-        return node if node is not None and not node.is_new and node.placed_revision < event.revision else None
+        return node if node is not None and not node.is_new and node.location_revision < event.revision else None
 
-    def _note_name(self, path: str, event: WatchEvent) -> None:
+    def _note_name_change(self, path: str, event: WatchEvent) -> None:
         """Record that the parent directory of ``path`` has gained or lost that name."""
-        above, name = paths.split(path)
-        parent = self._tree.find(above)
+        parent_path, name = paths.split(path)
+        parent = self._tree.find(parent_path)
         if parent is None:
             return
-        parent.gain_name(name)
-        parent.note_entry_changed(event.revision)
+        parent.add_possible_name(name)
+        parent.note_child_changed(event.revision)
         if parent is self._tree.root:
-            self._view.top_changed()
+            self._view.invalidate_root()
         if parent.names_revision < event.revision:
             parent.names_revision = event.revision
             if parent.entry.revision < event.revision:  # otherwise its metadata already has the time
-                parent.changed_ns = max(parent.changed_ns, event.time_ms * 10**6)
+                parent.names_changed_ns = max(parent.names_changed_ns, event.time_ms * 10**6)
 
-    def _mark_stale(self, node: Node) -> None:
+    def _mark_stale(self, node: Inode) -> None:
         """Mark an inode as stale. Refresh an open file immediately, so that programs read the new version."""
         if node.is_new:
             return
-        for twin in node.twins:
-            self._mark_stale(twin)
+        for duplicate in node.open_duplicates:
+            self._mark_stale(duplicate)
         node.is_current = False
-        if node.content is not None and node not in self._refreshing:
-            task = self._refreshing[node] = asyncio.create_task(self._refresh(node))
-            task.add_done_callback(lambda _: self._refreshing.pop(node, None))
+        if node.content is not None and node not in self._refresh_tasks:
+            task = self._refresh_tasks[node] = asyncio.create_task(self._refresh_open_file(node))
+            task.add_done_callback(lambda _: self._refresh_tasks.pop(node, None))
 
-    async def _refresh(self, node: Node) -> None:
+    async def _refresh_open_file(self, node: Inode) -> None:
         """Refetch the entry of an open file until it is current."""
         while not node.is_current and node.content is not None:
             await node.content.wait_for_save()  # the change may be a local save whose response is still in flight
             try:
                 if not node.is_current and not await self._view.refresh(node):
                     return
-            except (RaftfsError, Refusal):
-                await asyncio.sleep(_PAUSE_S)
+            except (RaftfsError, FuseError):
+                await asyncio.sleep(_RETRY_DELAY_S)
 
-    def _mark_all_stale(self, top: Node, revision: int) -> None:
+    def _mark_subtree_stale(self, top: Inode, revision: int) -> None:
         """Mark an inode and its known descendants as stale because of changes up to ``revision``."""
-        for node in self._tree.doubt(top, revision):
+        for node in self._tree.invalidate_subtree(top, revision):
             self._mark_stale(node)
             if not node.is_new:
                 node.possible_names = None

@@ -18,89 +18,94 @@ from functools import reduce
 from typing import Final, NamedTuple
 
 from raftfs import paths
-from raftfs.mount.cache.inodes import Node
+from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.kernel import abi
-from raftfs.mount.kernel.channel import Refusal
+from raftfs.mount.kernel.channel import FuseError
 
 _ASK_S: Final = 10.0
 """For this long after an ESTALE, every lookup queries the store and the kernel caches nothing. On a busy machine the
 retry may come late, and a second ESTALE would reach the program."""
-_CALL_S: Final = 1.0
+_LOOKUP_TO_USE_S: Final = 1.0
 """The longest time from a path lookup to the request that uses it, including the time for which names are cached."""
 
 
-class Opening(NamedTuple):
+class OpenCall(NamedTuple):
     """An ``open`` call that started no later than ``started_s``. ``may_be_cached``: the kernel may have skipped the
     lookup. ``is_retry``: the call is a retry after ESTALE, for which the kernel repeats the lookup."""
 
     thread: int
-    began_s: float
-    is_kept: bool
-    is_again: bool
+    started_s: float
+    may_be_cached: bool
+    is_retry: bool
 
 
 def _now_s() -> float:
     return asyncio.get_running_loop().time()
 
 
-def note_moved(node: Node, source: str) -> None:
+def note_moved(node: Inode, source: str) -> None:
     """Record that an inode was renamed from ``source``, a path that the kernel may have cached."""
-    if (now_s := _now_s()) < node.kept_s + _CALL_S:
-        if node.kept_s > node.misnamed_s:  # else the kernel has the name from before an earlier rename
+    if (now_s := _now_s()) < node.kernel_cached_s + _LOOKUP_TO_USE_S:
+        if node.kernel_cached_s > node.name_stale_s:  # else the kernel has the name from before an earlier rename
             node.former_path = source
-        node.misnamed_s = now_s
+        node.name_stale_s = now_s
 
 
-def old_path(node: Node) -> str | None:
+def stale_cached_path(node: Inode) -> str | None:
     """Return the outdated cached path through which the kernel may have reached an inode, if any."""
-    since_s, names = _now_s() - _CALL_S, []
-    while node.parent is not None and node.misnamed_s < since_s:
+    since_s, names = _now_s() - _LOOKUP_TO_USE_S, []
+    while node.parent is not None and node.name_stale_s < since_s:
         names.append(node.name)
         node = node.parent
-    if node.number == abi.ROOT or node.kept_s < since_s:
+    if node.node_id == abi.ROOT_NODE_ID or node.kernel_cached_s < since_s:
         return None
     return reduce(paths.join, reversed(names), node.former_path or node.entry.path)
 
 
-class KeptNames:
+class StaleNameGuard:
     """Fails a call with ESTALE, once, if it may have used a stale cached name."""
 
     def __init__(self) -> None:
-        self.ask_until_s = float("-inf")  # until this loop time, every lookup queries the store
-        self._refused: dict[int, float] = {}  # thread -> time of its last ESTALE
+        self.bypass_until_s = float("-inf")  # until this loop time, every lookup queries the store
+        self._rejected_at_s: dict[int, float] = {}  # thread -> time of its last ESTALE
 
-    def check(self, node: Node, thread: int) -> None:
+    def reject_if_stale(self, node: Inode, thread: int) -> None:
         """Raise FuseError (ESTALE) if the thread may have reached the inode through a stale name."""
-        if old_path(node) is not None and _now_s() > self._refused.get(thread, float("-inf")) + _CALL_S:
-            raise self._refuse(thread)
+        if (
+            stale_cached_path(node) is not None
+            and _now_s() > self._rejected_at_s.get(thread, float("-inf")) + _LOOKUP_TO_USE_S
+        ):
+            raise self._reject_with_estale(thread)
 
-    def opening(self, node: Node, thread: int) -> Opening:
+    def describe_open(self, node: Inode, thread: int) -> OpenCall:
         """Describe the ``open`` call that a thread is in. The kernel looks up the name just before opening, unless the
         name is cached or is /proc/self/fd/N."""
-        now_s, refused_s = _now_s(), self._refused.pop(thread, None)
-        is_again = refused_s is not None and node.looked_up_s >= refused_s
-        is_kept = now_s < node.kept_s + _CALL_S and not is_again
-        began_s = now_s if is_kept or now_s >= node.looked_up_s + _CALL_S else node.looked_up_s
-        return Opening(thread, began_s, is_kept, refused_s is not None)
+        now_s, rejected_s = _now_s(), self._rejected_at_s.pop(thread, None)
+        is_retry = rejected_s is not None and node.looked_up_s >= rejected_s
+        may_be_cached = now_s < node.kernel_cached_s + _LOOKUP_TO_USE_S and not is_retry
+        started_s = now_s if may_be_cached or now_s >= node.looked_up_s + _LOOKUP_TO_USE_S else node.looked_up_s
+        return OpenCall(thread, started_s, may_be_cached, rejected_s is not None)
 
-    def check_open(self, node: Node, opening: Opening, *, has_name: bool) -> None:
+    def check_open(self, node: Inode, call: OpenCall, *, has_name: bool) -> None:
         """Raise FuseError (ESTALE) unless the call may open the file, whose state at the start of the call is known.
 
         As on a local disk, an unlinked file may be opened if it still had its name at that time. A thread that returns
         to it after ESTALE already has the file open, and is using /proc/self/fd.
         """
         if has_name:
-            if opening.is_again or old_path(node) is None:
+            if call.is_retry or stale_cached_path(node) is None:
                 return
         elif not node.is_directory:
-            was_named = node.named_s >= node.looked_up_s and not opening.is_kept
-            if was_named or (opening.thread and node.refused_thread == opening.thread):
+            was_named = node.name_verified_s >= node.looked_up_s and not call.may_be_cached
+            if was_named or (call.thread and node.estale_thread == call.thread):
                 return
-            node.refused_thread = opening.thread
-        raise self._refuse(opening.thread)
+            node.estale_thread = call.thread
+        raise self._reject_with_estale(call.thread)
 
-    def _refuse(self, thread: int) -> Refusal:
+    def _reject_with_estale(self, thread: int) -> FuseError:
         now_s = _now_s()
-        self._refused = {one: at_s for one, at_s in self._refused.items() if at_s > now_s - _ASK_S} | {thread: now_s}
-        self.ask_until_s = now_s + _ASK_S
-        return Refusal(errno.ESTALE)
+        self._rejected_at_s = {one: at_s for one, at_s in self._rejected_at_s.items() if at_s > now_s - _ASK_S} | {
+            thread: now_s
+        }
+        self.bypass_until_s = now_s + _ASK_S
+        return FuseError(errno.ESTALE)

@@ -5,55 +5,55 @@ from __future__ import annotations
 from typing import Final
 
 from raftfs.errors import RaftfsError
-from raftfs.mount.cache.inode_table import Tree
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.cache.validation import Freshness
-from raftfs.mount.store_client import LATER, Store
+from raftfs.mount.cache.inode_table import InodeTable
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.cache.validation import CacheValidator
+from raftfs.mount.store_client import TRANSIENT_ERRORS, MountClient
 
-_PAGE: Final = 1000
+_PAGE_ENTRIES: Final = 1000
 _MISSES_MIN: Final = 4  # cache misses before the first page is fetched
 _MISSES_MAX: Final = 256  # the threshold doubles per page: more misses show that it was of little use
 _DIRECTORIES_MAX: Final = 256
 
 
-class _Progress:
+class _PrefetchProgress:
     """The prefetch state of one directory: its listing cursor, and its cache misses since the last page."""
 
     def __init__(self) -> None:
-        self.misses, self.patience = 0, _MISSES_MIN
+        self.misses, self.miss_threshold = 0, _MISSES_MIN
         self.cursor: str | None = None
 
 
-class Lookahead:
+class LookupPrefetcher:
     """Counts lookup cache misses in recently used directories, and prefetches their entries."""
 
-    def __init__(self, store: Store, tree: Tree, freshness: Freshness) -> None:
-        self._store, self._tree, self._freshness = store, tree, freshness
-        self._directories: dict[int, _Progress] = {}  # by node ID
+    def __init__(self, store: MountClient, tree: InodeTable, validator: CacheValidator) -> None:
+        self._store, self._tree, self._validator = store, tree, validator
+        self._directories: dict[int, _PrefetchProgress] = {}  # by node ID
 
-    def note_miss(self, directory: Node) -> None:
+    def note_miss(self, directory: Inode) -> None:
         """Record a lookup in this directory that missed the cache but found the name in the store."""
-        progress = self._directories.pop(directory.number, _Progress())
-        self._directories[directory.number] = progress
+        progress = self._directories.pop(directory.node_id, _PrefetchProgress())
+        self._directories[directory.node_id] = progress
         progress.misses += 1
         if len(self._directories) > _DIRECTORIES_MAX:
             del self._directories[next(iter(self._directories))]
 
-    async def list_if_due(self, directory: Node) -> None:
+    async def prefetch_if_due(self, directory: Inode) -> None:
         """Cache the directory's next page of entries if it has had enough misses."""
-        progress, path = self._directories.get(directory.number), self._tree.path(directory)
-        if progress is None or progress.misses < progress.patience or path is None:
+        progress, path = self._directories.get(directory.node_id), self._tree.path(directory)
+        if progress is None or progress.misses < progress.miss_threshold or path is None:
             return
         cursor, progress.cursor = progress.cursor, None
-        progress.misses, progress.patience = 0, min(2 * progress.patience, _MISSES_MAX)
+        progress.misses, progress.miss_threshold = 0, min(2 * progress.miss_threshold, _MISSES_MAX)
         try:
-            page = await self._store.read_names(path, _PAGE, cursor)
-        except LATER:
+            page = await self._store.read_directory_page(path, _PAGE_ENTRIES, cursor)
+        except TRANSIENT_ERRORS:
             raise
         except RaftfsError:  # the lookup itself will report the error
             return
         progress.cursor = page.next
-        if not await self._freshness.has_left(directory, path, page.revision):
+        if not await self._validator.has_left_path(directory, path, page.revision):
             for entry in page.entries:
-                if self._tree.child(directory, entry.name) is None or not directory.children[entry.name].opened:
-                    self._tree.adopt_listed(directory, entry, page.revision)
+                if self._tree.child(directory, entry.name) is None or not directory.children[entry.name].ref_count:
+                    self._tree.get_or_add_listed(directory, entry, page.revision)

@@ -16,58 +16,62 @@ from typing import Any, Final
 from raftfs import paths
 from raftfs.errors import Forbidden, NoSuchRoute, Unauthorized
 from raftfs.models import Grant
-from raftfs.mount.cache.inode_table import Tree
+from raftfs.mount.cache.inode_table import InodeTable
 from raftfs.mount.kernel import abi
-from raftfs.mount.kernel.abi import Opcode, Question
-from raftfs.mount.kernel.channel import Answer, Handler, Refusal
-from raftfs.mount.store_client import Store
+from raftfs.mount.kernel.abi import FuseRequest, Opcode
+from raftfs.mount.kernel.channel import FuseError, Handler, Reply
+from raftfs.mount.store_client import MountClient
 
 log = logging.getLogger(__name__)
 
-_KNOWN_S: Final = 1.0
+_CACHE_TTL_S: Final = 1.0
 
-_NAMES_AT: Final[Mapping[int, int]] = {
+_NAME_OFFSETS: Final[Mapping[int, int]] = {
     Opcode.CREATE: abi.CREATE.size, Opcode.MKNOD: abi.MAKE_NODE.size, Opcode.MKDIR: abi.MAKE_DIRECTORY.size,
     Opcode.LINK: abi.LINK.size, Opcode.SYMLINK: 0, Opcode.UNLINK: 0, Opcode.RMDIR: 0,
 }  # fmt: skip
 """The requests that create or delete a name, with the offset of the name in the body."""
-_MOVING: Final[Mapping[int, int]] = {Opcode.RENAME: abi.RENAME.size, Opcode.RENAME2: abi.RENAME2.size}
+_RENAME_NAME_OFFSETS: Final[Mapping[int, int]] = {Opcode.RENAME: abi.RENAME.size, Opcode.RENAME2: abi.RENAME2.size}
 """The rename requests, with the offset of the two names in the body."""
-_CHANGING: Final = frozenset({
-    Opcode.OPEN, Opcode.SETATTR, Opcode.SETXATTR, Opcode.REMOVEXATTR, *_NAMES_AT, *_MOVING,
+_MUTATING_OPCODES: Final = frozenset({
+    Opcode.OPEN, Opcode.SETATTR, Opcode.SETXATTR, Opcode.REMOVEXATTR, *_NAME_OFFSETS, *_RENAME_NAME_OFFSETS,
 })  # fmt: skip
 
 
-class Rights:
+class WritePermissions:
     """The cached list of paths that the mount may write. ``on_change`` is called when the list changes."""
 
-    def __init__(self, store: Store, tree: Tree, changed: Callable[[], None]) -> None:
-        self._store, self._tree, self._changed = store, tree, changed
-        self._writable = [paths.ROOT]
-        self._asked_s = float("-inf")
-        self._asking = asyncio.Lock()
+    def __init__(self, store: MountClient, tree: InodeTable, on_change: Callable[[], None]) -> None:
+        self._store, self._tree, self._on_change = store, tree, on_change
+        self._writable_prefixes = [paths.ROOT]
+        self._fetched_s = float("-inf")
+        self._fetch_lock = asyncio.Lock()
 
     def __repr__(self) -> str:
-        return f"<Rights to change {self._writable}>"
+        return f"<WritePermissions to change {self._writable_prefixes}>"
 
     def may_write(self, path: str) -> bool:
-        return any(paths.is_inside(path, top) for top in self._writable)
+        return any(paths.is_inside(path, top) for top in self._writable_prefixes)
 
     @property
-    def allows_all(self) -> bool:
+    def is_all_writable(self) -> bool:
         """Whether everything in the mounted directory is writable."""
-        return self.may_write(self._tree.top)
+        return self.may_write(self._tree.root_path)
 
-    def places(self) -> list[str]:
+    def writable_roots(self) -> list[str]:
         """Return the topmost writable paths inside the mounted directory."""
-        top = self._tree.top
-        return [top] if self.allows_all else [place for place in self._writable if paths.is_inside(place, top)]
+        top = self._tree.root_path
+        return (
+            [top]
+            if self.is_all_writable
+            else [prefix for prefix in self._writable_prefixes if paths.is_inside(prefix, top)]
+        )
 
-    async def learn(self, older_s: float = _KNOWN_S) -> None:
+    async def refresh(self, max_age_s: float = _CACHE_TTL_S) -> None:
         """Fetch the permissions unless they are younger than ``max_age_s``. Raise the store's error if that fails."""
-        async with self._asking:
+        async with self._fetch_lock:
             now_s = asyncio.get_running_loop().time()
-            if now_s < self._asked_s + older_s:
+            if now_s < self._fetched_s + max_age_s:
                 return
             grants: list[Grant]
             try:
@@ -76,50 +80,51 @@ class Rights:
                 return
             except (Unauthorized, Forbidden):
                 grants = []
-            before, self._asked_s = self.places(), now_s
-            self._writable = [grant.prefix for grant in grants if grant.role != "reader"]
-            if (places := self.places()) != before:
+            before, self._fetched_s = self.writable_roots(), now_s
+            self._writable_prefixes = [grant.prefix for grant in grants if grant.role != "reader"]
+            if (roots := self.writable_roots()) != before:
                 log.warning(
                     "the access token or certificate of this mount has write permission on %s",
-                    ", ".join(places) or "nothing",
+                    ", ".join(roots) or "nothing",
                 )
-                self._changed()
+                self._on_change()
 
-    def guarded(self, handlers: Mapping[int, Handler]) -> dict[int, Handler]:
+    def wrap_handlers(self, handlers: Mapping[int, Handler]) -> dict[int, Handler]:
         """Wrap each handler that modifies files in a permission check, which raises FuseError (EACCES)."""
         return {
-            opcode: self._guard(handler) if opcode in _CHANGING else handler for opcode, handler in handlers.items()
+            opcode: self._wrap_handler(handler) if opcode in _MUTATING_OPCODES else handler
+            for opcode, handler in handlers.items()
         }
 
-    def _guard(self, handler: Handler) -> Handler:
+    def _wrap_handler(self, handler: Handler) -> Handler:
         """Add the check to one handler. It needs no task if the cached permissions are recent and allow everything."""
 
-        def answer(question: Question) -> Answer | Coroutine[Any, Any, Answer]:
-            if question.opcode == Opcode.OPEN and abi.OPEN.unpack_from(question.body)[0] & os.O_ACCMODE == os.O_RDONLY:
-                return handler(question)
-            if self.allows_all and asyncio.get_running_loop().time() < self._asked_s + _KNOWN_S:
-                return handler(question)
-            return self._check(handler, question)
+        def handle(request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
+            if request.opcode == Opcode.OPEN and abi.OPEN.unpack_from(request.body)[0] & os.O_ACCMODE == os.O_RDONLY:
+                return handler(request)
+            if self.is_all_writable and asyncio.get_running_loop().time() < self._fetched_s + _CACHE_TTL_S:
+                return handler(request)
+            return self._check_and_handle(handler, request)
 
-        return answer
+        return handle
 
-    async def _check(self, handler: Handler, question: Question) -> Answer:
-        await self.learn()
-        if not all(map(self.may_write, self._changes(question))):
-            raise Refusal(errno.EACCES)
-        answer = handler(question)
-        return answer if isinstance(answer, (bytes, memoryview)) else await answer
+    async def _check_and_handle(self, handler: Handler, request: FuseRequest) -> Reply:
+        await self.refresh()
+        if not all(map(self.may_write, self._modified_paths(request))):
+            raise FuseError(errno.EACCES)
+        reply = handler(request)
+        return reply if isinstance(reply, (bytes, memoryview)) else await reply
 
-    def _changes(self, question: Question) -> list[str]:
+    def _modified_paths(self, request: FuseRequest) -> list[str]:
         """Return the store paths that a request modifies."""
-        node = self._tree[question.node]
-        if (start := _NAMES_AT.get(question.opcode)) is not None:
-            named = [(node, abi.names(question.body, start)[0])]
-        elif (start := _MOVING.get(question.opcode)) is not None:
-            old, new = abi.names(question.body, start)
-            named = [(node, old), (self._tree[abi.RENAME.unpack_from(question.body)[0]], new)]
+        node = self._tree[request.node_id]
+        if (start := _NAME_OFFSETS.get(request.opcode)) is not None:
+            named = [(node, abi.parse_names(request.body, start)[0])]
+        elif (start := _RENAME_NAME_OFFSETS.get(request.opcode)) is not None:
+            old, new = abi.parse_names(request.body, start)
+            named = [(node, old), (self._tree[abi.RENAME.unpack_from(request.body)[0]], new)]
         else:
             path = self._tree.path(node)
             return [] if path is None else [path]
-        above = [(self._tree.path(parent), name.decode(errors="replace")) for parent, name in named]
-        return [paths.join(path, name) for path, name in above if path is not None]
+        parents = [(self._tree.path(parent), name.decode(errors="replace")) for parent, name in named]
+        return [paths.join(path, name) for path, name in parents if path is not None]

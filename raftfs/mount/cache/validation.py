@@ -15,154 +15,159 @@ from contextlib import suppress
 from typing import Final
 
 from raftfs.errors import NotADirectory, NotFound
-from raftfs.mount.cache.inode_table import Tree
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.store_client import Store
+from raftfs.mount.cache.inode_table import InodeTable
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.store_client import MountClient
 
 _FRESH_S_MIN: Final = 0.002  # the shortest time for which a validation holds
 _FRESH_S_MAX: Final = 0.02  # the longest, even if the store is slow
-_LIST_WAIT_S_MAX: Final = 0.03  # how long a listing waits for the watch, which polls for changes every 20 ms
-_REPORT_S_MAX: Final = 5.0
-_PATIENCE_S: Final = 120.0  # applies when data would otherwise be lost
-_OWN_MAX: Final = 100  # local changes that are tracked while earlier revisions are still unreported
+_LISTING_WAIT_S_MAX: Final = 0.03  # how long a listing waits for the watch, which polls for changes every 20 ms
+_CATCH_UP_TIMEOUT_S: Final = 5.0
+_LONG_CATCH_UP_TIMEOUT_S: Final = 120.0  # applies when data would otherwise be lost
+_OWN_CHANGES_MAX: Final = 100  # local changes that are tracked while earlier revisions are still unreported
 
 
-class Freshness:
+class CacheValidator:
     """Compares the store's revision with ``InodeTable.applied_revision``. All times are event loop times."""
 
-    def __init__(self, store: Store, tree: Tree) -> None:
+    def __init__(self, store: MountClient, tree: InodeTable) -> None:
         self._store, self._tree = store, tree
         # First revision -> last revision of local changes whose predecessors are still unreported. Keys up to
         # ``applied_revision`` have no effect.
         self._own_changes: dict[int, int] = {}
         # The watch has reported all changes up to here, including local ones. Never above ``applied_revision``.
-        self._reported = tree.known
+        self._reported_revision = tree.applied_revision
         # The highest revision that the store is known to have reached.
-        self._reached = tree.known
+        self._store_revision = tree.applied_revision
         # When the latest successful revision request was sent.
-        self.asked_s = float("-inf")
+        self.sent_s = float("-inf")
         # The latency of that request, clamped to [_FRESH_S_MIN, _FRESH_S_MAX].
-        self.took_s = _FRESH_S_MIN
+        self.latency_s = _FRESH_S_MIN
         # Until then, ``_store_revision`` counts as current for names and attributes.
         self._fresh_until_s = float("-inf")
         # The revision request in flight, shared by all callers.
-        self._asking: asyncio.Task[None] | None = None
+        self._fetch_task: asyncio.Task[None] | None = None
         # Set whenever a change is applied. Waiters clear it first.
-        self._applied = asyncio.Event()
+        self._change_applied = asyncio.Event()
 
     def __repr__(self) -> str:
-        return f"<Freshness, changes known up to {self._tree.known} of {self._reached}>"
+        return f"<CacheValidator, changes known up to {self._tree.applied_revision} of {self._store_revision}>"
 
-    def note_reported(self, revision: int) -> None:
+    def note_watch_progress(self, revision: int) -> None:
         """Record that all changes up to ``revision`` were reported by the watch and applied."""
-        self._reported = max(self._reported, revision)
-        self._advance(revision)
+        self._reported_revision = max(self._reported_revision, revision)
+        self._advance_applied(revision)
 
-    def _advance(self, revision: int) -> None:
+    def _advance_applied(self, revision: int) -> None:
         """Advance ``applied_revision`` to ``revision``, and then past any contiguous local changes."""
-        self._tree.known = max(self._tree.known, revision)
-        while (last := self._own_changes.pop(self._tree.known + 1, None)) is not None:
-            self._tree.known = last
-        if len(self._own_changes) > _OWN_MAX:  # interleaved with remote changes; the watch will report them all
-            self._own_changes = {first: last for first, last in self._own_changes.items() if first > self._tree.known}
-        self._applied.set()
+        self._tree.applied_revision = max(self._tree.applied_revision, revision)
+        while (last := self._own_changes.pop(self._tree.applied_revision + 1, None)) is not None:
+            self._tree.applied_revision = last
+        if len(self._own_changes) > _OWN_CHANGES_MAX:  # interleaved with remote changes; the watch will report them all
+            self._own_changes = {
+                first: last for first, last in self._own_changes.items() if first > self._tree.applied_revision
+            }
+        self._change_applied.set()
 
     def note_own_change(self, first: int, last: int) -> None:
         """Record that a local change got the revisions ``first`` to ``last``, which the store has thus reached."""
         self._own_changes[first] = last
-        self._advance(self._tree.known)
-        self._reached = max(self._reached, last)
-        self._fresh_until_s = max(self._fresh_until_s, asyncio.get_running_loop().time() + self.took_s)
+        self._advance_applied(self._tree.applied_revision)
+        self._store_revision = max(self._store_revision, last)
+        self._fresh_until_s = max(self._fresh_until_s, asyncio.get_running_loop().time() + self.latency_s)
 
-    def note_answer(self, revision: int, asked_s: float) -> None:
+    def note_revision(self, revision: int, sent_s: float) -> None:
         """Record the store's revision from the response to a request that was sent at ``sent_s``."""
         now_s = asyncio.get_running_loop().time()
-        self._reached, self.asked_s = max(self._reached, revision), max(self.asked_s, asked_s)
-        self.took_s = min(max(_FRESH_S_MIN, now_s - asked_s), _FRESH_S_MAX)
-        self._fresh_until_s = max(self._fresh_until_s, now_s + self.took_s)
+        self._store_revision, self.sent_s = max(self._store_revision, revision), max(self.sent_s, sent_s)
+        self.latency_s = min(max(_FRESH_S_MIN, now_s - sent_s), _FRESH_S_MAX)
+        self._fresh_until_s = max(self._fresh_until_s, now_s + self.latency_s)
 
-    def left_s(self) -> float:
+    def remaining_ttl_s(self) -> float:
         """Return how much longer the cache counts as current, or 0."""
-        if self._tree.known < self._reached:
+        if self._tree.applied_revision < self._store_revision:
             return 0.0
         return max(0.0, self._fresh_until_s - asyncio.get_running_loop().time())
 
-    async def hold_s(self, begun_s: float) -> float:
+    async def listing_ttl_s(self, started_s: float) -> float:
         """Return how long the kernel may cache the current entries of a listing: as long as the listing has taken since
         ``started_s``. Return 0 if the watch lags too much to know which entries are current."""
         if not self.is_fresh():
-            await self._ask()
-            reached = self._reached
+            await self._fetch_revision_shared()
+            reached = self._store_revision
             with suppress(TimeoutError):
-                async with asyncio.timeout(_LIST_WAIT_S_MAX):
-                    while self._tree.known < reached:
-                        self._applied.clear()
-                        await self._applied.wait()
-            if self._tree.known < reached:
+                async with asyncio.timeout(_LISTING_WAIT_S_MAX):
+                    while self._tree.applied_revision < reached:
+                        self._change_applied.clear()
+                        await self._change_applied.wait()
+            if self._tree.applied_revision < reached:
                 return 0.0
-        return min(max(self.took_s, asyncio.get_running_loop().time() - begun_s), _FRESH_S_MAX)
+        return min(max(self.latency_s, asyncio.get_running_loop().time() - started_s), _FRESH_S_MAX)
 
-    def is_fresh(self, older_s: float = 0.0) -> bool:
+    def is_fresh(self, grace_s: float = 0.0) -> bool:
         """Return True if the last validation still holds, or expired less than ``grace_s`` ago. Sends no request."""
-        return self._tree.known >= self._reached and asyncio.get_running_loop().time() < self._fresh_until_s + older_s
+        return (
+            self._tree.applied_revision >= self._store_revision
+            and asyncio.get_running_loop().time() < self._fresh_until_s + grace_s
+        )
 
-    async def check(self, since_s: float | None = None) -> bool:
+    async def validate(self, since_s: float | None = None) -> bool:
         """Return True if the cache is current, or was at some time after ``since_s``; False if the watch is lagging.
 
         Fetch the store's revision if the last response is too old, and raise the store's error if that fails.
         """
         now_s = asyncio.get_running_loop().time()
-        while self._tree.known >= self._reached:
-            if self._fresh_until_s >= now_s if since_s is None else self.asked_s >= since_s:
+        while self._tree.applied_revision >= self._store_revision:
+            if self._fresh_until_s >= now_s if since_s is None else self.sent_s >= since_s:
                 return True
-            await self._ask()
+            await self._fetch_revision_shared()
         return False
 
-    async def catch_up(self, *, is_patient: bool = False) -> None:
+    async def catch_up(self, *, data_at_risk: bool = False) -> None:
         """Wait until the watch has reported all current changes: up to 5 s, or 2 minutes with ``data_at_risk``.
 
         This includes local changes. A program may have renamed a file that another machine renamed before, and an inode
         that is open under the oldest name gets the newest one only once the watch has reported both renames.
         """
         now_s = asyncio.get_running_loop().time()
-        while self.asked_s < now_s:
-            await self._ask()
-        reached = self._reached
+        while self.sent_s < now_s:
+            await self._fetch_revision_shared()
+        reached = self._store_revision
         with suppress(TimeoutError):
-            async with asyncio.timeout(_PATIENCE_S if is_patient else _REPORT_S_MAX):
-                while self._reported < reached:
-                    self._applied.clear()
-                    await self._applied.wait()
+            async with asyncio.timeout(_LONG_CATCH_UP_TIMEOUT_S if data_at_risk else _CATCH_UP_TIMEOUT_S):
+                while self._reported_revision < reached:
+                    self._change_applied.clear()
+                    await self._change_applied.wait()
 
-    async def has_left(self, directory: Node, path: str, revision: int | None = None) -> bool:
+    async def has_left_path(self, directory: Inode, path: str, revision: int | None = None) -> bool:
         """Return True if a directory was renamed or deleted, so that a response about a name below ``path`` did not
         concern it. ``revision``: that of the response, if any.
 
         Programs may still use the directory through a descriptor before the watch reports the change.
         """
-        is_known = directory is self._tree.root or (revision is not None and revision <= self._tree.known)
+        is_known = directory is self._tree.root or (revision is not None and revision <= self._tree.applied_revision)
         if not (is_known or directory.is_new) and self._tree.path(directory) == path:
             with suppress(NotFound, NotADirectory):
-                seen = await self._store.read_entry(path, is_directory=True)
-                self.note_answer(seen.revision, seen.asked_s)
-                is_known = directory.is_same_file(seen.entry)
+                observed = await self._store.read_entry(path, is_directory=True)
+                self.note_revision(observed.revision, observed.sent_s)
+                is_known = directory.is_same_file(observed.entry)
             if not is_known:
                 await self.catch_up()
         return self._tree.path(directory) != path
 
-    async def _ask(self) -> None:
+    async def _fetch_revision_shared(self) -> None:
         """Fetch the store's revision. Concurrent callers share one request."""
-        if self._asking is None:
-            self._asking = asyncio.create_task(self._ask_store())
-            self._asking.add_done_callback(_retrieve_error)
-        await asyncio.shield(self._asking)
+        if self._fetch_task is None:
+            self._fetch_task = asyncio.create_task(self._fetch_revision())
+            self._fetch_task.add_done_callback(_retrieve_error)
+        await asyncio.shield(self._fetch_task)
 
-    async def _ask_store(self) -> None:
+    async def _fetch_revision(self) -> None:
         try:
-            seen = await self._store.read_entry(self._tree.top, is_directory=True)
-            self.note_answer(seen.revision, seen.asked_s)
+            observed = await self._store.read_entry(self._tree.root_path, is_directory=True)
+            self.note_revision(observed.revision, observed.sent_s)
         finally:
-            self._asking = None
+            self._fetch_task = None
 
 
 def _retrieve_error(task: asyncio.Task[None]) -> None:

@@ -13,310 +13,318 @@ from weakref import WeakValueDictionary
 from raftfs import paths
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inode_table import Tree
-from raftfs.mount.cache.inodes import Linked, Node, decode_name
-from raftfs.mount.cache.kernel_names import KeptNames, old_path
-from raftfs.mount.cache.lookup_prefetch import Lookahead
-from raftfs.mount.cache.permissions import Rights
+from raftfs.mount.cache.inode_table import InodeTable
+from raftfs.mount.cache.inodes import Inode, LinkStatOverride, decode_name
+from raftfs.mount.cache.kernel_names import StaleNameGuard, stale_cached_path
+from raftfs.mount.cache.lookup_prefetch import LookupPrefetcher
+from raftfs.mount.cache.permissions import WritePermissions
 from raftfs.mount.cache.replies import Owner
-from raftfs.mount.cache.validation import Freshness
-from raftfs.mount.kernel.abi import Question
-from raftfs.mount.kernel.channel import Answer, Refusal
-from raftfs.mount.kernel.thread_status import is_creating
-from raftfs.mount.store_client import Seen, Store
+from raftfs.mount.cache.validation import CacheValidator
+from raftfs.mount.kernel.abi import FuseRequest
+from raftfs.mount.kernel.channel import FuseError, Reply
+from raftfs.mount.kernel.thread_status import is_creating_name
+from raftfs.mount.store_client import MountClient, ObservedEntry
 
-_NAMES_S: Final = 1.0
+_WRITEBACK_TTL_S: Final = 1.0
 """With ``-o writeback``: how long cached directory information may be used without validation."""
-_SILENT_S: Final = 2.0
+_ROOT_FETCH_TIMEOUT_S: Final = 2.0
 """After this long without a response, the mounted directory is shown with its last known attributes."""
-_LINKED_S: Final = 10.0  # how long after ``link`` its caller may compare the two inode numbers
-_TOP_S: Final = 600
+_LINK_OVERRIDE_S: Final = 10.0  # how long after ``link`` its caller may compare the two inode numbers
+_ROOT_TTL_S: Final = 600
 """How long the kernel caches the mounted directory's attributes, unless the mount invalidates them. This lets `umount`
 and `stat` work without a cluster, and after the mount process has died."""
 
 
-class View:
+class CachedView:
     """Handles LOOKUP and GETATTR, and keeps the ``InodeTable`` consistent with the store."""
 
     def __init__(
         self,
-        store: Store,
-        tree: Tree,
+        store: MountClient,
+        tree: InodeTable,
         owner: Owner,
-        freshness: Freshness,
-        drop_bytes: Callable[[Node], Awaitable[None]],
-        drop_attributes: Callable[[Node], None],
-        drop_kept: Callable[[int], None],
+        validator: CacheValidator,
+        invalidate_pages: Callable[[Inode], Awaitable[None]],
+        invalidate_attributes: Callable[[Inode], None],
+        invalidate_on_open: Callable[[int], None],
         *,
         writes_back: bool = False,
         copies_links: bool = False,
     ) -> None:
-        self.store, self.tree, self.owner, self.freshness = store, tree, owner, freshness
+        self.store, self.tree, self.owner, self.validator = store, tree, owner, validator
         self.writes_back, self.copies_links = writes_back, copies_links
         # ``_invalidate_pages`` returns once the kernel has dropped a file's cached pages. ``_invalidate_attributes``
         # makes the kernel request the mounted directory's attributes again.
-        self._drop_bytes, self._drop_attributes = drop_bytes, drop_attributes
+        self._invalidate_pages, self._invalidate_attributes = invalidate_pages, invalidate_attributes
         # Synchronously invalidates the attributes of a file that is being opened, by node ID.
-        self._drop_kept = drop_kept
-        self._dropping: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()  # by node ID
-        self.rights = Rights(store, tree, lambda: drop_attributes(tree.root))
+        self._invalidate_on_open = invalidate_on_open
+        self._invalidation_locks: WeakValueDictionary[int, asyncio.Lock] = WeakValueDictionary()  # by node ID
+        self.permissions = WritePermissions(store, tree, lambda: invalidate_attributes(tree.root))
         # The kernel may cache the mounted directory's attributes only while the watch is running.
         self.is_watching = False
-        self.kept_names, self._lookahead = KeptNames(), Lookahead(store, tree, freshness)
+        self.name_guard, self._prefetcher = StaleNameGuard(), LookupPrefetcher(store, tree, validator)
         # Directories with local name changes whose new mtime is not saved yet. Each counts in ``Inode.ref_count``.
-        self.changed_directories: set[Node] = set()
+        self.changed_directories: set[Inode] = set()
 
-    def path(self, node: Node) -> str:
+    def path(self, node: Inode) -> str:
         """Return the inode's path in the store. Raise FuseError (ESTALE) if the file was deleted or replaced."""
         path = self.tree.path(node)
         if path is None:
-            raise Refusal(errno.ESTALE)
+            raise FuseError(errno.ESTALE)
         return path
 
-    def path_in(self, parent: Node, name: str) -> str:
+    def child_path(self, parent: Inode, name: str) -> str:
         """Return the path of a name in a directory. Raise FuseError (ENOENT) if the directory was deleted."""
-        above = self.tree.path(parent)
-        if above is None:
-            raise Refusal(errno.ENOENT)
-        return paths.join(above, name)
+        parent_path = self.tree.path(parent)
+        if parent_path is None:
+            raise FuseError(errno.ENOENT)
+        return paths.join(parent_path, name)
 
     # Names
 
-    def look_up(self, question: Question) -> Answer | Coroutine[Any, Any, Answer]:
+    def look_up(self, request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
         """Handle LOOKUP.
 
         A known name is served from the cache if that was validated within the last few milliseconds. An unknown name
         goes to the store, because a program may have just learned of a new file and must find it.
         """
-        parent, name = self.tree[question.node], decode_name(question.body[:-1])
+        parent, name = self.tree[request.node_id], decode_name(request.body[:-1])
         node, now_s = self.tree.child(parent, name), asyncio.get_running_loop().time()
-        is_fresh = self.freshness.is_fresh() and now_s > self.kept_names.ask_until_s
+        is_fresh = self.validator.is_fresh() and now_s > self.name_guard.bypass_until_s
         if node is not None and (node.is_new or (node.is_current and is_fresh)):
-            return self._answer_found(node, now_s, self.freshness.asked_s)
-        if not parent.may_have(name) and self.freshness.is_fresh(_NAMES_S):
-            raise Refusal(errno.ENOENT)
-        return self._ask_entry(parent, name, now_s, question.pid)
+            return self._reply_to_lookup(node, now_s, self.validator.sent_s)
+        if not parent.may_contain(name) and self.validator.is_fresh(_WRITEBACK_TTL_S):
+            raise FuseError(errno.ENOENT)
+        return self._look_up_in_store(parent, name, now_s, request.pid)
 
-    async def _ask_entry(self, parent: Node, name: str, since_s: float, thread: int) -> Answer:
+    async def _look_up_in_store(self, parent: Inode, name: str, since_s: float, thread: int) -> Reply:
         """Handle LOOKUP by validating the cache, or by fetching the entry if something has changed."""
-        if is_miss := self._current_child(parent, name) is None:
-            await self._lookahead.list_if_due(parent)
-        asked_s = since_s if since_s <= self.kept_names.ask_until_s else None
-        is_checked = self._current_child(parent, name) is not None and await self.freshness.check(asked_s)
-        if is_checked and (known := self._current_child(parent, name)):  # it may have changed during validation
-            return self._answer_found(known, since_s, self.freshness.asked_s)
+        if is_miss := self._cached_child_if_current(parent, name) is None:
+            await self._prefetcher.prefetch_if_due(parent)
+        validate_since_s = since_s if since_s <= self.name_guard.bypass_until_s else None
+        is_checked = self._cached_child_if_current(parent, name) is not None and await self.validator.validate(
+            validate_since_s
+        )
+        if is_checked and (
+            known := self._cached_child_if_current(parent, name)
+        ):  # it may have changed during validation
+            return self._reply_to_lookup(known, since_s, self.validator.sent_s)
         try:
-            node = await self.find_node(parent, name)
-        except Refusal:
-            if await self._exists_at_old_path(parent, name) and not is_creating(thread):
-                self.kept_names.check(parent, thread)
+            node = await self.fetch_child(parent, name)
+        except FuseError:
+            if await self._exists_at_old_path(parent, name) and not is_creating_name(thread):
+                self.name_guard.reject_if_stale(parent, thread)
             raise
         if is_miss:
-            self._lookahead.note_miss(parent)
-        return self._answer_found(node, since_s, node.seen.asked_s, self.freshness.took_s)
+            self._prefetcher.note_miss(parent)
+        return self._reply_to_lookup(node, since_s, node.observed.sent_s, self.validator.latency_s)
 
-    async def _exists_at_old_path(self, parent: Node, name: str) -> bool:
+    async def _exists_at_old_path(self, parent: Inode, name: str) -> bool:
         """Return True if a name that is missing from a directory exists below the directory's stale cached path.
         Otherwise ENOENT is correct, however the program reached the directory."""
-        if (above := old_path(parent)) is None:
+        if (parent_path := stale_cached_path(parent)) is None:
             return False
         try:
-            await self.store.read_entry(paths.join(above, name))
+            await self.store.read_entry(paths.join(parent_path, name))
         except (NotFound, NotADirectory):
             return False
         return True
 
-    def _current_child(self, parent: Node, name: str) -> Node | None:
+    def _cached_child_if_current(self, parent: Inode, name: str) -> Inode | None:
         node = self.tree.child(parent, name)
         return node if node is not None and node.is_current else None
 
-    def _answer_found(self, node: Node, since_s: float, named_s: float, hold_s: float = 0.0) -> bytes:
+    def _reply_to_lookup(self, node: Inode, since_s: float, verified_s: float, ttl_s: float = 0.0) -> bytes:
         """Return the LOOKUP reply for a call made at ``since_s``. The store certainly had the file under this name at
         ``verified_s``. The reply is valid for at least ``ttl_s``, even if the rest of the cache is not."""
-        node.looked_up_s, node.named_s = since_s, max(node.named_s, named_s)
-        return self.entry(node, max(hold_s, self.freshness.left_s()))
+        node.looked_up_s, node.name_verified_s = since_s, max(node.name_verified_s, verified_s)
+        return self.lookup_reply(node, max(ttl_s, self.validator.remaining_ttl_s()))
 
-    def entry(self, node: Node, hold_s: float = 0.0, attributes: bytes | None = None) -> bytes:
+    def lookup_reply(self, node: Inode, ttl_s: float = 0.0, attributes: bytes | None = None) -> bytes:
         """Return a lookup reply, and count the reference that it gives the kernel. If the inode is current, the kernel
         may cache the reply for ``ttl_s``. ``attributes``: the encoded attributes, if the caller already has them."""
-        self.tree.refer(node)
-        return replies.entry(node, attributes or self.pack_attributes(node), self._keep(node, hold_s))
+        self.tree.add_lookup(node)
+        return replies.lookup_reply(node, attributes or self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
 
-    def top_changed(self, *, is_watching: bool = True) -> None:
+    def invalidate_root(self, *, is_watching: bool = True) -> None:
         """Invalidate the kernel's cached attributes of the mounted directory. ``is_watching``: later changes will be
         reported too, so the kernel may cache the new attributes."""
         self.is_watching = is_watching
-        self._drop_attributes(self.tree.root)
+        self._invalidate_attributes(self.tree.root)
 
-    def _keep(self, node: Node, hold_s: float) -> float:
+    def _grant_kernel_ttl(self, node: Inode, ttl_s: float) -> float:
         """Decide and record for how many seconds the kernel may cache an inode's name and attributes.
 
         Open files are never cached, so that readers see synced data immediately. With ``-o writeback``, remote changes
         to directories may become visible later.
         """
         if node is self.tree.root and self.is_watching and node.is_current:
-            return _TOP_S
+            return _ROOT_TTL_S
         if self.writes_back and (node.is_directory or node.is_new):
-            return _NAMES_S
+            return _WRITEBACK_TTL_S
         now_s = asyncio.get_running_loop().time()
-        if node.linked is not None and now_s < node.linked.until_s:
+        if node.link_override is not None and now_s < node.link_override.until_s:
             return 0.0
-        if not (hold_s and node.is_current) or node.content is not None or now_s <= self.kept_names.ask_until_s:
+        if not (ttl_s and node.is_current) or node.content is not None or now_s <= self.name_guard.bypass_until_s:
             return 0.0
-        node.kept_s, node.has_kept_attributes = now_s, True
-        return hold_s
+        node.kernel_cached_s, node.kernel_has_attributes = now_s, True
+        return ttl_s
 
-    async def find_node(self, parent: Node, name: str, *, is_directory: bool = False) -> Node:
+    async def fetch_child(self, parent: Inode, name: str, *, is_directory: bool = False) -> Inode:
         """Fetch a name in a directory from the store, and return its inode or raise FuseError (ENOENT)."""
         while True:
-            known, path = self.tree.child(parent, name), self.path_in(parent, name)
-            above = paths.split(path)[0]
+            known, path = self.tree.child(parent, name), self.child_path(parent, name)
+            parent_path = paths.split(path)[0]
             if known is not None:
                 is_directory = known.is_directory
             try:
-                seen = await self.store.read_entry(path, is_directory=is_directory)
+                observed = await self.store.read_entry(path, is_directory=is_directory)
             except (NotFound, NotADirectory):
-                if await self.freshness.has_left(parent, above):
+                if await self.validator.has_left_path(parent, parent_path):
                     continue
                 if known is not None:
                     await self.detach_unless_moved(known, path)
-                raise Refusal(errno.ENOENT) from None
-            self.freshness.note_answer(seen.revision, seen.asked_s)
-            is_known = known is not None and known.is_same_file(seen.entry)
-            if not is_known and await self.freshness.has_left(parent, above, seen.revision):
+                raise FuseError(errno.ENOENT) from None
+            self.validator.note_revision(observed.revision, observed.sent_s)
+            is_known = known is not None and known.is_same_file(observed.entry)
+            if not is_known and await self.validator.has_left_path(parent, parent_path, observed.revision):
                 continue
-            if seen.revision >= parent.names_revision:  # otherwise the file may have been deleted since
-                return await self.adopt(parent, name, seen)
+            if observed.revision >= parent.names_revision:  # otherwise the file may have been deleted since
+                return await self.get_or_add(parent, name, observed)
 
-    async def adopt(self, parent: Node, name: str, seen: Seen) -> Node:
+    async def get_or_add(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
         """Return the inode for an entry that was fetched or created, detaching any other file known under its name."""
         known = self.tree.child(parent, name)
-        if known is not None and not known.is_same_file(seen.entry):
+        if known is not None and not known.is_same_file(observed.entry):
             await self.detach_unless_moved(known, self.tree.path(known))
-        return self.tree.adopt(parent, name, seen)
+        return self.tree.get_or_add(parent, name, observed)
 
-    async def detach_unless_moved(self, node: Node, path: str | None) -> None:
+    async def detach_unless_moved(self, node: Inode, path: str | None) -> None:
         """Detach an inode that the store no longer has at ``path``.
 
         If the file was moved, open descriptors must follow it, so first wait for the watch to catch up.
         """
-        if node.opened or node.is_directory:
-            await self.freshness.catch_up(is_patient=node.is_changed)
+        if node.ref_count or node.is_directory:
+            await self.validator.catch_up(data_at_risk=node.is_dirty)
         elif node.parent is not None and path is not None:
-            await self.freshness.has_left(node.parent, paths.split(path)[0])
+            await self.validator.has_left_path(node.parent, paths.split(path)[0])
         if path is not None and self.tree.path(node) == path:
             self.tree.detach(node)
 
-    async def has_moved(self, parent: Node, path: str) -> bool:
+    async def has_moved(self, parent: Inode, path: str) -> bool:
         """Return True if a directory that the store did not find at ``path`` is now at another path."""
-        await self.freshness.catch_up()
+        await self.validator.catch_up()
         return self.tree.path(parent) not in (path, None)
 
-    def names_changed(self, first: int, last: int, *parents: Node) -> None:
+    def note_name_changes(self, first: int, last: int, *parents: Inode) -> None:
         """Record a local change of names in these directories, which got the revisions ``first`` to ``last``."""
-        self.freshness.note_own_change(first, last)
+        self.validator.note_own_change(first, last)
         for parent in parents:
             parent.names_revision = max(parent.names_revision, last)
-            self.note_change(parent)
+            self.touch_directory(parent)
 
-    def note_change(self, directory: Node) -> None:
+    def touch_directory(self, directory: Inode) -> None:
         """Set a directory's mtime to now. ``MetadataHandlers.save_directories`` saves it later."""
-        directory.changed_ns = time.time_ns()
+        directory.names_changed_ns = time.time_ns()
         if directory not in self.changed_directories:
             self.changed_directories.add(directory)
-            directory.opened += 1
+            directory.ref_count += 1
 
     # Attributes
 
-    def get_attributes(self, question: Question) -> Answer | Coroutine[Any, Any, Answer]:
-        node = self.tree[question.node]
-        if (linked := node.linked) is not None and linked.thread == question.pid:
-            node.linked = None
-            if asyncio.get_running_loop().time() < linked.until_s:
-                return replies.kept_attributes(replies.with_inode(self.pack_attributes(node), linked.inode), 0.0)
-        if (node.is_current and self.freshness.is_fresh()) or node.is_changed or self.tree.path(node) is None:
-            return self.attributes(node, self.freshness.left_s())
-        return self._ask_attributes(node)
+    def get_attributes(self, request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
+        node = self.tree[request.node_id]
+        if (override := node.link_override) is not None and override.thread == request.pid:
+            node.link_override = None
+            if asyncio.get_running_loop().time() < override.until_s:
+                return replies.attributes_reply(
+                    replies.replace_st_ino(self.pack_attributes(node), override.st_ino), 0.0
+                )
+        if (node.is_current and self.validator.is_fresh()) or node.is_dirty or self.tree.path(node) is None:
+            return self.attributes_reply(node, self.validator.remaining_ttl_s())
+        return self._fetch_attributes(node)
 
-    def note_link(self, copy: Node, source: Node, thread: int) -> None:
+    def note_link(self, copy: Inode, source: Inode, thread: int) -> None:
         """Show a copy with the inode number of its source, once, to the thread that called ``link``. Programs such as
         git compare the two numbers to verify the call. All other calls see two separate files."""
-        copy.linked = Linked(thread, source.inode, asyncio.get_running_loop().time() + _LINKED_S)
+        copy.link_override = LinkStatOverride(
+            thread, source.st_ino, asyncio.get_running_loop().time() + _LINK_OVERRIDE_S
+        )
 
-    async def _ask_attributes(self, node: Node) -> Answer:
+    async def _fetch_attributes(self, node: Inode) -> Reply:
         """Handle GETATTR after querying the store. For the mounted directory, fall back to the cached attributes after
         a short timeout, because `umount` requests them and must work without a cluster."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(_SILENT_S if node is self.tree.root else None):
-                if not (node.is_current and await self.freshness.check() and node.is_current):
+            async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if node is self.tree.root else None):
+                if not (node.is_current and await self.validator.validate() and node.is_current):
                     await self.refresh(node)
-        return self.attributes(node, self.freshness.left_s())
+        return self.attributes_reply(node, self.validator.remaining_ttl_s())
 
-    def attributes(self, node: Node, hold_s: float = 0.0) -> bytes:
+    def attributes_reply(self, node: Inode, ttl_s: float = 0.0) -> bytes:
         """Return a GETATTR or SETATTR reply. ``ttl_s``: as in ``lookup_reply``."""
-        return replies.kept_attributes(self.pack_attributes(node), self._keep(node, hold_s))
+        return replies.attributes_reply(self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
 
-    def pack_attributes(self, node: Node) -> bytes:
+    def pack_attributes(self, node: Inode) -> bytes:
         """Encode the attributes, without write permission bits where the mount's token cannot write."""
-        path = None if self.rights.allows_all else self.tree.path(node)
-        return replies.attributes(node, self.owner, may_write=path is None or self.rights.may_write(path))
+        path = None if self.permissions.is_all_writable else self.tree.path(node)
+        return replies.encode_attributes(node, self.owner, may_write=path is None or self.permissions.may_write(path))
 
-    async def confirm(self, node: Node, since_s: float) -> bool:
+    async def revalidate(self, node: Inode, since_s: float) -> bool:
         """Revalidate a file, and return True if it still has its name. Afterwards the mount knows every version that
         was closed before ``since_s``, and the kernel has no pages of an older one."""
-        is_checked = node.is_current and (node.seen.asked_s >= since_s or await self.freshness.check(since_s))
+        is_checked = node.is_current and (node.observed.sent_s >= since_s or await self.validator.validate(since_s))
         if is_checked and node.is_current:
-            await self.drop_old_bytes(node)
+            await self.invalidate_old_pages(node)
             return self.tree.path(node) is not None
         return await self.refresh(node)
 
-    async def fetch_small(self, node: Node) -> bytes | None:
+    async def fetch_small_file(self, node: Inode) -> bytes | None:
         """Fetch and revalidate a small, unopened file in one request. Return the data of the inode's version, or None
         if the store has something else at its path."""
-        if (path := self.tree.path(node)) is None or (found := await self.store.read_small(path)) is None:
+        if (path := self.tree.path(node)) is None or (found := await self.store.read_small_file(path)) is None:
             return None
-        seen, data = found
-        self.freshness.note_answer(seen.revision, seen.asked_s)
-        if self.tree.path(node) != path or not node.is_same_file(seen.entry):
+        observed, data = found
+        self.validator.note_revision(observed.revision, observed.sent_s)
+        if self.tree.path(node) != path or not node.is_same_file(observed.entry):
             return None
-        node.learn(seen, self.tree.known)
-        return data if node.seen is seen else None
+        node.update_entry(observed, self.tree.applied_revision)
+        return data if node.observed is observed else None
 
-    async def refresh(self, node: Node) -> bool:
+    async def refresh(self, node: Inode) -> bool:
         """Refetch an inode's entry, following any renames. Return False if the file no longer has a name."""
         while (path := self.tree.path(node)) is not None:
             try:
-                seen = await self.store.read_entry(path, is_directory=node.is_directory)
+                observed = await self.store.read_entry(path, is_directory=node.is_directory)
             except (NotFound, NotADirectory):
                 await self.detach_unless_moved(node, path)
                 continue
-            self.freshness.note_answer(seen.revision, seen.asked_s)
-            if not node.is_same_file(seen.entry):
+            self.validator.note_revision(observed.revision, observed.sent_s)
+            if not node.is_same_file(observed.entry):
                 await self.detach_unless_moved(node, path)
                 continue
-            node.learn(seen, self.tree.known)
-            await self.drop_old_bytes(node)
+            node.update_entry(observed, self.tree.applied_revision)
+            await self.invalidate_old_pages(node)
             return True
         return False
 
-    async def drop_old_bytes(self, node: Node) -> None:
+    async def invalidate_old_pages(self, node: Inode) -> None:
         """Invalidate the kernel's pages of an open file's previous version, so that no program reads a mixture of two
         versions. Closed files need no invalidation: the kernel drops old pages on ``open``.
 
         Callers are serialized, so no notification is in flight when one returns. A late notification makes the kernel
         ignore the reply to a concurrent GETATTR, and the read that needed it would stop at the old size.
         """
-        if not node.opened or node.is_directory:
+        if not node.ref_count or node.is_directory:
             return
-        if node.cached_revision != node.entry.contents_revision or node.number in self._dropping:
-            async with self._dropping.setdefault(node.number, asyncio.Lock()):
-                if node.cached_revision != (revision := node.entry.contents_revision):
-                    await self._drop_bytes(node)
-                    node.cached_revision = revision
+        if node.page_cache_revision != node.entry.contents_revision or node.node_id in self._invalidation_locks:
+            async with self._invalidation_locks.setdefault(node.node_id, asyncio.Lock()):
+                if node.page_cache_revision != (revision := node.entry.contents_revision):
+                    await self._invalidate_pages(node)
+                    node.page_cache_revision = revision
 
-    def drop_kept_attributes(self, node: Node) -> None:
+    def invalidate_for_open(self, node: Inode) -> None:
         """Invalidate a file's cached attributes on ``open``, or the kernel would read only up to the old size."""
-        if node.has_kept_attributes:
-            node.has_kept_attributes = False
-            for number in (node.number, *node.other_numbers):
-                self._drop_kept(number)
+        if node.kernel_has_attributes:
+            node.kernel_has_attributes = False
+            for node_id in (node.node_id, *node.alias_ids):
+                self._invalidate_on_open(node_id)

@@ -9,11 +9,11 @@ from collections.abc import Callable, Coroutine
 from typing import Any, ClassVar, Final
 
 BLOCK_BYTES: Final = 4 * 1024 * 1024  # the chunk size
-BLOCKS_MAX: Final = 64  # for all files together
-_IDLE_S: Final = 2.0  # a block that was used more recently is not evicted for another file
+CACHED_BLOCKS_MAX: Final = 64  # for all files together
+_EVICTION_IDLE_S: Final = 2.0  # a block that was used more recently is not evicted for another file
 
 
-class Block:
+class CachedBlock:
     """A block that is cached or being fetched. ``readers`` counts the reads that wait for it."""
 
     __slots__ = ("readers", "task", "used_s")
@@ -22,7 +22,7 @@ class Block:
         self.task, self.readers, self.used_s = task, 0, 0.0
         task.add_done_callback(has_failed)
 
-    async def data(self) -> bytes:
+    async def wait_for_data(self) -> bytes:
         self.readers += 1
         try:
             return await asyncio.shield(self.task)
@@ -30,64 +30,64 @@ class Block:
             self.readers -= 1
 
 
-class Blocks:
+class BlockCache:
     """The cached blocks of one file version. Block N starts at offset N * BLOCK_BYTES."""
 
-    _all: ClassVar[OrderedDict[Block, tuple[Blocks, int]]] = OrderedDict()
+    _all_blocks: ClassVar[OrderedDict[CachedBlock, tuple[BlockCache, int]]] = OrderedDict()
     """The blocks of all files, least recently used first, each with its cache and block number."""
 
     def __init__(self) -> None:
-        self._own: OrderedDict[int, Block] = OrderedDict()  # least recently used first
+        self._own_blocks: OrderedDict[int, CachedBlock] = OrderedDict()  # least recently used first
 
     def __len__(self) -> int:
-        return len(self._own)
+        return len(self._own_blocks)
 
     def __contains__(self, number: int) -> bool:
-        return number in self._own
+        return number in self._own_blocks
 
-    def get(self, number: int, fetch: Callable[[int], Coroutine[Any, Any, bytes]], own_max: int) -> Block | None:
+    def get(self, number: int, fetch: Callable[[int], Coroutine[Any, Any, bytes]], own_max: int) -> CachedBlock | None:
         """Return a block, and start fetching it if it is not cached. ``own_max``: the block limit for this file.
 
         Return None if the cache is full of blocks in use: evicting them would make all readers thrash.
         """
-        if (block := self._own.get(number)) is not None and has_failed(block.task):
+        if (block := self._own_blocks.get(number)) is not None and has_failed(block.task):
             self._evict(number)
             block = None
         if block is None:
-            if not self._make_room(own_max):
+            if not self._free_slot(own_max):
                 return None
-            block = self._own[number] = Block(asyncio.create_task(fetch(number)))
-            self._all[block] = self, number
+            block = self._own_blocks[number] = CachedBlock(asyncio.create_task(fetch(number)))
+            self._all_blocks[block] = self, number
         block.used_s = time.monotonic()
-        self._own.move_to_end(number)
-        self._all.move_to_end(block)
+        self._own_blocks.move_to_end(number)
+        self._all_blocks.move_to_end(block)
         return block
 
-    def _make_room(self, own_max: int) -> bool:
-        if len(self._own) >= own_max:
-            number, block = next(iter(self._own.items()))
+    def _free_slot(self, own_max: int) -> bool:
+        if len(self._own_blocks) >= own_max:
+            number, block = next(iter(self._own_blocks.items()))
             if block.readers:
                 return False
             self._evict(number)
-        if len(self._all) >= BLOCKS_MAX:
-            block, (owner, number) = next(iter(self._all.items()))
-            if block.readers or time.monotonic() < block.used_s + _IDLE_S:
+        if len(self._all_blocks) >= CACHED_BLOCKS_MAX:
+            block, (owner, number) = next(iter(self._all_blocks.items()))
+            if block.readers or time.monotonic() < block.used_s + _EVICTION_IDLE_S:
                 return False
             owner._evict(number)
         return True
 
     def _evict(self, number: int) -> None:
         """Remove a block from the cache, and cancel its fetch unless a read is waiting for it."""
-        block = self._own.pop(number)
-        del self._all[block]
+        block = self._own_blocks.pop(number)
+        del self._all_blocks[block]
         if not block.readers:
             block.task.cancel()
 
     def clear(self) -> None:
-        for number in list(self._own):
+        for number in list(self._own_blocks):
             self._evict(number)
 
 
-def has_failed(fetching: asyncio.Task[bytes]) -> bool:
+def has_failed(task: asyncio.Task[bytes]) -> bool:
     """Return True if a fetch failed or was cancelled. As a done callback, this keeps asyncio from logging the error."""
-    return fetching.done() and (fetching.cancelled() or fetching.exception() is not None)
+    return task.done() and (task.cancelled() or task.exception() is not None)

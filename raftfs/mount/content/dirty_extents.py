@@ -10,13 +10,13 @@ from typing import Final, TypeAlias
 from raftfs.client import Held, Slice
 from raftfs.mount.content.unlinked_data import SpillFile
 
-PIECE_BYTES_MAX: Final = 32 * 1024 * 1024
+EXTENT_BYTES_MAX: Final = 32 * 1024 * 1024
 """Sequential writes fill one extent after another, and full extents can be uploaded before the file is saved."""
-_NOWHERE: Final = 2**63
+_BEYOND_ANY_OFFSET: Final = 2**63
 
 
 @dataclass(slots=True, eq=False)
-class Stored:
+class StoredExtent:
     """A range of the stored version, at the same offset."""
 
     start: int
@@ -24,18 +24,18 @@ class Stored:
 
 
 @dataclass(slots=True, eq=False)
-class Zeros:
+class ZeroExtent:
     start: int
     stop: int
 
 
 @dataclass(slots=True, eq=False)
-class Written:
+class BufferedExtent:
     """New data in memory. It must not change once its upload has started (``is_uploading``)."""
 
     start: int
     data: bytearray
-    is_sent: bool = False
+    is_uploading: bool = False
 
     @property
     def stop(self) -> int:
@@ -43,7 +43,7 @@ class Written:
 
 
 @dataclass(slots=True, eq=False)
-class Sent:
+class RemoteExtent:
     """New data that the store already has, as an upload or a slice of another file. It is never split."""
 
     start: int
@@ -52,7 +52,7 @@ class Sent:
 
 
 @dataclass(slots=True, eq=False)
-class Spilled:
+class SpilledExtent:
     """New data in a local temporary file, at the same offset."""
 
     start: int
@@ -64,11 +64,11 @@ class Spilled:
         return self.file.read(self.start, self.stop)
 
 
-New: TypeAlias = Zeros | Written | Sent | Spilled
-Piece: TypeAlias = Stored | New
+NewExtent: TypeAlias = ZeroExtent | BufferedExtent | RemoteExtent | SpilledExtent
+Extent: TypeAlias = StoredExtent | NewExtent
 
 
-class Draft:
+class DirtyExtents:
     """The unsaved writes, holes, truncation and appends of a file, which ``overlay`` applies to a stored version.
 
     The version itself is not known here; methods that need its length take ``stored_size``.
@@ -78,54 +78,58 @@ class Draft:
         # Placed at the end of the file only when it is saved, because other machines may append too.
         self.appended = bytearray() if appended is None else appended
         # The total length of all ``BufferedExtent`` objects.
-        self.written_bytes = 0
+        self.buffered_bytes = 0
         # Sorted by ``start`` and disjoint, possibly with gaps.
-        self._pieces: list[New] = []
+        self._extents: list[NewExtent] = []
         # The file's minimum length without appended data; 0 leaves the length to the stored version.
-        self._end = 0
+        self._min_size = 0
         # The stored version is cut off at this offset.
-        self._cut = _NOWHERE
+        self._truncated_at = _BEYOND_ANY_OFFSET
 
     def __repr__(self) -> str:
-        return f"<Draft, {len(self._pieces)} new pieces, {len(self.appended)} bytes appended>"
+        return f"<DirtyExtents, {len(self._extents)} new pieces, {len(self.appended)} bytes appended>"
 
     @property
-    def has_changed_places(self) -> bool:
+    def has_in_place_changes(self) -> bool:
         """Whether there are changes other than appends."""
-        return bool(self._pieces or self._end) or self._cut < _NOWHERE
+        return bool(self._extents or self._min_size) or self._truncated_at < _BEYOND_ANY_OFFSET
 
     @property
-    def is_changed(self) -> bool:
-        return self.has_changed_places or bool(self.appended)
+    def is_dirty(self) -> bool:
+        return self.has_in_place_changes or bool(self.appended)
 
     @property
-    def pieces(self) -> int:
-        return len(self._pieces)
+    def extent_count(self) -> int:
+        return len(self._extents)
 
-    def end(self, stored: int) -> int:
-        return max(self._end, min(stored, self._cut))
+    def size_before_appends(self, stored_size: int) -> int:
+        return max(self._min_size, min(stored_size, self._truncated_at))
 
-    def size(self, stored: int) -> int:
-        return self.end(stored) + len(self.appended)
+    def size(self, stored_size: int) -> int:
+        return self.size_before_appends(stored_size) + len(self.appended)
 
-    def over(self, stored: int, start: int = 0, stop: int = _NOWHERE) -> Iterator[Piece]:
+    def overlay(self, stored_size: int, start: int = 0, stop: int = _BEYOND_ANY_OFFSET) -> Iterator[Extent]:
         """Yield contiguous extents that cover the file from ``start`` to ``stop``, excluding appended data. The first
         and last new extent may reach beyond that range."""
-        place, stop, shown = start, min(stop, self.end(stored)), min(stored, self._cut)
-        for piece in self._within(start, stop):
-            yield from _old_pieces(place, piece.start, shown)
-            yield Zeros(piece.start, min(piece.stop, stop)) if isinstance(piece, Zeros) else piece
-            place = piece.stop
-        yield from _old_pieces(place, stop, shown)
+        offset, stop, stored_end = (
+            start,
+            min(stop, self.size_before_appends(stored_size)),
+            min(stored_size, self._truncated_at),
+        )
+        for extent in self._overlapping_extents(start, stop):
+            yield from _unwritten_extents(offset, extent.start, stored_end)
+            yield ZeroExtent(extent.start, min(extent.stop, stop)) if isinstance(extent, ZeroExtent) else extent
+            offset = extent.stop
+        yield from _unwritten_extents(offset, stop, stored_end)
 
-    def has_sent(self, start: int, stop: int) -> bool:
+    def has_remote_data(self, start: int, stop: int) -> bool:
         """Return True if part of this range is in a ``RemoteExtent``, and therefore cannot be read locally."""
-        return any(isinstance(piece, Sent) for piece in self._within(start, stop))
+        return any(isinstance(extent, RemoteExtent) for extent in self._overlapping_extents(start, stop))
 
-    def last_full(self) -> Written | None:
+    def last_full_extent(self) -> BufferedExtent | None:
         """Return the second-to-last extent if it is long: the writer has moved on, so it can be uploaded early."""
-        piece = self._pieces[-2] if len(self._pieces) > 1 else None
-        return piece if isinstance(piece, Written) and len(piece.data) > PIECE_BYTES_MAX // 2 else None
+        extent = self._extents[-2] if len(self._extents) > 1 else None
+        return extent if isinstance(extent, BufferedExtent) and len(extent.data) > EXTENT_BYTES_MAX // 2 else None
 
     def write(self, start: int, data: bytes | bytearray | memoryview) -> None:
         """Write data at an offset.
@@ -135,113 +139,113 @@ class Draft:
         """
         if not data:
             return
-        number = self._take_out(start, start + len(data))
-        before = self._pieces[number - 1] if number else None
+        index = self._remove_range(start, start + len(data))
+        before = self._extents[index - 1] if index else None
         if (
-            isinstance(before, Written) and before.stop == start and not before.is_sent
-            and len(before.data) + len(data) <= PIECE_BYTES_MAX
+            isinstance(before, BufferedExtent) and before.stop == start and not before.is_uploading
+            and len(before.data) + len(data) <= EXTENT_BYTES_MAX
         ):  # fmt: skip
             before.data += data
         else:
-            self._pieces.insert(number, Written(start, bytearray(data)))
-        self.written_bytes += len(data)
-        self._end = max(self._end, start + len(data))
+            self._extents.insert(index, BufferedExtent(start, bytearray(data)))
+        self.buffered_bytes += len(data)
+        self._min_size = max(self._min_size, start + len(data))
 
-    def place(self, start: int, length: int, part: Held | Slice) -> None:
+    def insert_remote(self, start: int, length: int, part: Held | Slice) -> None:
         """Fill a range with data that the store already has."""
-        self._pieces.insert(self._take_out(start, start + length), Sent(start, start + length, part))
-        self._end = max(self._end, start + length)
+        self._extents.insert(self._remove_range(start, start + length), RemoteExtent(start, start + length, part))
+        self._min_size = max(self._min_size, start + length)
 
-    def clear(self, start: int, stop: int) -> None:
+    def punch_hole(self, start: int, stop: int) -> None:
         """Replace a range with zeros, without extending the file."""
         if start < stop:
-            self._pieces.insert(self._take_out(start, stop), Zeros(start, stop))
+            self._extents.insert(self._remove_range(start, stop), ZeroExtent(start, stop))
 
-    def resize(self, stored: int, size: int) -> None:
+    def resize(self, stored_size: int, size: int) -> None:
         """Truncate the file, or extend it with zeros."""
-        if size <= self.end(stored):
-            self._take_out(size, _NOWHERE)
-            self._cut = min(self._cut, size)
-        self._end = size
+        if size <= self.size_before_appends(stored_size):
+            self._remove_range(size, _BEYOND_ANY_OFFSET)
+            self._truncated_at = min(self._truncated_at, size)
+        self._min_size = size
 
-    def settle_appended(self, stored: int) -> None:
+    def pin_appended(self, stored_size: int) -> None:
         """Turn the appended data into a write at the end of the file, once no other machine can append to it."""
         appended, self.appended = self.appended, bytearray()
-        self.write(self.end(stored), appended)
+        self.write(self.size_before_appends(stored_size), appended)
 
-    def sent(self, piece: Written, upload: Held) -> None:
+    def mark_uploaded(self, extent: BufferedExtent, upload: Held) -> None:
         """Replace an extent with its finished upload to free memory, unless it was overwritten meanwhile."""
-        if piece in self._pieces:
-            self.written_bytes -= len(piece.data)
-            self._pieces[self._pieces.index(piece)] = Sent(piece.start, piece.stop, upload)
+        if extent in self._extents:
+            self.buffered_bytes -= len(extent.data)
+            self._extents[self._extents.index(extent)] = RemoteExtent(extent.start, extent.stop, upload)
 
     def spill(self, file: SpillFile) -> None:
         """Move buffered data to a temporary file. After an OSError, the data is still in memory."""
-        for piece in self._pieces:
-            if isinstance(piece, Written):
-                file.write(piece.start, piece.data)
-        pieces: list[New] = []
-        for piece in self._pieces:
-            before = pieces[-1] if pieces else None
-            if not isinstance(piece, Written | Spilled):
-                pieces.append(piece)
+        for extent in self._extents:
+            if isinstance(extent, BufferedExtent):
+                file.write(extent.start, extent.data)
+        extents: list[NewExtent] = []
+        for extent in self._extents:
+            before = extents[-1] if extents else None
+            if not isinstance(extent, BufferedExtent | SpilledExtent):
+                extents.append(extent)
             elif (
-                isinstance(before, Spilled) and before.stop == piece.start
-                and piece.stop - before.start <= PIECE_BYTES_MAX
+                isinstance(before, SpilledExtent) and before.stop == extent.start
+                and extent.stop - before.start <= EXTENT_BYTES_MAX
             ):  # fmt: skip
-                before.stop = piece.stop
+                before.stop = extent.stop
             else:
-                pieces.append(Spilled(piece.start, piece.stop, file))
-        self._pieces, self.written_bytes = pieces, 0
+                extents.append(SpilledExtent(extent.start, extent.stop, file))
+        self._extents, self.buffered_bytes = extents, 0
 
-    def forget_sent(self) -> None:
+    def drop_remote_extents(self) -> None:
         """Drop all remote extents, because the stored version now contains their data."""
-        for piece in self._pieces:
-            if isinstance(piece, Sent) and self._cut < piece.stop:
-                self._cut = piece.stop
-        self._pieces = [piece for piece in self._pieces if not isinstance(piece, Sent)]
+        for extent in self._extents:
+            if isinstance(extent, RemoteExtent) and self._truncated_at < extent.stop:
+                self._truncated_at = extent.stop
+        self._extents = [extent for extent in self._extents if not isinstance(extent, RemoteExtent)]
 
-    def _within(self, start: int, stop: int) -> Iterator[New]:
-        for number in range(self._find(start), len(self._pieces)):
-            if self._pieces[number].start >= stop:
+    def _overlapping_extents(self, start: int, stop: int) -> Iterator[NewExtent]:
+        for index in range(self._index_at_offset(start), len(self._extents)):
+            if self._extents[index].start >= stop:
                 return
-            yield self._pieces[number]
+            yield self._extents[index]
 
-    def _find(self, start: int) -> int:
+    def _index_at_offset(self, start: int) -> int:
         """Return the index of the first new extent that ends after the offset ``start``."""
-        number = bisect_right(self._pieces, start, key=lambda piece: piece.start)
-        return number - 1 if number and self._pieces[number - 1].stop > start else number
+        index = bisect_right(self._extents, start, key=lambda piece: piece.start)
+        return index - 1 if index and self._extents[index - 1].stop > start else index
 
-    def _take_out(self, start: int, stop: int) -> int:
+    def _remove_range(self, start: int, stop: int) -> int:
         """Remove a range from all extents, and return the index at which to insert an extent for it."""
-        first = self._find(start)
+        first = self._index_at_offset(start)
         if start >= stop:
             return first
-        out = list(self._within(start, stop))
-        left = [_slice(piece, piece.start, start) for piece in out[:1] if piece.start < start]
-        right = [_slice(piece, stop, piece.stop) for piece in out[-1:] if piece.stop > stop]
-        self._pieces[first : first + len(out)] = left + right
-        self.written_bytes += _count_written(left) + _count_written(right) - _count_written(out)
+        out = list(self._overlapping_extents(start, stop))
+        left = [_slice_extent(extent, extent.start, start) for extent in out[:1] if extent.start < start]
+        right = [_slice_extent(extent, stop, extent.stop) for extent in out[-1:] if extent.stop > stop]
+        self._extents[first : first + len(out)] = left + right
+        self.buffered_bytes += _count_buffered_bytes(left) + _count_buffered_bytes(right) - _count_buffered_bytes(out)
         return first + len(left)
 
 
-def _old_pieces(start: int, stop: int, shown: int) -> Iterator[Piece]:
+def _unwritten_extents(start: int, stop: int, stored_end: int) -> Iterator[Extent]:
     """Yield the extents of an unwritten range: the stored version up to ``stored_end``, and zeros after it."""
-    if start < min(stop, shown):
-        yield Stored(start, min(stop, shown))
-    if max(start, shown) < stop:
-        yield Zeros(max(start, shown), stop)
+    if start < min(stop, stored_end):
+        yield StoredExtent(start, min(stop, stored_end))
+    if max(start, stored_end) < stop:
+        yield ZeroExtent(max(start, stored_end), stop)
 
 
-def _count_written(pieces: list[New]) -> int:
-    return sum(len(piece.data) for piece in pieces if isinstance(piece, Written))
+def _count_buffered_bytes(extents: list[NewExtent]) -> int:
+    return sum(len(extent.data) for extent in extents if isinstance(extent, BufferedExtent))
 
 
-def _slice(piece: New, start: int, stop: int) -> New:
-    if isinstance(piece, Zeros):
-        return Zeros(start, stop)
-    if isinstance(piece, Written):
-        return Written(start, piece.data[start - piece.start : stop - piece.start])
-    if isinstance(piece, Spilled):
-        return Spilled(start, stop, piece.file)
+def _slice_extent(extent: NewExtent, start: int, stop: int) -> NewExtent:
+    if isinstance(extent, ZeroExtent):
+        return ZeroExtent(start, stop)
+    if isinstance(extent, BufferedExtent):
+        return BufferedExtent(start, extent.data[start - extent.start : stop - extent.start])
+    if isinstance(extent, SpilledExtent):
+        return SpilledExtent(start, stop, extent.file)
     raise ValueError("what was sent is used as a whole")

@@ -9,7 +9,7 @@ import os
 import tempfile
 from typing import Final
 
-SPILL_BYTES: Final = 4 * 1024 * 1024  # a deleted, open file buffers this much before spilling to disk
+SPILL_THRESHOLD_BYTES: Final = 4 * 1024 * 1024  # a deleted, open file buffers this much before spilling to disk
 _RESERVE_BYTES: Final = 256 * 1024 * 1024  # left free for copies of unsaved files and for other programs
 
 

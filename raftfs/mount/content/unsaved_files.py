@@ -19,21 +19,21 @@ from typing import Final, NamedTuple
 
 log = logging.getLogger(__name__)
 
-_ABOUT: Final = "about.json"
-_BYTES: Final = "bytes"
-_SERVED: Final = "mounted-"  # of the files that ``hold_running_lock`` locks
-_PAUSE_S: Final = 0.05
+_ABOUT_FILE: Final = "about.json"
+_DATA_DIRECTORY: Final = "bytes"
+_LOCK_FILE_PREFIX: Final = "mounted-"  # of the files that ``hold_running_lock`` locks
+_POLL_INTERVAL_S: Final = 0.05
 
 
-class Copy(NamedTuple):
+class LocalCopy(NamedTuple):
     """A file's length and (offset, data) extents. Gaps are zeros, except ``missing_bytes`` that only the store has."""
 
     size: int
-    pieces: list[tuple[int, bytes | bytearray]]
+    extents: list[tuple[int, bytes | bytearray]]
     missing_bytes: int = 0
 
 
-class Unsaved(NamedTuple):
+class UnsavedFile(NamedTuple):
     """The record of a local copy. ``path``: its path in the store. ``mount``: the mount point through which it was
     written. ``file``: the local file with its data. ``missing_bytes``: as in ``LocalCopy``."""
 
@@ -50,44 +50,44 @@ class Unsaved(NamedTuple):
         return f"{self.path} could not be saved: {self.why}. Its contents are in {self.file}{missing}"
 
 
-def default_folder() -> Path:
+def default_unsaved_directory() -> Path:
     """Return the directory in which this user's mounts put unsaved files."""
     if state := os.environ.get("XDG_STATE_HOME"):
         return Path(state, "raftfs", "unsaved").absolute()
     return Path("/var/lib/raftfs-mount") if os.getuid() == 0 else Path.home() / ".local/state/raftfs/unsaved"
 
 
-def unsaved_in(folder: Path) -> Iterator[Unsaved]:
+def list_unsaved(directory: Path) -> Iterator[UnsavedFile]:
     """Yield the unsaved files in a directory, oldest first. Raise PermissionError if it belongs to another user."""
-    for about in sorted(folder.glob(f"*/{_ABOUT}")):
+    for about in sorted(directory.glob(f"*/{_ABOUT_FILE}")):
         fields = json.loads(about.read_bytes())
-        yield Unsaved(**fields, file=_file(about.parent, fields["path"]))
+        yield UnsavedFile(**fields, file=_data_path(about.parent, fields["path"]))
 
 
 @contextmanager
-def shown_to_umount(folder: Path, mount: Path) -> Iterator[None]:
+def hold_running_lock(directory: Path, mount: Path) -> Iterator[None]:
     """Hold a lock on a file that names the mount point, for as long as the process may have unsaved data."""
     with ExitStack() as stack:
         with suppress(OSError):  # the machine may have no writable location for it
-            folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix=_SERVED, dir=folder))
+            directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            file = stack.enter_context(tempfile.NamedTemporaryFile("w", prefix=_LOCK_FILE_PREFIX, dir=directory))
             fcntl.flock(file, fcntl.LOCK_EX)
             file.write(str(mount))
             file.flush()
         yield
 
 
-def wait_for_end(folder: Path, mount: Path, within_s: float) -> bool:
+def wait_for_mount_exit(directory: Path, mount: Path, within_s: float) -> bool:
     """Wait until the mount's processes have saved everything and exited. Return False on timeout."""
     deadline_s = time.monotonic() + within_s
-    while any(_is_served(file, mount) for file in folder.glob(f"{_SERVED}*")):
+    while any(_is_held_by_mount(file, mount) for file in directory.glob(f"{_LOCK_FILE_PREFIX}*")):
         if time.monotonic() > deadline_s:
             return False
-        time.sleep(_PAUSE_S)
+        time.sleep(_POLL_INTERVAL_S)
     return True
 
 
-def _is_served(file: Path, mount: Path) -> bool:
+def _is_held_by_mount(file: Path, mount: Path) -> bool:
     """Return True if the lock file belongs to this mount point and its process is still running."""
     try:
         with file.open() as opened:
@@ -102,40 +102,40 @@ def _is_served(file: Path, mount: Path) -> bool:
     return False
 
 
-def _file(folder: Path, path: str) -> Path:
-    return folder / _BYTES / path.rpartition("/")[2]
+def _data_path(directory: Path, path: str) -> Path:
+    return directory / _DATA_DIRECTORY / path.rpartition("/")[2]
 
 
 class UnsavedFiles:
     """Writes and deletes the local copies of one mount's unsaved files."""
 
-    def __init__(self, folder: Path, mount: Path) -> None:
-        self._folder, self._mount = folder, str(mount)
+    def __init__(self, directory: Path, mount: Path) -> None:
+        self._directory, self._mount = directory, str(mount)
 
-    def keep(self, path: str, copy: Copy, why: str) -> Path | None:
+    def write_copy(self, path: str, copy: LocalCopy, reason: str) -> Path | None:
         """Write and log a local copy of a file. Return its directory for ``delete_copy``, or None on failure."""
         try:
-            self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            folder = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=self._folder))
-            file = _file(folder, path)
+            self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+            directory = Path(tempfile.mkdtemp(prefix=time.strftime("%Y%m%d-%H%M%S-"), dir=self._directory))
+            file = _data_path(directory, path)
             file.parent.mkdir(mode=0o700)
             with open(os.open(file, os.O_CREAT | os.O_WRONLY, 0o600), "wb") as opened:
                 opened.truncate(copy.size)
-                for start, data in copy.pieces:
+                for start, data in copy.extents:
                     opened.seek(start)
                     opened.write(data)
-            kept = Unsaved(path, self._mount, why, time.time(), copy.missing_bytes, file)
-            about = {name: value for name, value in kept._asdict().items() if name != "file"}
-            with open(os.open(folder / "new", os.O_CREAT | os.O_WRONLY, 0o600), "w") as opened_about:
+            record = UnsavedFile(path, self._mount, reason, time.time(), copy.missing_bytes, file)
+            about = {name: value for name, value in record._asdict().items() if name != "file"}
+            with open(os.open(directory / "new", os.O_CREAT | os.O_WRONLY, 0o600), "w") as opened_about:
                 json.dump(about, opened_about)
-            (folder / "new").rename(folder / _ABOUT)
+            (directory / "new").rename(directory / _ABOUT_FILE)
         except OSError as error:
-            log.error("%s is lost: %s; saving a local copy also failed: %s", path, why, error)
+            log.error("%s is lost: %s; saving a local copy also failed: %s", path, reason, error)
             return None
-        log.error("%s", kept.describe())
-        return folder
+        log.error("%s", record.describe())
+        return directory
 
-    def forget(self, folder: Path | None) -> None:
+    def delete_copy(self, directory: Path | None) -> None:
         """Delete a copy after the file was saved after all, or deleted by a program."""
-        if folder is not None:
-            shutil.rmtree(folder, ignore_errors=True)
+        if directory is not None:
+            shutil.rmtree(directory, ignore_errors=True)

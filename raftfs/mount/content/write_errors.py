@@ -6,23 +6,23 @@ its inherited descriptors and ignores the result.
 
 from __future__ import annotations
 
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.kernel.channel import Refusal
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.kernel.channel import FuseError
 
 
 class WriteErrors:
     """The write errors of open files, by file handle."""
 
     def __init__(self) -> None:
-        self._writers: dict[Node, set[int]] = {}
+        self._writers: dict[Inode, set[int]] = {}
         self._errors: dict[int, int] = {}
         # Errors that no ``fsync`` has reported yet. The next ``fsync`` does, through any descriptor of the file.
-        self._unreported: dict[Node, int] = {}
+        self._unreported: dict[Inode, int] = {}
 
-    def opened_for_writing(self, node: Node, handle: int) -> None:
+    def add_writer(self, node: Inode, handle: int) -> None:
         self._writers.setdefault(node, set()).add(handle)
 
-    def closed(self, node: Node, handle: int) -> None:
+    def remove_handle(self, node: Inode, handle: int) -> None:
         self._errors.pop(handle, None)
         writers = self._writers.get(node, set())
         writers.discard(handle)
@@ -30,24 +30,24 @@ class WriteErrors:
             self._writers.pop(node, None)
             self._unreported.pop(node, None)
 
-    def fail_handle(self, handle: int, number: int) -> None:
+    def fail_handle(self, handle: int, code: int) -> None:
         """Record that a write through this handle failed with the errno ``code``."""
-        self._errors.setdefault(handle, number)
+        self._errors.setdefault(handle, code)
 
-    def fail_file(self, node: Node, number: int) -> None:
+    def fail_file(self, node: Inode, code: int) -> None:
         """Record that a file's changes were discarded. Any of its current writers may have made them."""
         for handle in self._writers.get(node, ()):
-            self.fail_handle(handle, number)
-            self._unreported[node] = number
+            self.fail_handle(handle, code)
+            self._unreported[node] = code
 
-    def check(self, handle: int) -> None:
+    def raise_if_failed(self, handle: int) -> None:
         """Raise FuseError if this handle has lost a write."""
         if handle in self._errors:
-            raise Refusal(self._errors[handle])
+            raise FuseError(self._errors[handle])
 
-    def check_sync(self, node: Node, handle: int) -> None:
+    def raise_for_fsync(self, node: Inode, handle: int) -> None:
         """Like ``raise_if_failed``, but also raise any error of the file that no ``fsync`` has reported yet."""
         unreported = self._unreported.pop(node, None)
-        self.check(handle)
+        self.raise_if_failed(handle)
         if unreported is not None:
-            raise Refusal(unreported)
+            raise FuseError(unreported)

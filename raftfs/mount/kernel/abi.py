@@ -6,9 +6,9 @@ from enum import IntEnum, IntFlag
 from struct import Struct
 from typing import Final, NamedTuple
 
-MAJOR: Final = 7
-MINOR: Final = 31
-ROOT: Final = 1
+PROTOCOL_MAJOR: Final = 7
+PROTOCOL_MINOR: Final = 31
+ROOT_NODE_ID: Final = 1
 
 IN_HEADER: Final = Struct("<IIQQIIII")  # length, opcode, unique, node, uid, gid, pid, padding
 OUT_HEADER: Final = Struct("<IiQ")  # length, error, unique
@@ -34,12 +34,12 @@ FLUSH: Final = Struct("<QIIQ")  # handle, 0, 0, lock owner
 FORGET: Final = Struct("<Q")
 FORGET_MANY: Final = Struct("<II")
 FORGET_ONE: Final = Struct("<QQ")
-STATISTICS_OUT: Final = Struct("<5Q4I24x")
+STATFS_OUT: Final = Struct("<5Q4I24x")
 GET_XATTR: Final = Struct("<II")
 SET_XATTR: Final = Struct("<II")
 XATTR_OUT: Final = Struct("<II")
-ALLOCATE: Final = Struct("<QQQII")
-COPY: Final = Struct("<7Q")  # handle, offset; node, handle, offset; length, flags
+FALLOCATE: Final = Struct("<QQQII")
+COPY_FILE_RANGE: Final = Struct("<7Q")  # handle, offset; node, handle, offset; length, flags
 LOCK: Final = Struct("<QQQQIIII")  # handle, owner, start, end, type, pid, flags, padding
 LOCK_OUT: Final = Struct("<QQII")
 INTERRUPT: Final = Struct("<Q")
@@ -103,7 +103,7 @@ class InitFlag(IntFlag):
     KILL_PRIVILEGES = 1 << 28
 
 
-class SetFlag(IntFlag):
+class SetattrFlag(IntFlag):
     """The fields that a SETATTR request changes."""
 
     MODE = 1 << 0
@@ -118,8 +118,8 @@ class SetFlag(IntFlag):
     KILL_PRIVILEGES = 1 << 11
 
 
-WRITE_OF_PAGES: Final = 1 << 0
-WRITE_KILLS_PRIVILEGES: Final = 1 << 2
+WRITE_FROM_CACHE: Final = 1 << 0
+WRITE_KILL_SUIDGID: Final = 1 << 2
 """Flags of WRITE. The first marks pages of a mapped file, which keep their offset even with O_APPEND. The second
 requests clearing the set-user-ID and set-group-ID bits, because another user is writing."""
 
@@ -133,20 +133,20 @@ INVALIDATE_NODE_CODE: Final = 2
 """The code of the notification that invalidates the kernel's cache for an inode."""
 
 
-class Question(NamedTuple):
+class FuseRequest(NamedTuple):
     """A request from the kernel. ``unique``: the request ID, which the reply repeats. ``node_id``: the file or
     directory. ``uid``, ``gid``, ``pid``: the calling thread."""
 
     opcode: int
     unique: int
-    node: int
+    node_id: int
     uid: int
     gid: int
     pid: int
     body: bytes
 
 
-class SetAttributes(NamedTuple):
+class SetattrArgs(NamedTuple):
     valid: int
     size: int
     atime_ns: int
@@ -156,19 +156,19 @@ class SetAttributes(NamedTuple):
     gid: int
 
 
-def question(buffer: memoryview, length: int) -> Question:
+def parse_request(buffer: memoryview, length: int) -> FuseRequest:
     _, opcode, unique, node, uid, gid, pid, _ = IN_HEADER.unpack_from(buffer)
-    return Question(opcode, unique, node, uid, gid, pid, bytes(buffer[IN_HEADER.size : length]))
+    return FuseRequest(opcode, unique, node, uid, gid, pid, bytes(buffer[IN_HEADER.size : length]))
 
 
-def set_attributes(body: bytes) -> SetAttributes:
+def parse_setattr(body: bytes) -> SetattrArgs:
     """Parse the body of SETATTR. Only the fields that ``valid`` selects are meaningful."""
     (
         valid, _, _, size, _, atime, mtime, _, atime_ns, mtime_ns, _, mode, _, uid, gid, _,
     ) = SET_ATTRIBUTES.unpack_from(body)  # fmt: skip
-    return SetAttributes(valid, size, atime * 10**9 + atime_ns, mtime * 10**9 + mtime_ns, mode, uid, gid)
+    return SetattrArgs(valid, size, atime * 10**9 + atime_ns, mtime * 10**9 + mtime_ns, mode, uid, gid)
 
 
-def names(body: bytes, start: int = 0) -> list[bytes]:
+def parse_names(body: bytes, start: int = 0) -> list[bytes]:
     """Return the NUL-terminated strings that follow a structure of ``start`` bytes."""
     return body[start:].split(b"\0")[:-1]

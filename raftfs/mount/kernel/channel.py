@@ -14,67 +14,67 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final, TypeAlias
 
 from raftfs.mount.kernel import abi
-from raftfs.mount.kernel.abi import Opcode, Question
+from raftfs.mount.kernel.abi import FuseRequest, Opcode
 from raftfs.mount.kernel.thread_status import is_dying
 
 log = logging.getLogger(__name__)
 
 WRITE_BYTES_MAX: Final = 1024 * 1024
 _PAGE_BYTES: Final = 4096
-_QUESTIONS_A_TURN: Final = 32
-_PATIENCE_S: Final = 0.2
-_CANCELLED: Final = frozenset({
+_REQUESTS_PER_TICK: Final = 32
+_KILL_CHECK_INTERVAL_S: Final = 0.2
+_CANCELLABLE_OPCODES: Final = frozenset({
     Opcode.LOOKUP, Opcode.GETATTR, Opcode.READ, Opcode.READLINK, Opcode.OPEN, Opcode.CREATE, Opcode.OPENDIR,
     Opcode.READDIR, Opcode.READDIRPLUS, Opcode.STATFS, Opcode.GETLK,
 })  # fmt: skip
 """Requests that are cancelled when the calling program is killed. All others run to completion."""
-_LOCKING: Final = frozenset({Opcode.SETLK, Opcode.SETLKW})
+_LOCK_OPCODES: Final = frozenset({Opcode.SETLK, Opcode.SETLKW})
 """Also cancelled, but these finish only once the lock's outcome is known. The killed program does not wait for that."""
-_UNANSWERED: Final = frozenset({Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT})
-_FLAGS: Final = (
+_NO_REPLY_OPCODES: Final = frozenset({Opcode.FORGET, Opcode.BATCH_FORGET, Opcode.INTERRUPT})
+_SUPPORTED_FEATURES: Final = (
     abi.InitFlag.ASYNC_READ | abi.InitFlag.BIG_WRITES | abi.InitFlag.DO_READDIRPLUS | abi.InitFlag.PARALLEL_DIROPS
     | abi.InitFlag.MAX_PAGES | abi.InitFlag.CACHE_SYMLINKS | abi.InitFlag.POSIX_LOCKS | abi.InitFlag.FLOCK_LOCKS
     | abi.InitFlag.KILL_PRIVILEGES
 )  # fmt: skip
 
-Answer: TypeAlias = bytes | memoryview
-Handler: TypeAlias = Callable[[Question], Answer | Coroutine[Any, Any, Answer]]
+Reply: TypeAlias = bytes | memoryview
+Handler: TypeAlias = Callable[[FuseRequest], Reply | Coroutine[Any, Any, Reply]]
 
 
-class Refusal(Exception):
+class FuseError(Exception):
     """Raised by a handler to fail its request with an errno."""
 
-    def __init__(self, number: int) -> None:
-        super().__init__(errno.errorcode.get(number, str(number)))
-        self.number = number
+    def __init__(self, code: int) -> None:
+        super().__init__(errno.errorcode.get(code, str(code)))
+        self.code = code
 
 
-class Channel:
+class FuseChannel:
     """The FUSE request loop. ``handlers`` maps opcodes to handlers; ``to_errno`` maps their exceptions to errnos."""
 
-    def __init__(self, descriptor: int, handlers: Mapping[int, Handler], explain: Callable[[Exception], int]) -> None:
-        self._descriptor, self._handlers, self._explain = descriptor, handlers, explain
+    def __init__(self, descriptor: int, handlers: Mapping[int, Handler], to_errno: Callable[[Exception], int]) -> None:
+        self._descriptor, self._handlers, self._to_errno = descriptor, handlers, to_errno
         # Holds one request at a time: the largest write and its header.
         self._buffer = bytearray(WRITE_BYTES_MAX + _PAGE_BYTES)
-        self._view = memoryview(self._buffer)
+        self._buffer_view = memoryview(self._buffer)
         # Requests whose handler is waiting, by ``unique``. ``pid`` is 0 once a killed caller has received its reply.
-        self._running: dict[int, tuple[Question, asyncio.Task[None]]] = {}
+        self._running: dict[int, tuple[FuseRequest, asyncio.Task[None]]] = {}
         self._loop = asyncio.get_running_loop()
-        self._dropping = self._loop.create_task(self._drop_dead_waiters(), name="mount-signals")
+        self._kill_check_task = self._loop.create_task(self._release_killed_callers(), name="mount-signals")
         # Writing a notification can block until the kernel has replies to some requests, so it needs a thread.
-        self._notices = ThreadPoolExecutor(1, "mount-notices")
+        self._notify_executor = ThreadPoolExecutor(1, "mount-notices")
         # Resolves when the directory is unmounted, or fails with an OSError if the connection breaks.
         self.ended: asyncio.Future[None] = self._loop.create_future()
-        self._loop.add_reader(descriptor, self._read)
+        self._loop.add_reader(descriptor, self._read_requests)
 
     def __repr__(self) -> str:
-        return f"<Channel, {len(self._running)} requests under way>"
+        return f"<FuseChannel, {len(self._running)} requests under way>"
 
     def replace_handlers(self, handlers: Mapping[int, Handler]) -> None:
         self._handlers = handlers
 
-    def _read(self) -> None:
-        for _ in range(_QUESTIONS_A_TURN):
+    def _read_requests(self) -> None:
+        for _ in range(_REQUESTS_PER_TICK):
             try:
                 length = os.readv(self._descriptor, [self._buffer])
             except (BlockingIOError, InterruptedError):
@@ -82,11 +82,11 @@ class Channel:
             except OSError as error:
                 if error.errno == errno.ENOENT:  # the request was interrupted before it was read
                     continue
-                self._end(error)
+                self._stop_reading(error)
                 return
-            self._handle(abi.question(self._view, length))
+            self._dispatch(abi.parse_request(self._buffer_view, length))
 
-    def _end(self, error: OSError) -> None:
+    def _stop_reading(self, error: OSError) -> None:
         """Stop reading, because the directory was unmounted (ENODEV) or the connection broke."""
         self._loop.remove_reader(self._descriptor)
         if not self.ended.done():
@@ -95,28 +95,28 @@ class Channel:
             else:
                 self.ended.set_exception(error)
 
-    def _handle(self, question: Question) -> None:
+    def _dispatch(self, request: FuseRequest) -> None:
         """Call a request's handler, and continue it in a task if it has to wait."""
-        if question.opcode == Opcode.INIT:
-            self._answer_init(question)
+        if request.opcode == Opcode.INIT:
+            self._handle_init(request)
             return
-        if question.opcode == Opcode.INTERRUPT:
-            self._interrupt(abi.INTERRUPT.unpack_from(question.body)[0])
+        if request.opcode == Opcode.INTERRUPT:
+            self._interrupt(abi.INTERRUPT.unpack_from(request.body)[0])
             return
-        handler = self._handlers.get(question.opcode)
+        handler = self._handlers.get(request.opcode)
         if handler is None:
-            self._refuse(question, errno.ENOSYS)
+            self._send_errno(request, errno.ENOSYS)
             return
         try:
-            answer = handler(question)
+            reply = handler(request)
         except Exception as error:
-            self._fail(question, error)
+            self._send_exception(request, error)
             return
-        if isinstance(answer, (bytes, memoryview)):
-            self._answer(question, answer)
+        if isinstance(reply, (bytes, memoryview)):
+            self._send_reply(request, reply)
         else:
-            task = self._loop.create_task(self._answer_later(question, answer))
-            self._running[question.unique] = question, task
+            task = self._loop.create_task(self._reply_when_done(request, reply))
+            self._running[request.unique] = request, task
 
     def _interrupt(self, unique: int) -> None:
         """Handle a signal to a blocked program. Only lock waits are interrupted: few programs expect EINTR
@@ -125,85 +125,85 @@ class Channel:
         if waiting is not None and waiting[0].opcode == Opcode.SETLKW:
             waiting[1].cancel()
 
-    async def _drop_dead_waiters(self) -> None:
+    async def _release_killed_callers(self) -> None:
         """Reply to the requests of killed programs, which cannot exit before. Modifying requests still complete."""
-        seen: set[int] = set()
+        already_running: set[int] = set()
         while True:
-            await asyncio.sleep(_PATIENCE_S)
-            for unique in seen & self._running.keys():
-                question, task = self._running[unique]
-                if question.pid and is_dying(question.pid):
-                    if question.opcode not in _CANCELLED:
-                        self._refuse(question, errno.EINTR)  # the kernel ignores the later reply
-                        self._running[unique] = question._replace(pid=0), task
-                    if question.opcode in _CANCELLED or question.opcode in _LOCKING:
+            await asyncio.sleep(_KILL_CHECK_INTERVAL_S)
+            for unique in already_running & self._running.keys():
+                request, task = self._running[unique]
+                if request.pid and is_dying(request.pid):
+                    if request.opcode not in _CANCELLABLE_OPCODES:
+                        self._send_errno(request, errno.EINTR)  # the kernel ignores the later reply
+                        self._running[unique] = request._replace(pid=0), task
+                    if request.opcode in _CANCELLABLE_OPCODES or request.opcode in _LOCK_OPCODES:
                         task.cancel()
-            seen = set(self._running)
+            already_running = set(self._running)
 
-    async def _answer_later(self, question: Question, answer: Coroutine[Any, Any, Answer]) -> None:
+    async def _reply_when_done(self, request: FuseRequest, reply: Coroutine[Any, Any, Reply]) -> None:
         try:
-            self._answer(question, await answer)
+            self._send_reply(request, await reply)
         except asyncio.CancelledError:
-            self._refuse(question, errno.EINTR)
+            self._send_errno(request, errno.EINTR)
         except Exception as error:
-            self._fail(question, error)
+            self._send_exception(request, error)
         finally:
-            self._running.pop(question.unique, None)
+            self._running.pop(request.unique, None)
 
-    def _answer_init(self, question: Question) -> None:
+    def _handle_init(self, request: FuseRequest) -> None:
         """Negotiate the protocol version and features."""
-        major, minor, readahead, flags = abi.INIT.unpack_from(question.body)
-        if (major, minor) < (abi.MAJOR, abi.MINOR):
+        major, minor, readahead, flags = abi.INIT.unpack_from(request.body)
+        if (major, minor) < (abi.PROTOCOL_MAJOR, abi.PROTOCOL_MINOR):
             log.error(
                 "this kernel supports FUSE %d.%d, but %d.%d is required (Linux 5.4)",
                 major,
                 minor,
-                abi.MAJOR,
-                abi.MINOR,
+                abi.PROTOCOL_MAJOR,
+                abi.PROTOCOL_MINOR,
             )
-            self._refuse(question, errno.EPROTO)
+            self._send_errno(request, errno.EPROTO)
             return
-        answer = abi.INIT_OUT.pack(
-            abi.MAJOR, min(minor, 36), readahead, flags & _FLAGS, 64, 48, WRITE_BYTES_MAX, 1,
+        reply = abi.INIT_OUT.pack(
+            abi.PROTOCOL_MAJOR, min(minor, 36), readahead, flags & _SUPPORTED_FEATURES, 64, 48, WRITE_BYTES_MAX, 1,
             WRITE_BYTES_MAX // _PAGE_BYTES, 0, 0,
         )  # fmt: skip
-        self._answer(question, answer)
+        self._send_reply(request, reply)
 
-    def _answer(self, question: Question, answer: Answer) -> None:
-        if question.opcode not in _UNANSWERED:
-            self._write(abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(answer), 0, question.unique), answer)
+    def _send_reply(self, request: FuseRequest, reply: Reply) -> None:
+        if request.opcode not in _NO_REPLY_OPCODES:
+            self._write(abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(reply), 0, request.unique), reply)
 
-    def _fail(self, question: Question, error: Exception) -> None:
-        self._refuse(question, error.number if isinstance(error, Refusal) else self._explain(error))
+    def _send_exception(self, request: FuseRequest, error: Exception) -> None:
+        self._send_errno(request, error.code if isinstance(error, FuseError) else self._to_errno(error))
 
-    def _refuse(self, question: Question, number: int) -> None:
-        if question.opcode not in _UNANSWERED:
-            self._write(abi.OUT_HEADER.pack(abi.OUT_HEADER.size, -number, question.unique))
+    def _send_errno(self, request: FuseRequest, code: int) -> None:
+        if request.opcode not in _NO_REPLY_OPCODES:
+            self._write(abi.OUT_HEADER.pack(abi.OUT_HEADER.size, -code, request.unique))
 
-    def _write(self, *parts: Answer) -> None:
+    def _write(self, *parts: Reply) -> None:
         try:
             os.writev(self._descriptor, parts)
         except OSError as error:
             if error.errno not in (errno.ENOENT, errno.ENODEV):  # the request has ended, or the directory is unmounted
                 raise
 
-    def drop_bytes(self, node: int) -> Future[None]:
+    def invalidate_pages(self, node_id: int) -> Future[None]:
         """Ask the kernel to drop a file's cached pages. The future resolves when it has done so, which may first
         require replies to reads of that file."""
-        return self._notices.submit(self._notify, abi.INVALIDATE_NODE.pack(node, 0, 0))
+        return self._notify_executor.submit(self._send_invalidation, abi.INVALIDATE_NODE.pack(node_id, 0, 0))
 
-    def drop_attributes(self, node: int) -> Future[None]:
+    def invalidate_attributes(self, node_id: int) -> Future[None]:
         """Ask the kernel to drop a file's cached attributes, but not its pages."""
-        return self._notices.submit(self._notify, abi.INVALIDATE_NODE.pack(node, -1, 0))
+        return self._notify_executor.submit(self._send_invalidation, abi.INVALIDATE_NODE.pack(node_id, -1, 0))
 
-    def drop_attributes_now(self, node: int) -> None:
+    def invalidate_attributes_now(self, node_id: int) -> None:
         """Invalidate attributes synchronously, before the reply to an OPEN. The kernel does not block on this."""
-        self._notify(abi.INVALIDATE_NODE.pack(node, -1, 0))
+        self._send_invalidation(abi.INVALIDATE_NODE.pack(node_id, -1, 0))
 
-    def under_way(self) -> list[Question]:
-        return [question for question, _ in self._running.values()]
+    def requests_in_flight(self) -> list[FuseRequest]:
+        return [request for request, _ in self._running.values()]
 
-    def _notify(self, body: bytes) -> None:
+    def _send_invalidation(self, body: bytes) -> None:
         head = abi.OUT_HEADER.pack(abi.OUT_HEADER.size + len(body), abi.INVALIDATE_NODE_CODE, 0)
         try:
             os.writev(self._descriptor, [head, body])
@@ -215,8 +215,8 @@ class Channel:
     async def close(self) -> None:
         """Cancel all handlers and fail their requests."""
         self._loop.remove_reader(self._descriptor)
-        tasks = [self._dropping, *(task for _, task in self._running.values())]
+        tasks = [self._kill_check_task, *(task for _, task in self._running.values())]
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await asyncio.to_thread(self._notices.shutdown)
+        await asyncio.to_thread(self._notify_executor.shutdown)

@@ -9,7 +9,7 @@ from raftfs import errors
 
 log = logging.getLogger(__name__)
 
-_NUMBERS: tuple[tuple[type[Exception], int], ...] = (
+_ERRNO_BY_ERROR: tuple[tuple[type[Exception], int], ...] = (
     (errors.LeaseLost, errno.EIO),
     (errors.UploadNotFound, errno.EIO),
     (errors.AlreadyExists, errno.EEXIST),
@@ -35,12 +35,12 @@ _NUMBERS: tuple[tuple[type[Exception], int], ...] = (
 )
 
 
-def number_of(error: Exception) -> int:
+def errno_for(error: Exception) -> int:
     """Return the errno for an error, and log it if it concerns the cluster, the network or the local configuration."""
-    for kind, number in _NUMBERS:
+    for kind, code in _ERRNO_BY_ERROR:
         if isinstance(error, kind):
-            if number in (errno.EIO, errno.ETIMEDOUT, errno.ENOSPC) or isinstance(error, errors.ConfigError):
+            if code in (errno.EIO, errno.ETIMEDOUT, errno.ENOSPC) or isinstance(error, errors.ConfigError):
                 log.warning("%s", error)
-            return number
+            return code
     log.error("a request failed with an unexpected error; the file system call returns EIO", exc_info=error)
     return errno.EIO

@@ -13,22 +13,22 @@ from pathlib import Path
 from typing import Final
 
 # Standard input closes when the mount process dies. The script then aborts the connection, which fails all requests.
-_SCRIPT: Final = 'while read -r _; do test -d "$1"; done; echo 1 > "/sys/fs/fuse/connections/$2/abort"'
+_HELPER_SCRIPT: Final = 'while read -r _; do test -d "$1"; done; echo 1 > "/sys/fs/fuse/connections/$2/abort"'
 
 
-class Guard:
+class StatHelperProcess:
     """Stats the mounted ``directory`` on request. ``connection``: the kernel's FUSE connection number."""
 
     def __init__(self, directory: Path, connection: int) -> None:
         self._process = subprocess.Popen(
-            ["/bin/sh", "-c", _SCRIPT, "raftfs-mount-guard", str(directory), str(connection)],
+            ["/bin/sh", "-c", _HELPER_SCRIPT, "raftfs-mount-guard", str(directory), str(connection)],
             stdin=subprocess.PIPE, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, start_new_session=True,
         )  # fmt: skip
         assert self._process.stdin is not None
         self._input = self._process.stdin
         os.set_blocking(self._input.fileno(), False)
 
-    def look(self) -> None:
+    def stat_mount_point(self) -> None:
         """Make the kernel request and cache the directory's attributes. Safe to call from any thread."""
         with suppress(BlockingIOError, BrokenPipeError, ValueError):  # the process is busy or has exited
             os.write(self._input.fileno(), b"\n")

@@ -11,25 +11,27 @@ import os
 from pathlib import Path
 from typing import Final
 
-_OPEN_TREE, _MOVE_MOUNT = 428, 429  # system call numbers; C libraries before 2023 lack the wrappers
-_HERE: Final = -100
-_CLONE: Final = 1
-_EMPTY_PATH, _BENEATH = 0x4, 0x200
+_SYS_OPEN_TREE, _SYS_MOVE_MOUNT = 428, 429  # system call numbers; C libraries before 2023 lack the wrappers
+_AT_FDCWD: Final = -100
+_OPEN_TREE_CLONE: Final = 1
+_MOVE_MOUNT_EMPTY_PATH, _MOVE_MOUNT_BENEATH = 0x4, 0x200
 
 
 def move_beneath(mounted: Path, target: Path) -> None:
     """Mount the file system at ``mounted`` a second time, beneath the one at ``target``, or raise OSError."""
-    tree = _call(_OPEN_TREE, _HERE, os.fsencode(mounted), _CLONE | os.O_CLOEXEC)
+    tree = _syscall(_SYS_OPEN_TREE, _AT_FDCWD, os.fsencode(mounted), _OPEN_TREE_CLONE | os.O_CLOEXEC)
     try:
-        _call(_MOVE_MOUNT, tree, b"", _HERE, os.fsencode(target), _EMPTY_PATH | _BENEATH)
+        _syscall(
+            _SYS_MOVE_MOUNT, tree, b"", _AT_FDCWD, os.fsencode(target), _MOVE_MOUNT_EMPTY_PATH | _MOVE_MOUNT_BENEATH
+        )
     finally:
         os.close(tree)
 
 
-def _call(number: int, *arguments: int | bytes) -> int:
-    system = ctypes.CDLL(None, use_errno=True)
-    done = system.syscall(ctypes.c_long(number), *arguments)
-    if done < 0:
-        failed = ctypes.get_errno()
-        raise OSError(failed, os.strerror(failed))
-    return int(done)
+def _syscall(number: int, *arguments: int | bytes) -> int:
+    libc = ctypes.CDLL(None, use_errno=True)
+    result = libc.syscall(ctypes.c_long(number), *arguments)
+    if result < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return int(result)

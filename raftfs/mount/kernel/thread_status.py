@@ -6,21 +6,21 @@ import os
 import signal
 from typing import Final
 
-_KILLED: Final = 1 << (signal.SIGKILL - 1)  # the kernel sends SIGKILL to every thread after any fatal signal
-_EXITING: Final = 1 << 2  # the thread is exiting and closing its files
-_FLAGS, _PENDING = 6, 28  # indexes after the name in /proc/PID/stat
-_CREATING: Final = {
+_SIGKILL_MASK: Final = 1 << (signal.SIGKILL - 1)  # the kernel sends SIGKILL to every thread after any fatal signal
+_PF_EXITING: Final = 1 << 2  # the thread is exiting and closing its files
+_FLAGS_FIELD, _PENDING_SIGNALS_FIELD = 6, 28  # indexes after the name in /proc/PID/stat
+_CREATING_SYSCALLS: Final = {
     "x86_64": ("49", "83", "86", "88", "133", "258", "259", "265", "266"),
     **dict.fromkeys(("aarch64", "riscv64", "loongarch64"), ("33", "34", "36", "37", "200")),
 }.get(os.uname().machine, ())
 """The system call numbers of bind, mkdir, mknod, link and symlink, and of their variants."""
 
 
-def is_creating(thread: int) -> bool:
+def is_creating_name(thread: int) -> bool:
     """Return True if a thread is known to be in a system call that creates a name, other than ``open``."""
     try:
         with open(f"/proc/{thread}/syscall", encoding="ascii") as file:
-            return file.read().partition(" ")[0] in _CREATING
+            return file.read().partition(" ")[0] in _CREATING_SYSCALLS
     except OSError:  # reading it requires permission to trace the thread
         return False
 
@@ -32,4 +32,4 @@ def is_dying(thread: int) -> bool:
             fields = file.read().rpartition(")")[2].split()
     except OSError:
         return True
-    return bool(int(fields[_FLAGS]) & _EXITING or int(fields[_PENDING]) & _KILLED)
+    return bool(int(fields[_FLAGS_FIELD]) & _PF_EXITING or int(fields[_PENDING_SIGNALS_FIELD]) & _SIGKILL_MASK)

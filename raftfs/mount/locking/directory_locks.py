@@ -20,22 +20,22 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.errors import LeaseHeld, LeaseLost, RaftfsError
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.cache.view import View
-from raftfs.mount.kernel.channel import Refusal
-from raftfs.mount.lock_table import Lock, Target
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.cache.view import CachedView
+from raftfs.mount.kernel.channel import FuseError
+from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.mount.locking.delegations import Delegations
-from raftfs.mount.locking.file_locks import Locks
-from raftfs.mount.store_client import LATER
+from raftfs.mount.locking.file_locks import LockManager
+from raftfs.mount.store_client import TRANSIENT_ERRORS
 
 log = logging.getLogger(__name__)
 
-_POLL_S: Final = 0.5  # between attempts to get a token, and between checks for waiting machines
+_POLL_INTERVAL_S: Final = 0.5  # between attempts to get a token, and between checks for waiting machines
 _TOKEN_WAIT_S: Final = 2.0  # how long ``open`` waits for the store before the directory counts as locked
-_RECENT_MAX: Final = 8  # a directory that is reopened within this many opens is worth a delegation
-_TOKEN: Final = Lock(0, "write", 0, 1)
-_WANTED: Final = Lock(0, "read", 1, 2)  # held by machines that wait for the token
-_BLOCKER: Final = """
+_RECENT_OPENS_MAX: Final = 8  # a directory that is reopened within this many opens is worth a delegation
+_TOKEN_LOCK: Final = RangeLock(0, "write", 0, 1)
+_WAITER_LOCK: Final = RangeLock(0, "read", 1, 2)  # held by machines that wait for the token
+_BLOCKER_SCRIPT: Final = """
 import fcntl, os, sys
 directory = os.open(sys.argv[1], os.O_RDONLY | os.O_DIRECTORY)
 if os.fstat(directory).st_ino == int(sys.argv[2]):
@@ -48,44 +48,44 @@ if os.fstat(directory).st_ino == int(sys.argv[2]):
 class DirectoryLocks:
     """Manages the locks of directories that were opened in a way that may lead to ``flock``."""
 
-    def __init__(self, view: View, locks: Locks, mount_point: Path) -> None:
+    def __init__(self, view: CachedView, locks: LockManager, mount_point: Path) -> None:
         self._view, self._locks, self._mount_point = view, locks, mount_point.absolute()
-        self._open: dict[Node, _Directory] = {}
-        self._by_handle: dict[int, _Directory] = {}
-        self._recent: deque[int] = deque(maxlen=_RECENT_MAX)
+        self._by_inode: dict[Inode, _DirectoryLock] = {}
+        self._by_handle: dict[int, _DirectoryLock] = {}
+        self._recent_opens: deque[int] = deque(maxlen=_RECENT_OPENS_MAX)
         self._tasks: set[asyncio.Task[None]] = set()
 
-    async def opened(self, node: Node, handle: int, flags: int) -> None:
+    async def on_open(self, node: Inode, handle: int, flags: int) -> None:
         """Wait until a ``flock`` through this handle can succeed only while this machine has the token."""
-        if flags & (os.O_DIRECTORY | os.O_NONBLOCK) or self._view.store.past is not None:
+        if flags & (os.O_DIRECTORY | os.O_NONBLOCK) or self._view.store.pinned_revision is not None:
             return
-        if (directory := self._open.get(node)) is None:
-            directory = self._open[node] = _Directory(self._view, self._locks, self._mount_point, node)
-            task = asyncio.create_task(self._serve(node, directory), name="mount-directory-lock")
+        if (directory := self._by_inode.get(node)) is None:
+            directory = self._by_inode[node] = _DirectoryLock(self._view, self._locks, self._mount_point, node)
+            task = asyncio.create_task(self._run_while_open(node, directory), name="mount-directory-lock")
             self._tasks.add(task)
             task.add_done_callback(self._tasks.discard)
-        directory.may_delegate = node.number in self._recent
-        self._recent.append(node.number)
-        directory.handles += 1
+        directory.may_delegate = node.node_id in self._recent_opens
+        self._recent_opens.append(node.node_id)
+        directory.handle_count += 1
         self._by_handle[handle] = directory
         try:
             await directory.ready.wait()
         except asyncio.CancelledError:
-            self.closed(handle)
+            self.on_close(handle)
             raise
 
-    def closed(self, handle: int) -> None:
+    def on_close(self, handle: int) -> None:
         if (directory := self._by_handle.pop(handle, None)) is not None:
-            directory.handles -= 1
-            if not directory.handles:
+            directory.handle_count -= 1
+            if not directory.handle_count:
                 directory.unused.set()
 
-    async def _serve(self, node: Node, directory: _Directory) -> None:
+    async def _run_while_open(self, node: Inode, directory: _DirectoryLock) -> None:
         try:
-            while directory.handles:
-                await directory.serve()
+            while directory.handle_count:
+                await directory.share_token()
         finally:
-            del self._open[node]
+            del self._by_inode[node]
             directory.ready.set()
 
     async def close(self) -> None:
@@ -95,121 +95,124 @@ class DirectoryLocks:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
 
-class _Directory:
+class _DirectoryLock:
     """The lock on one open directory. While ``ready`` is set, this machine has the token or the helper has the
     flock."""
 
-    def __init__(self, view: View, locks: Locks, mount_point: Path, node: Node) -> None:
+    def __init__(self, view: CachedView, locks: LockManager, mount_point: Path, node: Inode) -> None:
         self._view, self._locks, self._mount_point, self._node = view, locks, mount_point, node
-        self.handles, self.may_delegate = 0, False
+        self.handle_count, self.may_delegate = 0, False
         self.ready, self.unused = asyncio.Event(), asyncio.Event()
         # The lease under which this machine may hold locks on the directory, and their target.
-        self._asked: tuple[Delegations, Target] | None = None
+        self._lease_and_target: tuple[Delegations, LockTarget] | None = None
         self._has_token = False
         self._blocker: asyncio.subprocess.Process | None = None
 
-    async def serve(self) -> None:
+    async def share_token(self) -> None:
         """Pass the token between machines until the last handle is closed."""
         try:
-            while self.handles:
+            while self.handle_count:
                 self.unused.clear()
-                if self._has_token and self._asked is not None and not self._asked[0].is_lost:
+                if self._has_token and self._lease_and_target is not None and not self._lease_and_target[0].is_lost:
                     await self._pass_token_if_wanted()
                 else:
                     await self._get_token_or_block()
                 self.ready.set()
-                await self._pause(_POLL_S)
+                await self._sleep_while_open(_POLL_INTERVAL_S)
             self.ready.clear()
         finally:
-            await self._unblock()
-        await self._release()
+            await self._stop_blocker()
+        await self._release_store_locks()
 
-    async def _pause(self, seconds: float) -> None:
+    async def _sleep_while_open(self, seconds: float) -> None:
         with suppress(TimeoutError):
             await asyncio.wait_for(self.unused.wait(), seconds)
 
     async def _get_token_or_block(self) -> None:
         self._has_token = False
-        asking = asyncio.create_task(self._ask_for_token())
+        request = asyncio.create_task(self._request_token())
         try:
-            await asyncio.wait([asking], timeout=_TOKEN_WAIT_S)
-            if not (asking.done() and asking.result()):
-                await self._block()
-                if not asking.done():
+            await asyncio.wait([request], timeout=_TOKEN_WAIT_S)
+            if not (request.done() and request.result()):
+                await self._start_blocker()
+                if not request.done():
                     self.ready.set()
-                if not (await asking or await self._ask_for_token()):
+                if not (await request or await self._request_token()):
                     return
         finally:
-            asking.cancel()
-        await self._unblock()
+            request.cancel()
+        await self._stop_blocker()
 
-    async def _ask_for_token(self) -> bool:
+    async def _request_token(self) -> bool:
         """Return True if local programs may lock the directory. That includes the case that the store grants this mount
         no locks at all, as with a read-only access token: the lock is then local."""
         try:
-            under = await self._locks.own_lease()
-            if self._asked is None or self._asked[0] is not under:
+            delegations = await self._locks.ensure_lease()
+            if self._lease_and_target is None or self._lease_and_target[0] is not delegations:
                 if self._node.entry.inode is None:
                     await self._view.refresh(self._node)
-                self._asked = under, await self._locks.target(self._node)
-            target = self._asked[1]
-            is_waiting = _WANTED in under.locks_of(target, _WANTED.owner)
+                self._lease_and_target = delegations, await self._locks.resolve_target(self._node)
+            target = self._lease_and_target[1]
+            is_waiting = _WAITER_LOCK in delegations.locks_of(target, _WAITER_LOCK.owner)
             try:
-                await under.lock(target, _TOKEN, may_delegate=self.may_delegate)
+                await delegations.lock(target, _TOKEN_LOCK, may_delegate=self.may_delegate)
             except LeaseHeld:
                 if not is_waiting:
-                    await under.lock(target, _WANTED, may_delegate=False)
+                    await delegations.lock(target, _WAITER_LOCK, may_delegate=False)
                 raise
             self._has_token = True
             if is_waiting:
-                await under.lock(target, _WANTED._replace(kind="none"))
-        except (LeaseHeld, LeaseLost, *LATER):
+                await delegations.lock(target, _WAITER_LOCK._replace(kind="none"))
+        except (LeaseHeld, LeaseLost, *TRANSIENT_ERRORS):
             return self._has_token
-        except (RaftfsError, Refusal) as error:
+        except (RaftfsError, FuseError) as error:
             log.debug("locks on %s are local to this machine: %s", self._node.entry.path, error)
         return True
 
     async def _pass_token_if_wanted(self) -> None:
         """Release the token if another machine is waiting for it and no local program holds the lock."""
-        assert self._asked is not None
-        under, target = self._asked
+        assert self._lease_and_target is not None
+        delegations, target = self._lease_and_target
         with suppress(RaftfsError):
-            locks = await self._locks.listing(target)
-            if any(lock.overlaps(_WANTED) and not is_here for lock, is_here in locks) and await self._block():
+            locks = await self._locks.list_locks(target)
+            if (
+                any(lock.overlaps(_WAITER_LOCK) and not is_local for lock, is_local in locks)
+                and await self._start_blocker()
+            ):
                 self._has_token = False
-                await under.lock(target, _TOKEN._replace(kind="none"))
-                await self._pause(_POLL_S)  # the other machine polls within this time
+                await delegations.lock(target, _TOKEN_LOCK._replace(kind="none"))
+                await self._sleep_while_open(_POLL_INTERVAL_S)  # the other machine polls within this time
 
-    async def _release(self) -> None:
-        asked, self._asked, self._has_token = self._asked, None, False
-        while asked is not None and not asked[0].is_lost:
+    async def _release_store_locks(self) -> None:
+        held, self._lease_and_target, self._has_token = self._lease_and_target, None, False
+        while held is not None and not held[0].is_lost:
             try:
-                await asked[0].lock(asked[1], Lock(_TOKEN.owner, "none", _TOKEN.start, _WANTED.stop))
-            except LATER:
-                await asyncio.sleep(_POLL_S)
+                await held[0].lock(held[1], RangeLock(_TOKEN_LOCK.owner, "none", _TOKEN_LOCK.start, _WAITER_LOCK.stop))
+            except TRANSIENT_ERRORS:
+                await asyncio.sleep(_POLL_INTERVAL_S)
             except RaftfsError:
                 return
             else:
                 return
 
-    async def _block(self) -> bool:
+    async def _start_blocker(self) -> bool:
         """Have the helper process take the local lock. Return False if it cannot because a local program holds the
         lock. The mount process must not open its own files (see ``helper_process``)."""
         if self._blocker is not None:
             return True
         if (path := self._view.tree.path(self._node)) is None:
             return False
-        local = self._mount_point.joinpath(*self._view.tree.names_to(path))
+        local = self._mount_point.joinpath(*self._view.tree.relative_parts(path))
         self._blocker = await asyncio.create_subprocess_exec(
-            sys.executable, "-I", "-S", "-c", _BLOCKER, local, str(self._node.inode), cwd="/", start_new_session=True,
+            sys.executable, "-I", "-S", "-c", _BLOCKER_SCRIPT, local, str(self._node.st_ino), cwd="/", start_new_session=True,
             stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL,
         )  # fmt: skip
         assert self._blocker.stdout is not None
         if not await self._blocker.stdout.readline():
-            await self._unblock()
+            await self._stop_blocker()
         return self._blocker is not None
 
-    async def _unblock(self) -> None:
+    async def _stop_blocker(self) -> None:
         blocker, self._blocker = self._blocker, None
         if blocker is not None:
             with suppress(ProcessLookupError):

@@ -10,48 +10,48 @@ from collections.abc import Awaitable, Callable
 from struct import Struct
 from typing import Final
 
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.lock_table import Lock
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.lock_table import RangeLock
 
-JOURNAL: Final = "-journal"
-_WAL: Final = "-wal"
-_WAL_INDEX: Final = "-shm"
-_SUFFIX: Final = re.compile(r"-(journal|wal|shm|mj[0-9A-F]{9})\Z")  # "mj": the journal of several databases
-_IN_USE_BYTE: Final = 128
+JOURNAL_SUFFIX: Final = "-journal"
+_WAL_SUFFIX: Final = "-wal"
+_WAL_INDEX_SUFFIX: Final = "-shm"
+_AUXILIARY_SUFFIX: Final = re.compile(r"-(journal|wal|shm|mj[0-9A-F]{9})\Z")  # "mj": the journal of several databases
+_WAL_IN_USE_OFFSET: Final = 128
 _WAL_HEADER: Final = Struct(">I4xI20x")  # magic number, page size
 _WAL_MAGIC: Final = (0x377F0682, 0x377F0683)
 _FRAME_HEADER: Final = Struct(">4xIQ8x")  # pages in the database if this frame commits, else 0; salt
 
 
-def database_of(path: str) -> str:
+def database_path(path: str) -> str:
     """Return the path of the database to which an SQLite auxiliary file belongs, or any other path unchanged."""
-    return _SUFFIX.sub("", path)
+    return _AUXILIARY_SUFFIX.sub("", path)
 
 
-def is_wal(node: Node) -> bool:
-    return node.name.endswith(_WAL)
+def is_wal(node: Inode) -> bool:
+    return node.name.endswith(_WAL_SUFFIX)
 
 
-def is_wal_index(node: Node) -> bool:
-    return node.name.endswith(_WAL_INDEX)
+def is_wal_index(node: Inode) -> bool:
+    return node.name.endswith(_WAL_INDEX_SUFFIX)
 
 
-def is_wal_attachment(node: Node, lock: Lock) -> bool:
+def is_wal_attach_lock(node: Inode, lock: RangeLock) -> bool:
     """Return True for the lock that every process holds while it has a WAL index mapped. The index is shared memory, so
     all these processes must be on one machine."""
-    return is_wal_index(node) and (lock.start, lock.stop) == (_IN_USE_BYTE, _IN_USE_BYTE + 1)
+    return is_wal_index(node) and (lock.start, lock.stop) == (_WAL_IN_USE_OFFSET, _WAL_IN_USE_OFFSET + 1)
 
 
-def protected_by(node: Node) -> list[Node]:
+def files_covered_by(node: Inode) -> list[Inode]:
     """Return the other open files that a lock on this file covers, in the order in which they must be saved."""
     if node.parent is None:
         return []
-    database = node.name.removesuffix(_WAL_INDEX)
-    found = (node.parent.children.get(database + suffix) for suffix in (JOURNAL, _WAL, ""))
+    database = node.name.removesuffix(_WAL_INDEX_SUFFIX)
+    found = (node.parent.children.get(database + suffix) for suffix in (JOURNAL_SUFFIX, _WAL_SUFFIX, ""))
     return [other for other in found if other is not None and other is not node and other.content is not None]
 
 
-class WalCommits:
+class WalCommitDetector:
     """Detects the writes that commit a transaction in one write-ahead log. Below ``synchronous=FULL``, no ``fsync``
     follows them, so they are the last calls through which SQLite can learn that the commit was not saved."""
 
@@ -60,7 +60,7 @@ class WalCommits:
         # The end of the header of a commit frame that becomes valid when SQLite rewrites it with its checksum.
         self._awaited_stop = 0
 
-    async def ends_at(self, stop: int, read: Callable[[int, int], Awaitable[bytes]]) -> bool:
+    async def completes_commit(self, stop: int, read: Callable[[int, int], Awaitable[bytes]]) -> bool:
         """Return True if a write that ended at the offset ``stop`` has completed a commit."""
         if stop <= _WAL_HEADER.size:
             return False

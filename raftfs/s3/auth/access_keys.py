@@ -8,16 +8,16 @@ import time
 from functools import partial
 from typing import Final
 
-from raftfs.client.gateway_client import DoorClient, OpenClient
-from raftfs.client.options import Options, exactly
+from raftfs.client.gateway_client import AnonymousClient, GatewayClient
+from raftfs.client.options import Options, create_ignoring_env
 from raftfs.errors import NotFound
 from raftfs.net.tokens import s3_token
 
-_KNOWN_S: Final = 10.0
-_KEYS_MAX: Final = 10_000
+_CACHE_TTL_S: Final = 10.0
+_CACHED_KEYS_MAX: Final = 10_000
 
 
-class Keys:
+class AccessKeys:
     """A cache of the access keys that this gateway has seen. ``options`` holds the gateway's own endpoints and
     credentials. Without credentials, the cluster has no access control and all keys share ``gateway_store``.
 
@@ -28,80 +28,82 @@ class Keys:
 
     def __init__(self, options: Options) -> None:
         self._options = options
-        self.own = DoorClient.from_options(options)
+        self.gateway_store = GatewayClient.from_options(options)
         # For unsigned requests. Ignores the environment, which may contain the gateway's token.
-        self.everybody = exactly(OpenClient, dataclasses.replace(options, token=None, direct=False))
+        self.anonymous_store = create_ignoring_env(
+            AnonymousClient, dataclasses.replace(options, token=None, direct=False)
+        )
         self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
-        self._running: dict[str, asyncio.Task[str | None]] = {}  # by access key
-        self._queued: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
+        self._reads_in_flight: dict[str, asyncio.Task[str | None]] = {}  # by access key
+        self._queued_reads: dict[str, asyncio.Task[str | None]] = {}  # each waits for the key's read in flight
         self._has_credentials = options.token is not None or options.cert is not None
-        self._asked_nodes_s: float | None = None
+        self._auth_checked_s: float | None = None
         self.nodes_check_tokens = False
-        self._stores: dict[str, DoorClient] = {}  # secret → client with its token
+        self._stores: dict[str, GatewayClient] = {}  # secret → client with its token
 
     @property
     def endpoints(self) -> tuple[str, ...]:
         return self._options.endpoints
 
-    async def secret_of(self, access_key: str) -> str | None:
+    async def get_secret(self, access_key: str) -> str | None:
         """Return the key's secret, or None for an unknown key. Use the cache only if the nodes check tokens."""
-        known = self.known_secret(access_key) if self.nodes_check_tokens else None
-        return known or await self.current_secret(access_key)
+        cached = self.cached_secret(access_key) if self.nodes_check_tokens else None
+        return cached or await self.fetch_secret(access_key)
 
-    async def current_secret(self, access_key: str) -> str | None:
+    async def fetch_secret(self, access_key: str) -> str | None:
         """Read the key's secret from the cluster, bypassing the cache."""
-        return await asyncio.shield(self.begin_read(access_key))
+        return await asyncio.shield(self.start_secret_read(access_key))
 
-    def begin_read(self, access_key: str) -> asyncio.Task[str | None]:
+    def start_secret_read(self, access_key: str) -> asyncio.Task[str | None]:
         """Return a task for a linearizable read of the secret, sent after this call. It is shared: do not cancel it."""
-        if (task := self._queued.get(access_key)) is None:
-            task = self._queued[access_key] = asyncio.create_task(self._read(access_key))
-            task.add_done_callback(partial(self._finish, access_key))
+        if (task := self._queued_reads.get(access_key)) is None:
+            task = self._queued_reads[access_key] = asyncio.create_task(self._read_secret(access_key))
+            task.add_done_callback(partial(self._on_read_done, access_key))
         return task
 
-    async def _read(self, access_key: str) -> str | None:
-        if (previous := self._running.get(access_key)) is not None:
+    async def _read_secret(self, access_key: str) -> str | None:
+        if (previous := self._reads_in_flight.get(access_key)) is not None:
             await asyncio.wait([previous])
-        self._running[access_key] = self._queued.pop(access_key)
+        self._reads_in_flight[access_key] = self._queued_reads.pop(access_key)
         now_s = time.monotonic()
         try:
-            secret = await self.own.token_s3_secret(access_key)
+            secret = await self.gateway_store.token_s3_secret(access_key)
         except NotFound:  # a missing key is not cached, as it may be created at any moment
             self._secrets.pop(access_key, None)
             return None
-        if self._has_credentials and (self._asked_nodes_s is None or now_s - self._asked_nodes_s >= _KNOWN_S):
-            self.nodes_check_tokens = (await self.own.whoami()).name is not None
-            self._asked_nodes_s = now_s
-        if len(self._secrets) >= _KEYS_MAX:
+        if self._has_credentials and (self._auth_checked_s is None or now_s - self._auth_checked_s >= _CACHE_TTL_S):
+            self.nodes_check_tokens = (await self.gateway_store.whoami()).name is not None
+            self._auth_checked_s = now_s
+        if len(self._secrets) >= _CACHED_KEYS_MAX:
             self._secrets.clear()
         self._secrets[access_key] = now_s, secret
         return secret
 
-    def _finish(self, access_key: str, task: asyncio.Task[str | None]) -> None:
-        if self._running.get(access_key) is task:
-            del self._running[access_key]
+    def _on_read_done(self, access_key: str, task: asyncio.Task[str | None]) -> None:
+        if self._reads_in_flight.get(access_key) is task:
+            del self._reads_in_flight[access_key]
         if not task.cancelled():
             task.exception()  # mark it as retrieved: all waiting requests may have been cancelled
 
-    def known_secret(self, access_key: str) -> str | None:
+    def cached_secret(self, access_key: str) -> str | None:
         """Return the cached secret of an access key, which may since have been revoked."""
-        known = self._secrets.get(access_key)
-        if known is not None and (time.monotonic() - known[0] < _KNOWN_S or access_key in self._running):
-            return known[1]  # while one request refreshes the secret, the others use the stale one
+        cached = self._secrets.get(access_key)
+        if cached is not None and (time.monotonic() - cached[0] < _CACHE_TTL_S or access_key in self._reads_in_flight):
+            return cached[1]  # while one request refreshes the secret, the others use the stale one
         return None
 
-    def store_of(self, secret: str) -> DoorClient:
+    def store_for_secret(self, secret: str) -> GatewayClient:
         if not self._has_credentials:
-            return self.own
+            return self.gateway_store
         if secret not in self._stores:
             options = dataclasses.replace(self._options, token=s3_token(secret))
-            self._stores[secret] = DoorClient.from_options(options)
+            self._stores[secret] = GatewayClient.from_options(options)
         return self._stores[secret]
 
     async def close(self) -> None:
-        reads = [*self._queued.values(), *self._running.values()]
+        reads = [*self._queued_reads.values(), *self._reads_in_flight.values()]
         for task in reads:
             task.cancel()
         await asyncio.gather(*reads, return_exceptions=True)
-        for store in (self.own, self.everybody, *self._stores.values()):
+        for store in (self.gateway_store, self.anonymous_store, *self._stores.values()):
             await store.close()

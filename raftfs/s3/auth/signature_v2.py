@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Final
 
-from raftfs.s3.auth.signature_v4 import UNSIGNED, SecretOf, Signer
+from raftfs.s3.auth.signature_v4 import UNSIGNED_PAYLOAD, SecretLookup, Signer
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import format_time
 
-_SIGNED: Final = frozenset({
+_SIGNED_PARAMETERS: Final = frozenset({
     "accelerate", "acl", "analytics", "cors", "delete", "inventory", "lifecycle", "location", "logging", "metrics",
     "notification", "object-lock", "partNumber", "policy", "replication", "requestPayment", "response-cache-control",
     "response-content-disposition", "response-content-encoding", "response-content-language", "response-content-type",
@@ -22,60 +22,62 @@ _SIGNED: Final = frozenset({
 })  # fmt: skip
 
 
-def is_presigned(request: Request) -> bool:
+def is_presigned(request: S3Request) -> bool:
     return request.query.get("AWSAccessKeyId") is not None and request.query.get("Signature") is not None
 
 
-async def authenticate(request: Request, secret_of: SecretOf, now: datetime) -> tuple[Signer, str]:
+async def authenticate(request: S3Request, get_secret: SecretLookup, now: datetime) -> tuple[Signer, str]:
     """Verify a presigned URL. Return the signer and the payload hash, like ``signature_v4.authenticate``."""
     query = request.query
-    expires = query.text("Expires")
+    expires = query.get_text("Expires")
     if not (expires.isascii() and expires.isdigit() and len(expires) < 12):
         raise S3Error("AccessDenied", "Query-string authentication requires the Signature, Expires and AWSAccessKeyId")
     if now.timestamp() > int(expires):
-        ends = datetime.fromtimestamp(int(expires), UTC)
-        raise S3Error("AccessDenied", "Request has expired", Expires=format_time(ends), ServerTime=format_time(now))
-    signer = await _signer(query.text("AWSAccessKeyId"), secret_of)
-    _check(signer, _canonical(request, expires), query.text("Signature"), _canonical(request, expires, "/"))
-    return signer, UNSIGNED
+        expiry = datetime.fromtimestamp(int(expires), UTC)
+        raise S3Error("AccessDenied", "Request has expired", Expires=format_time(expiry), ServerTime=format_time(now))
+    signer = await _look_up_signer(query.get_text("AWSAccessKeyId"), get_secret)
+    _verify_signature(
+        signer, _string_to_sign(request, expires), query.get_text("Signature"), _string_to_sign(request, expires, "/")
+    )
+    return signer, UNSIGNED_PAYLOAD
 
 
-def _canonical(request: Request, expires: str, end: str = "") -> str:
+def _string_to_sign(request: S3Request, expires: str, suffix: str = "") -> str:
     """Return the string that the client must have signed. Headers may have been moved into the presigned URL's query.
     ``suffix`` is appended to a bucket's path, because a client that requests ``/bucket`` may sign ``/bucket/``."""
-    said = {name.lower(): value for name, value in request.query.pairs}
-    said |= {name.lower(): ",".join(map(str.strip, request.headers.getall(name))) for name in request.headers}
-    custom = "".join(f"{name}:{said[name]}\n" for name in sorted(said) if name.startswith("x-amz-"))
-    resource = request.raw_path if request.in_path else f"/{request.bucket}{request.raw_path}"
+    values = {name.lower(): value for name, value in request.query.pairs}
+    values |= {name.lower(): ",".join(map(str.strip, request.headers.getall(name))) for name in request.headers}
+    custom = "".join(f"{name}:{values[name]}\n" for name in sorted(values) if name.startswith("x-amz-"))
+    resource = request.raw_path if request.is_path_style else f"/{request.bucket}{request.raw_path}"
     parts = sorted(
-        name if not value and name not in request.query.valued else f"{name}={value}"
-        for name, value in request.query.pairs if name in _SIGNED
+        name if not value and name not in request.query.names_with_value else f"{name}={value}"
+        for name, value in request.query.pairs if name in _SIGNED_PARAMETERS
     )  # fmt: skip
-    if request.in_path and resource == f"/{request.bucket}":
-        resource += end
-    named = f"?{'&'.join(parts)}" if parts else ""
-    standard = (request.method, said.get("content-md5", ""), said.get("content-type", ""), expires)
-    return "\n".join((*standard, f"{custom}{resource}{named}"))
+    if request.is_path_style and resource == f"/{request.bucket}":
+        resource += suffix
+    query = f"?{'&'.join(parts)}" if parts else ""
+    standard = (request.method, values.get("content-md5", ""), values.get("content-type", ""), expires)
+    return "\n".join((*standard, f"{custom}{resource}{query}"))
 
 
-async def authenticate_form(fields: Mapping[str, str], secret_of: SecretOf) -> Signer:
+async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup) -> Signer:
     """Verify the signature of a POST form's policy and return its signer."""
     for name in ("policy", "signature"):
         if not fields.get(name):
             raise S3Error("InvalidArgument", f"Bucket POST must contain a field named '{name}'.")
-    signer = await _signer(fields["awsaccesskeyid"], secret_of)
-    _check(signer, fields["policy"], fields["signature"])
+    signer = await _look_up_signer(fields["awsaccesskeyid"], get_secret)
+    _verify_signature(signer, fields["policy"], fields["signature"])
     return signer
 
 
-async def _signer(access_key: str, secret_of: SecretOf) -> Signer:
-    secret = await secret_of(access_key)
+async def _look_up_signer(access_key: str, get_secret: SecretLookup) -> Signer:
+    secret = await get_secret(access_key)
     if secret is None:
         raise S3Error("InvalidAccessKeyId", AWSAccessKeyId=access_key)
     return Signer(access_key, secret, b"", "", "", "")
 
 
-def _check(signer: Signer, text: str, signature: str, *others: str) -> None:
+def _verify_signature(signer: Signer, text: str, signature: str, *others: str) -> None:
     """Raise S3Error unless ``signature`` is valid for ``text`` or for one of ``others``."""
     given = signature.encode("utf-8", "surrogateescape")
     digests = [

@@ -17,27 +17,29 @@ from urllib.parse import quote
 
 from raftfs.http.proxies import Headers
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Query, Request
+from raftfs.s3.protocol.request import S3Query, S3Request
 from raftfs.s3.protocol.xml import format_time
 
 ALGORITHM: Final = "AWS4-HMAC-SHA256"
-UNSIGNED: Final = "UNSIGNED-PAYLOAD"
-EMPTY: Final = hashlib.sha256(b"").hexdigest()
-SKEW_MAX: Final = timedelta(minutes=15)
+UNSIGNED_PAYLOAD: Final = "UNSIGNED-PAYLOAD"
+EMPTY_SHA256: Final = hashlib.sha256(b"").hexdigest()
+CLOCK_SKEW_MAX: Final = timedelta(minutes=15)
 _EXPIRES_S_MAX: Final = 7 * 24 * 3600
-_TIME: Final = "%Y%m%dT%H%M%SZ"
-_DAY: Final = "%Y%m%d"
-_HEADER: Final = re.compile(
+_TIME_FORMAT: Final = "%Y%m%dT%H%M%SZ"
+_DATE_FORMAT: Final = "%Y%m%d"
+_AUTHORIZATION_PATTERN: Final = re.compile(
     rf"{ALGORITHM}\s+Credential=([^,\s]+)\s*,\s*SignedHeaders=([^,\s]+)\s*,\s*Signature=([0-9a-f]+)\s*,?\s*"
 )
-_SAFE: Final = "-_.~"
-_encode: Final = lru_cache(1024)(partial(quote, safe=_SAFE))  # names and credentials recur in most queries
-_PAYLOAD: Final = "x-amz-content-sha256"
-_IN_QUERY: Final = tuple(
+_UNRESERVED_CHARS: Final = "-_.~"
+_uri_encode: Final = lru_cache(1024)(
+    partial(quote, safe=_UNRESERVED_CHARS)
+)  # names and credentials recur in most queries
+_PAYLOAD_HEADER: Final = "x-amz-content-sha256"
+_PRESIGN_PARAMETERS: Final = tuple(
     f"X-Amz-{name}" for name in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")
 )
 
-SecretOf = Callable[[str], Awaitable[str | None]]
+SecretLookup = Callable[[str], Awaitable[str | None]]
 """A function that returns the secret of an access key, or None for an unknown key."""
 
 
@@ -47,17 +49,17 @@ class Signer(NamedTuple):
 
     access_key: str
     secret: str
-    key: bytes
+    signing_key: bytes
     scope: str
     time: str
-    seed: str
+    seed_signature: str
 
     def sign(self, kind: str, *lines: str) -> str:
         """Sign a chunk (``kind`` "PAYLOAD") or the "TRAILER". ``lines`` are the previous signature and the digests."""
-        return _hmac(self.key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
+        return _hmac(self.signing_key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
 
 
-NOBODY: Final = Signer("", "", b"", "", "", "")
+ANONYMOUS_SIGNER: Final = Signer("", "", b"", "", "", "")
 
 
 class _Credential(NamedTuple):
@@ -84,167 +86,175 @@ def _signing_key(secret: str, date: str, region: str, service: str) -> bytes:
 
 
 @lru_cache(1024)
-def _credential(text: str, code: str) -> _Credential:
+def _parse_credential(text: str, error_code: str) -> _Credential:
     """Parse ``KEY/20260131/REGION/s3/aws4_request``, in which the key may contain slashes."""
     parts = text.rsplit("/", 4)
     if len(parts) != 5 or parts[-1] != "aws4_request" or parts[-2] != "s3":
-        raise S3Error(code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
+        raise S3Error(error_code, f"the credential {text!r} does not have the form KEY/YYYYMMDD/REGION/s3/aws4_request")
     return _Credential(*parts[:4])
 
 
-class Claim(NamedTuple):
+class SignatureClaim(NamedTuple):
     """A request's parsed but unverified signature. ``signed_headers`` is a semicolon-separated list of names.
     ``payload`` is the declared payload hash, which the signature of a presigned URL need not cover."""
 
     credential: _Credential
     time: str
-    seed: str
-    signed: str
+    signature: str
+    signed_headers: str
     payload: str
-    begins: datetime
-    ends: datetime
-    in_url: bool = False
+    valid_from: datetime
+    valid_until: datetime
+    is_presigned: bool = False
 
-    def verify(self, request: Request, secret: str | None) -> Signer:
+    def verify(self, request: S3Request, secret: str | None) -> Signer:
         """Return the signer if the signature is correct. ``secret`` is None if the access key is unknown."""
-        signer = _signer(self.credential, self.time, self.seed, secret)
-        _check(request, signer, self)
+        signer = _make_signer(self.credential, self.time, self.signature, secret)
+        _verify_signature(request, signer, self)
         return signer
 
 
-def _signer(credential: _Credential, time: str, seed: str, secret: str | None) -> Signer:
+def _make_signer(credential: _Credential, time: str, seed: str, secret: str | None) -> Signer:
     if secret is None:
         raise S3Error("InvalidAccessKeyId", AWSAccessKeyId=credential.access_key)
     key = _signing_key(secret, credential.date, credential.region, credential.service)
     return Signer(credential.access_key, secret, key, credential.scope, time, seed)
 
 
-async def authenticate(request: Request, secret_of: SecretOf, now: datetime) -> tuple[Signer, str]:
+async def authenticate(request: S3Request, get_secret: SecretLookup, now: datetime) -> tuple[Signer, str]:
     """Verify a request's signature at the time ``now``. Return the signer and the declared payload hash: a hexadecimal
     SHA-256 digest, or an S3 constant such as UNSIGNED-PAYLOAD."""
-    claim = read_claim(request, now)
-    return claim.verify(request, await secret_of(claim.credential.access_key)), claim.payload
+    claim = parse_signature(request, now)
+    return claim.verify(request, await get_secret(claim.credential.access_key)), claim.payload
 
 
-def read_claim(request: Request, now: datetime) -> Claim:
+def parse_signature(request: S3Request, now: datetime) -> SignatureClaim:
     """Parse a request's signature without verifying it. Raise S3Error if it is missing or not valid at ``now``."""
     if request.header("Authorization"):
-        return _in_header(request, now)
+        return _parse_header_signature(request, now)
     if request.query.get("X-Amz-Algorithm") is not None:
-        return _in_query(request, now)
+        return _parse_query_signature(request, now)
     raise S3Error("AccessDenied", "This request must be signed.")
 
 
-def is_alone(query: Query) -> bool:
-    return len(query.pairs) == len(_IN_QUERY) and all(map(query.__contains__, _IN_QUERY))
+def has_only_signature(query: S3Query) -> bool:
+    return len(query.pairs) == len(_PRESIGN_PARAMETERS) and all(map(query.__contains__, _PRESIGN_PARAMETERS))
 
 
-def _old_version() -> S3Error:
+def _unsupported_scheme_error() -> S3Error:
     return S3Error(
         "InvalidRequest", f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}."
     )
 
 
-def _in_header(request: Request, now: datetime) -> Claim:
+def _parse_header_signature(request: S3Request, now: datetime) -> SignatureClaim:
     text = request.headers["Authorization"]
     if not text.startswith(ALGORITHM):
-        raise _old_version()
-    if (match := _HEADER.fullmatch(text)) is None:
+        raise _unsupported_scheme_error()
+    if (match := _AUTHORIZATION_PATTERN.fullmatch(text)) is None:
         raise S3Error("AuthorizationHeaderMalformed")
-    credential = _credential(match[1], "AuthorizationHeaderMalformed")
-    time = _signed_at(request.headers)
-    if abs(now - time) > SKEW_MAX:
+    credential = _parse_credential(match[1], "AuthorizationHeaderMalformed")
+    time = _signing_time(request.headers)
+    if abs(now - time) > CLOCK_SKEW_MAX:
         raise S3Error(
-            "RequestTimeTooSkewed", RequestTime=f"{time:{_TIME}}", ServerTime=format_time(now),
-            MaxAllowedSkewMilliseconds=str(SKEW_MAX // timedelta(milliseconds=1)),
+            "RequestTimeTooSkewed", RequestTime=f"{time:{_TIME_FORMAT}}", ServerTime=format_time(now),
+            MaxAllowedSkewMilliseconds=str(CLOCK_SKEW_MAX // timedelta(milliseconds=1)),
         )  # fmt: skip
-    if _written(time, _DAY) != credential.date:
+    if _strftime(time, _DATE_FORMAT) != credential.date:
         raise S3Error(
             "AuthorizationHeaderMalformed", "the date in the credential does not match the date of the request"
         )
-    payload = request.headers.get(_PAYLOAD)
+    payload = request.headers.get(_PAYLOAD_HEADER)
     if payload is None:
-        raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD}")
-    return Claim(credential, _written(time, _TIME), match[3], match[2], payload, time - SKEW_MAX, time + SKEW_MAX)
+        raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD_HEADER}")
+    return SignatureClaim(
+        credential,
+        _strftime(time, _TIME_FORMAT),
+        match[3],
+        match[2],
+        payload,
+        time - CLOCK_SKEW_MAX,
+        time + CLOCK_SKEW_MAX,
+    )
 
 
 @lru_cache(256)
-def _moment(text: str) -> datetime:
-    return datetime.strptime(text, _TIME).replace(tzinfo=UTC)
+def _parse_time(text: str) -> datetime:
+    return datetime.strptime(text, _TIME_FORMAT).replace(tzinfo=UTC)
 
 
 @lru_cache(256)
-def _written(time: datetime, form: str) -> str:
+def _strftime(time: datetime, form: str) -> str:
     """Format a time, which must be in UTC because equal times in different zones share a cache entry."""
     return f"{time:{form}}"
 
 
-def _signed_at(headers: Mapping[str, str]) -> datetime:
+def _signing_time(headers: Mapping[str, str]) -> datetime:
     try:
         if (text := headers.get("X-Amz-Date")) is not None:
-            return _moment(text)
+            return _parse_time(text)
         date = parsedate_to_datetime(headers.get("Date", ""))
         return date.replace(tzinfo=UTC) if date.tzinfo is None else date.astimezone(UTC)
     except (ValueError, TypeError, IndexError, OverflowError):
         raise S3Error("AccessDenied", "AWS authentication requires a valid Date or x-amz-date header") from None
 
 
-def _in_query(request: Request, now: datetime) -> Claim:
-    said = [value for name in _IN_QUERY if (value := request.query.get(name)) is not None]
+def _parse_query_signature(request: S3Request, now: datetime) -> SignatureClaim:
+    values = [value for name in _PRESIGN_PARAMETERS if (value := request.query.get(name)) is not None]
     code = "AuthorizationQueryParametersError"
-    if len(said) != len(_IN_QUERY):
-        raise S3Error(code, f"a presigned URL requires the query parameters {', '.join(_IN_QUERY)}")
-    algorithm, signing, date, expires, signed, seed = said
+    if len(values) != len(_PRESIGN_PARAMETERS):
+        raise S3Error(code, f"a presigned URL requires the query parameters {', '.join(_PRESIGN_PARAMETERS)}")
+    algorithm, signing, date, expires, signed, seed = values
     if algorithm != ALGORITHM:
         raise S3Error(code, f'X-Amz-Algorithm only supports "{ALGORITHM}"')
-    credential = _credential(signing, code)
+    credential = _parse_credential(signing, code)
     try:
-        time = _moment(date)
-        lasts_s = int(expires)
+        time = _parse_time(date)
+        lifetime_s = int(expires)
     except ValueError:
         raise S3Error(code, "X-Amz-Date must be in the ISO8601 format \"yyyyMMdd'T'HHmmss'Z'\"") from None
-    if not 0 <= lasts_s <= _EXPIRES_S_MAX:
+    if not 0 <= lifetime_s <= _EXPIRES_S_MAX:
         raise S3Error(code, f"X-Amz-Expires must be from 0 to {_EXPIRES_S_MAX} seconds")
-    if _written(time, _DAY) != credential.date:
+    if _strftime(time, _DATE_FORMAT) != credential.date:
         raise S3Error(code, "the date in the credential does not match the date of the request")
-    if time - now > SKEW_MAX:
+    if time - now > CLOCK_SKEW_MAX:
         raise S3Error("AccessDenied", "Request is not valid yet", ServerTime=format_time(now))
-    ends = time + timedelta(seconds=lasts_s)
-    if now > ends:
-        raise S3Error("AccessDenied", "Request has expired", Expires=format_time(ends), ServerTime=format_time(now))
-    payload = request.headers.get(_PAYLOAD) or request.query.get("X-Amz-Content-Sha256") or UNSIGNED
-    return Claim(credential, date, seed, signed, payload, time - SKEW_MAX, ends, in_url=True)
+    expiry = time + timedelta(seconds=lifetime_s)
+    if now > expiry:
+        raise S3Error("AccessDenied", "Request has expired", Expires=format_time(expiry), ServerTime=format_time(now))
+    payload = request.headers.get(_PAYLOAD_HEADER) or request.query.get("X-Amz-Content-Sha256") or UNSIGNED_PAYLOAD
+    return SignatureClaim(credential, date, seed, signed, payload, time - CLOCK_SKEW_MAX, expiry, is_presigned=True)
 
 
-def _check(request: Request, signer: Signer, claim: Claim) -> None:
+def _verify_signature(request: S3Request, signer: Signer, claim: SignatureClaim) -> None:
     """Raise S3Error unless the request's signature is correct and covers all required headers."""
-    if bare := _bare(tuple(request.headers), claim.signed, in_url=claim.in_url):
+    if unsigned := _unsigned_headers(tuple(request.headers), claim.signed_headers, in_url=claim.is_presigned):
         raise S3Error(
-            "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=bare
+            "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=unsigned
         )
-    lines = _lines(request.headers, claim.signed)
-    asked = _Signed(request.method, request.raw_path, request.path, request.query, lines, claim.signed)
+    lines = _canonical_headers(request.headers, claim.signed_headers)
+    parts = _SignedParts(request.method, request.raw_path, request.path, request.query, lines, claim.signed_headers)
     # Only presigned URLs are cached: their signatures recur, those in headers do not.
-    if (_has_signed_url if claim.in_url else _has_signed)(signer, asked, claim.payload):
+    if (_presigned_matches if claim.is_presigned else _signature_matches)(signer, parts, claim.payload):
         return
-    canonical = asked.canonical(asked.raw_path, claim.payload)
+    canonical = parts.canonical_request(parts.raw_path, claim.payload)
     raise S3Error(
-        "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed,
-        StringToSign=_text_to_sign(signer, canonical), CanonicalRequest=canonical,
+        "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature,
+        StringToSign=_string_to_sign(signer, canonical), CanonicalRequest=canonical,
     )  # fmt: skip
 
 
 @lru_cache(1024)
-def _bare(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
+def _unsigned_headers(headers: tuple[str, ...], signed: str, *, in_url: bool) -> str:
     """Return the comma-separated names of the headers that must be signed but are not listed in ``signed``."""
     included = set(signed.split(";"))
     if in_url:
-        included.add(_PAYLOAD)
-    bare = {name for name in map(str.lower, headers) if name.startswith("x-amz-") and name not in included}
-    return ", ".join(sorted(bare or {"host"} - included))
+        included.add(_PAYLOAD_HEADER)
+    unsigned = {name for name in map(str.lower, headers) if name.startswith("x-amz-") and name not in included}
+    return ", ".join(sorted(unsigned or {"host"} - included))
 
 
-def _lines(headers: Headers, signed: str) -> str:
+def _canonical_headers(headers: Headers, signed: str) -> str:
     lines = ""
     for name in signed.split(";"):
         first, *others = headers.getall(name, ("",))
@@ -253,63 +263,65 @@ def _lines(headers: Headers, signed: str) -> str:
     return lines
 
 
-class _Signed(NamedTuple):
+class _SignedParts(NamedTuple):
     """The parts of a request that its signature covers, except for the payload hash."""
 
     method: str
     raw_path: str
     path: str
-    query: Query
-    lines: str
-    names: str
+    query: S3Query
+    canonical_headers: str
+    signed_headers: str
 
-    def paths(self) -> Iterator[str]:
+    def candidate_paths(self) -> Iterator[str]:
         """Yield the paths that the client may have signed: as sent, or encoded as the API reference prescribes."""
         yield self.raw_path
-        if (path := quote(self.path, safe=f"/{_SAFE}")) != self.raw_path:
+        if (path := quote(self.path, safe=f"/{_UNRESERVED_CHARS}")) != self.raw_path:
             yield path
 
-    def canonical(self, path: str, payload: str) -> str:
+    def canonical_request(self, path: str, payload: str) -> str:
         query = _canonical_query(self.query.pairs) if self.query.pairs else ""
-        return f"{self.method}\n{path}\n{query}\n{self.lines}\n{self.names}\n{payload}"
+        return f"{self.method}\n{path}\n{query}\n{self.canonical_headers}\n{self.signed_headers}\n{payload}"
 
 
-def _has_signed(signer: Signer, asked: _Signed, *payloads: str) -> bool:
+def _signature_matches(signer: Signer, parts: _SignedParts, *payloads: str) -> bool:
     """Return True if the signer's seed signature is correct for the request with any of these payload hashes."""
-    for path in asked.paths():
+    for path in parts.candidate_paths():
         for payload in payloads:
-            text = _text_to_sign(signer, asked.canonical(path, payload))
-            if hmac.compare_digest(_hmac(signer.key, text).hex(), signer.seed):
+            text = _string_to_sign(signer, parts.canonical_request(path, payload))
+            if hmac.compare_digest(_hmac(signer.signing_key, text).hex(), signer.seed_signature):
                 return True
     return False
 
 
 @lru_cache(256)
-def _has_signed_url(signer: Signer, asked: _Signed, payload: str) -> bool:
+def _presigned_matches(signer: Signer, parts: _SignedParts, payload: str) -> bool:
     """Return True if a presigned URL's signature is correct, whether or not it covers the payload hash."""
-    return _has_signed(signer, asked, *dict.fromkeys((payload, UNSIGNED)))
+    return _signature_matches(signer, parts, *dict.fromkeys((payload, UNSIGNED_PAYLOAD)))
 
 
-def _text_to_sign(signer: Signer, canonical: str) -> str:
+def _string_to_sign(signer: Signer, canonical: str) -> str:
     digest = hashlib.sha256(canonical.encode("utf-8", "surrogateescape")).hexdigest()
     return f"{ALGORITHM}\n{signer.time}\n{signer.scope}\n{digest}"
 
 
 def _canonical_query(pairs: Iterable[tuple[str, str]]) -> str:
-    encoded = [(_encode(name), _encode(value)) for name, value in pairs if name != "X-Amz-Signature"]
+    encoded = [(_uri_encode(name), _uri_encode(value)) for name, value in pairs if name != "X-Amz-Signature"]
     return "&".join([f"{name}={value}" for name, value in sorted(encoded)])
 
 
-async def authenticate_form(fields: Mapping[str, str], secret_of: SecretOf) -> Signer:
+async def authenticate_form(fields: Mapping[str, str], get_secret: SecretLookup) -> Signer:
     """Verify the signature of a POST form's policy and return its signer. Field names must be in lower case."""
     for name in ("policy", "x-amz-signature"):
         if not fields.get(name):
             raise S3Error("InvalidArgument", f"Bucket POST must contain a field named '{name}'.")
     if fields.get("x-amz-algorithm") != ALGORITHM:
-        raise _old_version()
-    credential = _credential(fields.get("x-amz-credential", ""), "InvalidArgument")
-    secret = await secret_of(credential.access_key)
-    signer = _signer(credential, fields.get("x-amz-date", ""), fields["x-amz-signature"], secret)
-    if not hmac.compare_digest(_hmac(signer.key, fields["policy"]).hex(), signer.seed):
-        raise S3Error("SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed)
+        raise _unsupported_scheme_error()
+    credential = _parse_credential(fields.get("x-amz-credential", ""), "InvalidArgument")
+    secret = await get_secret(credential.access_key)
+    signer = _make_signer(credential, fields.get("x-amz-date", ""), fields["x-amz-signature"], secret)
+    if not hmac.compare_digest(_hmac(signer.signing_key, fields["policy"]).hex(), signer.seed_signature):
+        raise S3Error(
+            "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature
+        )
     return signer

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 
 from raftfs import errors, limits, paths
 from raftfs.client import AsyncClient
-from raftfs.client.api.leases import AsyncLease, while_held
+from raftfs.client.api.leases import AsyncLease, run_while_held
 from raftfs.errors import RaftfsError
 from raftfs.models import WatchEvent
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.notify.position import FOLDER, Position, PositionFile
-from raftfs.s3.notify.records import Records
+from raftfs.s3.notify.position import STATE_DIRECTORY, DeliveryPosition, PositionFile
+from raftfs.s3.notify.records import MessageBuilder
 
 log = logging.getLogger(__name__)
 
@@ -27,16 +27,16 @@ class Notifier:
 
     def __init__(self, store: AsyncClient, name: str, hook: Webhook, region: str) -> None:
         self.store, self.name, self.hook, self.region = store, name, hook, region
-        self.file = PositionFile(store, name)
+        self.position_file = PositionFile(store, name)
 
     async def run(self) -> None:
         """Deliver notifications until cancelled."""
-        said = ""
+        last_warning = ""
         async with self.hook:
             while True:
                 try:
-                    async with self.store.lease(f"{FOLDER}/{self.name}") as lease:
-                        await while_held(lease, self._post_when_writable(lease))
+                    async with self.store.lease(f"{STATE_DIRECTORY}/{self.name}") as lease:
+                        await run_while_held(lease, self._deliver_when_writable(lease))
                 except errors.Diverged as error:
                     log.error(
                         "webhook %s was notified of changes that the cluster has since lost: %s",
@@ -44,26 +44,26 @@ class Notifier:
                         error.detail,
                     )
                 except RaftfsError as error:
-                    if error.detail != said:
+                    if error.detail != last_warning:
                         log.warning("notifications to webhook %s are delayed: %s", self.name, error.detail)
-                    said = error.detail
+                    last_warning = error.detail
                 except Exception:
                     log.exception("internal error while notifying webhook %s", self.name)
                     await asyncio.sleep(limits.WEBHOOK_PAUSE_S_MAX)
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
 
-    async def _post_when_writable(self, lease: AsyncLease) -> None:
+    async def _deliver_when_writable(self, lease: AsyncLease) -> None:
         is_waiting = False
         while True:
             try:
-                position = await self.file.open()
+                position = await self.position_file.load_or_create()
                 log.info(
                     "this gateway is now notifying webhook %s of changes after revision %d",
                     self.name,
                     position.revision,
                 )
                 is_waiting = False
-                await _Delivery(self, lease, position).run()
+                await _DeliverySession(self, lease, position).run()
             except errors.Forbidden as error:  # for example on a standby cluster, whose changes the primary reports
                 if not is_waiting:
                     log.info(
@@ -75,60 +75,60 @@ class Notifier:
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
 
 
-class _Delivery:
+class _DeliverySession:
     """The delivery of notifications from a given position onward, while one lease is held."""
 
-    def __init__(self, notifier: Notifier, lease: AsyncLease, position: Position) -> None:
+    def __init__(self, notifier: Notifier, lease: AsyncLease, position: DeliveryPosition) -> None:
         self._notifier, self._lease, self._position = notifier, lease, position
-        self._saved_s = -math.inf
-        self._due_s = math.inf  # infinite while the stored position is current enough
+        self._last_saved_s = -math.inf
+        self._save_due_s = math.inf  # infinite while the stored position is current enough
 
     async def run(self) -> None:
         """Deliver notifications indefinitely. Store errors propagate."""
         try:
             while True:
                 try:
-                    await self._follow()
+                    await self._watch_and_deliver()
                 except errors.Pruned:
-                    await self._skip()
+                    await self._skip_to_present()
         except asyncio.CancelledError:
-            if self._due_s < math.inf:  # save the position, so that the next gateway sends no duplicates
+            if self._save_due_s < math.inf:  # save the position, so that the next gateway sends no duplicates
                 with suppress(RaftfsError, TimeoutError):
-                    await asyncio.wait_for(self._save(), limits.S3_NOTIFY_STOP_S_MAX)
+                    await asyncio.wait_for(self._save_position(), limits.S3_NOTIFY_STOP_S_MAX)
             raise
 
-    async def _follow(self) -> None:
+    async def _watch_and_deliver(self) -> None:
         notifier = self._notifier
-        records = Records(notifier.store, notifier.name, notifier.region)
+        records = MessageBuilder(notifier.store, notifier.name, notifier.region)
         # The watch yields an empty step every few seconds, so the position is also saved after the last change.
-        async with aclosing(notifier.store._watch_positions(paths.ROOT, self._position.bookmark)) as steps:
+        async with aclosing(notifier.store._watch_bookmarks(paths.ROOT, self._position.bookmark)) as steps:
             async for _, events in steps:
                 for event in events:
-                    await self._tell(records, event)
-                if time.monotonic() >= self._due_s:
-                    await self._save()
+                    await self._deliver_event(records, event)
+                if time.monotonic() >= self._save_due_s:
+                    await self._save_position()
 
-    async def _tell(self, records: Records, event: WatchEvent) -> None:
+    async def _deliver_event(self, records: MessageBuilder, event: WatchEvent) -> None:
         name, hook = self._notifier.name, self._notifier.hook
-        async for path, messages in records.messages(self._position, event):
+        async for path, messages in records.messages_for_event(self._position, event):
             # Save before posting: only a successful write proves that this cluster has not become a standby.
-            if time.monotonic() >= self._saved_s + limits.S3_NOTIFY_SAVE_S:
-                await self._save()
+            if time.monotonic() >= self._last_saved_s + limits.S3_NOTIFY_SAVE_S:
+                await self._save_position()
             for message in messages:
                 self._lease.check()
                 await hook.post(message.id, message.body, f"revision {event.revision} for {name}", log.warning)
             self._position = replace(self._position, after=path)
-            self._save_within(limits.S3_NOTIFY_SAVE_S)
-        self._position = Position(self._position.cluster, event.revision, timeline=event.timeline)
+            self._schedule_save(limits.S3_NOTIFY_SAVE_S)
+        self._position = DeliveryPosition(self._position.cluster, event.revision, timeline=event.timeline)
         # Also advance past changes that match no rule, or the position would become too old to resume from.
-        if not all(paths.is_inside(change.path, FOLDER) for change in event.changes):
-            self._save_within(limits.S3_NOTIFY_UNTOLD_SAVE_S)
+        if not all(paths.is_inside(change.path, STATE_DIRECTORY) for change in event.changes):
+            self._schedule_save(limits.S3_NOTIFY_UNTOLD_SAVE_S)
 
-    async def _skip(self) -> None:
+    async def _skip_to_present(self) -> None:
         """Resume at the current revision, because the pending changes have been pruned from the history."""
         old, now = self._position, await self._notifier.store.bookmark()
-        self._position = Position(old.cluster, now.revision, timeline=now.timeline)
-        await self._save()
+        self._position = DeliveryPosition(old.cluster, now.revision, timeline=now.timeline)
+        await self._save_position()
         log.error(
             "NOTIFICATIONS ARE LOST: webhook %s will not be notified of the changes from revision %d to revision %d, "
             "because the oldest of them are no longer in the history. List the buckets to get their current contents",
@@ -137,10 +137,10 @@ class _Delivery:
             now.revision,
         )
 
-    def _save_within(self, wait_s: float) -> None:
-        self._due_s = min(self._due_s, time.monotonic() + wait_s)
+    def _schedule_save(self, wait_s: float) -> None:
+        self._save_due_s = min(self._save_due_s, time.monotonic() + wait_s)
 
-    async def _save(self) -> None:
-        began_s = time.monotonic()
-        await self._notifier.file.save(self._position, self._lease)
-        self._saved_s, self._due_s = began_s, math.inf
+    async def _save_position(self) -> None:
+        started_s = time.monotonic()
+        await self._notifier.position_file.save(self._position, self._lease)
+        self._last_saved_s, self._save_due_s = started_s, math.inf

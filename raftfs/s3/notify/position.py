@@ -22,11 +22,11 @@ from raftfs.models.replication import FollowStatus
 
 log = logging.getLogger(__name__)
 
-FOLDER: Final = "/.raftfs+notify"
+STATE_DIRECTORY: Final = "/.raftfs+notify"
 """The directory of positions and leases. Bucket names cannot contain ``+``, so S3 clients cannot reach it."""
 
 
-class Position(msgspec.Struct, frozen=True, omit_defaults=True):
+class DeliveryPosition(msgspec.Struct, frozen=True, omit_defaults=True):
     """Delivery progress: all changes up to ``revision``, plus the next event's objects up to the path ``after``.
     ``cluster`` and ``timeline`` identify the history that the revision belongs to, because the file is also replicated
     to standby clusters and restored from backups."""
@@ -45,29 +45,31 @@ class PositionFile:
     """The file that stores the position of the receiver ``name``. ``store`` uses the gateway's own token."""
 
     def __init__(self, store: AsyncClient, name: str) -> None:
-        self._store, self._path = store, f"{FOLDER}/{name}.json"
-        self._refused_at = 0  # the store rejected a write at this revision; earlier changes are skipped
-        self._was_refused = False  # since the last successful ``load_or_create``
+        self._store, self._path = store, f"{STATE_DIRECTORY}/{name}.json"
+        self._read_only_revision = 0  # the store rejected a write at this revision; earlier changes are skipped
+        self._write_was_rejected = False  # since the last successful ``load_or_create``
 
-    async def open(self) -> Position:
+    async def load_or_create(self) -> DeliveryPosition:
         """Return the stored position. If it is missing or invalid for this cluster, first store a new one: the point of
         promotion on a former standby, otherwise the current revision. Raise Forbidden if writes are rejected."""
         cluster = await find_cluster_id(self._store)
         while True:
             stored, version = await self._read()
-            if stored is not None and stored.cluster == cluster and self._refused_at <= stored.revision:
+            if stored is not None and stored.cluster == cluster and self._read_only_revision <= stored.revision:
                 with suppress(errors.Diverged):
                     await self._store.bookmark(stored.bookmark)
-                    self._was_refused = False
+                    self._write_was_rejected = False
                     return stored
             now = await self._store.bookmark()
-            self._refused_at = min(self._refused_at, now.revision)  # a rollback lowers the current revision
-            if self._was_refused or (stored is not None and stored.cluster != cluster):
-                now = await self._since_promotion(now)
-            position = Position(cluster, now.revision, timeline=now.timeline)
+            self._read_only_revision = min(
+                self._read_only_revision, now.revision
+            )  # a rollback lowers the current revision
+            if self._write_was_rejected or (stored is not None and stored.cluster != cluster):
+                now = await self._promotion_bookmark(now)
+            position = DeliveryPosition(cluster, now.revision, timeline=now.timeline)
             with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another gateway won the race
                 await self._write(position, version=version)
-                self._was_refused = False
+                self._write_was_rejected = False
                 if version is not None:
                     log.warning(
                         "the delivery position saved in %s is not part of this cluster's history; notifications "
@@ -77,19 +79,19 @@ class PositionFile:
                     )
                 return position
 
-    async def save(self, position: Position, lease: HeldLease) -> None:
+    async def save(self, position: DeliveryPosition, lease: HeldLease) -> None:
         """Store a position. Raise LeaseLost if the lease has ended, and Forbidden if writes are rejected."""
         await self._write(position, lease=lease)
 
-    async def _since_promotion(self, now: Bookmark) -> Bookmark:
+    async def _promotion_bookmark(self, now: Bookmark) -> Bookmark:
         """Return the point at which this cluster was promoted from standby, or ``now`` if it never was."""
         with suppress(errors.NoSuchRoute):
-            status = await self._store._json(Request("GET", "/v1/follow"), FollowStatus)
+            status = await self._store._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
             if status.marker is not None and not status.is_read_only:
-                return await self._store._bookmark_at(max(status.shown, self._refused_at))
+                return await self._store._bookmark_at(max(status.shown, self._read_only_revision))
         return now
 
-    async def _read(self) -> tuple[Position | None, int | None]:
+    async def _read(self) -> tuple[DeliveryPosition | None, int | None]:
         """Return the stored position (None if missing or malformed) and the file's revision (None if missing)."""
         try:
             version = (await self._store.stat(self._path)).revision
@@ -97,11 +99,13 @@ class PositionFile:
         except errors.NotFound:
             return None, None
         try:
-            return msgspec.json.decode(data, type=Position), version
+            return msgspec.json.decode(data, type=DeliveryPosition), version
         except msgspec.MsgspecError:
             return None, version
 
-    async def _write(self, position: Position, *, lease: HeldLease | None = None, version: int | None = None) -> None:
+    async def _write(
+        self, position: DeliveryPosition, *, lease: HeldLease | None = None, version: int | None = None
+    ) -> None:
         """Write the file under a lease or, without one, only if its revision is still ``version`` (None: absent)."""
         try:
             await self._store.write(
@@ -110,6 +114,6 @@ class PositionFile:
             )  # fmt: skip
         except errors.Forbidden:
             # A position that another gateway creates after this rejection cannot precede the revision recorded here.
-            self._was_refused = True
-            self._refused_at = position.revision if lease is None else await self._store.revision()
+            self._write_was_rejected = True
+            self._read_only_revision = position.revision if lease is None else await self._store.revision()
             raise

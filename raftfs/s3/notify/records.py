@@ -15,58 +15,62 @@ from raftfs.client import AsyncClient
 from raftfs.models import WatchEvent
 from raftfs.s3 import bucket_settings
 from raftfs.s3.bucket_settings import BucketSettings
-from raftfs.s3.call import OWNER, is_bucket
+from raftfs.s3.call import OWNER_ID, is_bucket_name
 from raftfs.s3.notify import rules
-from raftfs.s3.notify.changes import ObjectChange, Place, changes_at, order, places_of
-from raftfs.s3.notify.position import Position
-from raftfs.s3.notify.rules import Rule
+from raftfs.s3.notify.changes import ChangedPath, ObjectChange, changed_paths, object_changes, sort_key
+from raftfs.s3.notify.position import DeliveryPosition
+from raftfs.s3.notify.rules import NotificationRule
 from raftfs.s3.protocol import attributes, xml
 
 log = logging.getLogger(__name__)
 
 
-class Message(NamedTuple):
+class WebhookMessage(NamedTuple):
     """A document to post. ``id`` is stable across retries and gateways."""
 
     id: str
     body: bytes
 
 
-class _Bucket(NamedTuple):
+class _BucketConfig(NamedTuple):
     """A bucket's settings at one revision, and its notification rules for one receiver."""
 
     settings: BucketSettings
-    rules: list[Rule]
+    rules: list[NotificationRule]
 
 
-class Records:
+class MessageBuilder:
     """Builds the messages for the receiver ``name``. It must see every event of a watch on the root, in order."""
 
     def __init__(self, store: AsyncClient, name: str, region: str) -> None:
         self._store, self._name, self._region = store, name, region
-        self._known: dict[str, _Bucket] = {}  # as of the last event
+        self._bucket_cache: dict[str, _BucketConfig] = {}  # as of the last event
 
-    async def messages(self, position: Position, event: WatchEvent) -> AsyncIterator[tuple[str, list[Message]]]:
+    async def messages_for_event(
+        self, position: DeliveryPosition, event: WatchEvent
+    ) -> AsyncIterator[tuple[str, list[WebhookMessage]]]:
         """Yield the path and messages of each object in ``event`` that matches a rule and comes after ``position``."""
-        places = places_of(event)
+        changes = changed_paths(event)
         # An event that changes a bucket's own directory may change its rules. Removals use the earlier rules.
-        earlier = dict[str, _Bucket]()
-        for place in places:
-            bucket, slash, key = place.path[1:].partition("/")
-            if not slash or not is_bucket(bucket):
+        earlier = dict[str, _BucketConfig]()
+        for changed in changes:
+            bucket, slash, key = changed.path[1:].partition("/")
+            if not slash or not is_bucket_name(bucket):
                 continue
             if not key:
-                earlier[bucket] = await self._bucket(bucket, position.revision)
-                del self._known[bucket]
-            now = await self._bucket(bucket, event.revision)
-            then = earlier.get(bucket, now)
-            fits = Rule.may_fit_below if place.what == "tree" else Rule.fits
-            if (not key and place.what != "tree") or not any(fits(rule, key) for rule in (*then.rules, *now.rules)):
+                earlier[bucket] = await self._get_bucket_config(bucket, position.revision)
+                del self._bucket_cache[bucket]
+            new = await self._get_bucket_config(bucket, event.revision)
+            old = earlier.get(bucket, new)
+            matches = NotificationRule.may_match_below if changed.kind == "tree" else NotificationRule.matches_key
+            if (not key and changed.kind != "tree") or not any(matches(rule, key) for rule in (*old.rules, *new.rules)):
                 continue
             try:
-                async for change in changes_at(self._store, place, position.revision, event.revision):
-                    if order(change.path) > order(position.after) and change.path != f"/{bucket}/":
-                        found = await self._messages(position, event, place, change, then if change.is_removed else now)
+                async for change in object_changes(self._store, changed, position.revision, event.revision):
+                    if sort_key(change.path) > sort_key(position.after) and change.path != f"/{bucket}/":
+                        found = await self._messages_for_change(
+                            position, event, changed, change, old if change.is_removed else new
+                        )
                         if found:
                             yield change.path, found
             except errors.Pruned as error:
@@ -75,18 +79,18 @@ class Records:
                     "revision %d made to the objects in %s: %s",
                     self._name,
                     event.revision,
-                    place.path,
+                    changed.path,
                     error.detail,
                 )
 
-    async def _bucket(self, name: str, revision: int) -> _Bucket:
-        if name not in self._known:
-            if len(self._known) >= limits.S3_NOTIFY_BUCKETS_MAX:
-                self._known.clear()
-            self._known[name] = await self._read(name, revision)
-        return self._known[name]
+    async def _get_bucket_config(self, name: str, revision: int) -> _BucketConfig:
+        if name not in self._bucket_cache:
+            if len(self._bucket_cache) >= limits.S3_NOTIFY_BUCKETS_MAX:
+                self._bucket_cache.clear()
+            self._bucket_cache[name] = await self._read_bucket_config(name, revision)
+        return self._bucket_cache[name]
 
-    async def _read(self, name: str, revision: int) -> _Bucket:
+    async def _read_bucket_config(self, name: str, revision: int) -> _BucketConfig:
         """Return a bucket's configuration at a revision, or its current one if that revision has been pruned."""
         try:
             try:
@@ -100,39 +104,44 @@ class Records:
                 )
                 entry = await self._store.stat(f"/{name}")
         except errors.NotFound:
-            return _Bucket(BucketSettings(), [])
+            return _BucketConfig(BucketSettings(), [])
         try:
-            found = rules.load(entry.metadata.get(bucket_settings.NOTIFICATION, ""))
-            return _Bucket(
-                bucket_settings.settings_of(entry.metadata), [one for one in found if one.receiver == self._name]
+            found = rules.from_json(entry.metadata.get(bucket_settings.NOTIFICATION_KEY, ""))
+            return _BucketConfig(
+                bucket_settings.from_metadata(entry.metadata), [one for one in found if one.receiver == self._name]
             )
         except ValueError as error:
             log.error("no notifications are sent for bucket %s, because its settings cannot be read: %s", name, error)
-            return _Bucket(BucketSettings(), [])
+            return _BucketConfig(BucketSettings(), [])
 
-    async def _messages(
-        self, position: Position, event: WatchEvent, place: Place, change: ObjectChange, bucket: _Bucket
-    ) -> list[Message]:
+    async def _messages_for_change(
+        self,
+        position: DeliveryPosition,
+        event: WatchEvent,
+        changed: ChangedPath,
+        change: ObjectChange,
+        bucket: _BucketConfig,
+    ) -> list[WebhookMessage]:
         name, _, key = change.path[1:].partition("/")
-        if not (fitting := [rule for rule in bucket.rules if rule.fits(key)]):
+        if not (matching := [rule for rule in bucket.rules if rule.matches_key(key)]):
             return []
         if not change.is_removed:
-            kind, about = rules.PUT, _made(change, bucket.settings)
+            kind, fields = rules.PUT_EVENT, _new_object_fields(change, bucket.settings)
         elif (
-            marker := await self._marker(change.path, bucket.settings, position.revision, event.revision)
+            marker := await self._delete_marker_id(change.path, bucket.settings, position.revision, event.revision)
         ) is not None:
-            kind, about = rules.MARKER, {"versionId": marker}
-        elif place.what == "fleeting":
+            kind, fields = rules.DELETE_MARKER_EVENT, {"versionId": marker}
+        elif changed.kind == "fleeting":
             return []
         else:
-            kind, about = rules.DELETE, {}
-        about = {"key": quote_plus(key, safe="/"), **about, "sequencer": f"{event.revision:016X}"}
+            kind, fields = rules.DELETE_EVENT, {}
+        fields = {"key": quote_plus(key, safe="/"), **fields, "sequencer": f"{event.revision:016X}"}
         return [
-            Message(self._id(position.cluster, event, change, rule), self._document(event, kind, rule, name, about))
-            for rule in fitting if rule.wants(kind)
+            WebhookMessage(self._message_id(position.cluster, event, change, rule), self._event_document(event, kind, rule, name, fields))
+            for rule in matching if rule.matches_event(kind)
         ]  # fmt: skip
 
-    async def _marker(self, path: str, settings: BucketSettings, before: int, after: int) -> str | None:
+    async def _delete_marker_id(self, path: str, settings: BucketSettings, before: int, after: int) -> str | None:
         """Return the id of the delete marker left by a removal between two revisions, if any."""
         if not settings.versioning or path.endswith("/"):
             return None
@@ -141,33 +150,35 @@ class Records:
         except errors.InvalidPath:  # renaming an ancestor has made the path too long to query
             return None
         revision = max((one.revision for one in removals if before < one.revision <= after), default=None)
-        return None if revision is None else settings.id_of(revision)
+        return None if revision is None else settings.version_id_at(revision)
 
-    def _id(self, cluster: str, event: WatchEvent, change: ObjectChange, rule: Rule) -> str:
+    def _message_id(self, cluster: str, event: WatchEvent, change: ObjectChange, rule: NotificationRule) -> str:
         digest = hashlib.sha256(msgspec.json.encode((self._name, rule.id, change.path))).hexdigest()
         return f"{cluster}-r{event.revision}-{digest[:32]}"
 
-    def _document(self, event: WatchEvent, kind: str, rule: Rule, bucket: str, about: dict[str, str | int]) -> bytes:
+    def _event_document(
+        self, event: WatchEvent, kind: str, rule: NotificationRule, bucket: str, fields: dict[str, str | int]
+    ) -> bytes:
         record = {
             "eventVersion": "2.1", "eventSource": "aws:s3", "awsRegion": self._region,
-            "eventTime": xml.format_time(xml.from_ms(event.time_ms)), "eventName": kind,
+            "eventTime": xml.format_time(xml.time_from_ms(event.time_ms)), "eventName": kind,
             # A watch does not know the request behind a change, but parsers require these fields.
-            "userIdentity": {"principalId": OWNER}, "requestParameters": {"sourceIPAddress": "0.0.0.0"},
-            "responseElements": {"x-amz-request-id": f"{event.revision:016X}", "x-amz-id-2": OWNER},
+            "userIdentity": {"principalId": OWNER_ID}, "requestParameters": {"sourceIPAddress": "0.0.0.0"},
+            "responseElements": {"x-amz-request-id": f"{event.revision:016X}", "x-amz-id-2": OWNER_ID},
             "s3": {
                 "s3SchemaVersion": "1.0", "configurationId": rule.id,
-                "bucket": {"name": bucket, "ownerIdentity": {"principalId": OWNER}, "arn": f"arn:aws:s3:::{bucket}"},
-                "object": about,
+                "bucket": {"name": bucket, "ownerIdentity": {"principalId": OWNER_ID}, "arn": f"arn:aws:s3:::{bucket}"},
+                "object": fields,
             },
         }  # fmt: skip
         return msgspec.json.encode({"Records": [record]})
 
 
-def _made(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
+def _new_object_fields(change: ObjectChange, settings: BucketSettings) -> dict[str, str | int]:
     """Return the record fields for a new object. Parsers require an ETag, so it is empty if the version is gone."""
     found: dict[str, str | int] = {"size": change.size, "eTag": ""}
     if (entry := change.entry) is not None:
-        found["eTag"] = attributes.sums(entry).etag
+        found["eTag"] = attributes.stored_sums(entry).etag
         if settings.versioning:
-            found["versionId"] = settings.id_of_object(entry)
+            found["versionId"] = settings.version_id_of(entry)
     return found

@@ -11,19 +11,21 @@ import msgspec
 
 from raftfs.s3.protocol.errors import S3Error, not_implemented
 from raftfs.s3.protocol.xml import Element, Value
-from raftfs.wording import decoding_problem
+from raftfs.wording import describe_decode_error
 
-PUT: Final = "ObjectCreated:Put"
+PUT_EVENT: Final = "ObjectCreated:Put"
 """The event for every new object. A watch cannot distinguish a PUT from a POST, a copy or a multipart upload."""
-DELETE: Final = "ObjectRemoved:Delete"
-MARKER: Final = "ObjectRemoved:DeleteMarkerCreated"
-RECEIVER: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
-_EVENTS: Final = tuple(f"s3:{name}" for name in ("ObjectCreated:*", PUT, "ObjectRemoved:*", DELETE, MARKER))
-_ARN: Final = re.compile(rf"arn:(?:raftfs|minio):(?:sqs|sns):[^:]*:({RECEIVER.pattern}):webhook")
-_KINDS: Final = ("Queue", "Topic")
+DELETE_EVENT: Final = "ObjectRemoved:Delete"
+DELETE_MARKER_EVENT: Final = "ObjectRemoved:DeleteMarkerCreated"
+RECEIVER_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9_-]{1,64}")
+_SUPPORTED_EVENTS: Final = tuple(
+    f"s3:{name}" for name in ("ObjectCreated:*", PUT_EVENT, "ObjectRemoved:*", DELETE_EVENT, DELETE_MARKER_EVENT)
+)
+_ARN_PATTERN: Final = re.compile(rf"arn:(?:raftfs|minio):(?:sqs|sns):[^:]*:({RECEIVER_NAME_PATTERN.pattern}):webhook")
+_DESTINATION_KINDS: Final = ("Queue", "Topic")
 
 
-class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
+class NotificationRule(msgspec.Struct, frozen=True, omit_defaults=True):
     """A notification rule in its stored JSON form. ``kind`` is "Queue" or "Topic", which differ only in their XML."""
 
     id: str
@@ -36,79 +38,91 @@ class Rule(msgspec.Struct, frozen=True, omit_defaults=True):
     @property
     def receiver(self) -> str | None:
         """The receiver named in the ARN, or None if the ARN has another form."""
-        found = _ARN.fullmatch(self.arn)
+        found = _ARN_PATTERN.fullmatch(self.arn)
         return None if found is None else found[1]
 
-    def fits(self, key: str) -> bool:
+    def matches_key(self, key: str) -> bool:
         return key.startswith(self.prefix) and key.endswith(self.suffix)
 
-    def may_fit_below(self, folder: str) -> bool:
+    def may_match_below(self, directory: str) -> bool:
         """Return True if a key that starts with ``directory`` could match."""
-        return folder.startswith(self.prefix) or self.prefix.startswith(folder)
+        return directory.startswith(self.prefix) or self.prefix.startswith(directory)
 
-    def wants(self, event: str) -> bool:
+    def matches_event(self, event: str) -> bool:
         return f"s3:{event}" in self.events or f"s3:{event.partition(':')[0]}:*" in self.events
 
 
-def parse(document: Element, receivers: Collection[str]) -> list[Rule]:
+def parse_rules(document: Element, receivers: Collection[str]) -> list[NotificationRule]:
     """Parse a NotificationConfiguration document, whose rules may name only the given ``receivers``."""
-    rules = [_rule(kind, found) for kind in _KINDS for found in document.all(f"{kind}Configuration")]
+    rules = [
+        _parse_rule(kind, found) for kind in _DESTINATION_KINDS for found in document.find_all(f"{kind}Configuration")
+    ]
     ids = set[str]()
     for rule in rules:
         if rule.receiver not in receivers:
-            raise _invalid(
+            raise _invalid_argument(
                 f"{rule.arn} is not a notification target of this gateway: `raftfs s3 run --notify NAME=URL` defines a "
                 "target with the ARN arn:raftfs:sqs::NAME:webhook",
                 rule.arn,
             )
         if rule.id in ids:
-            raise _invalid(f"Several configurations have the Id {rule.id}", rule.id)
+            raise _invalid_argument(f"Several configurations have the Id {rule.id}", rule.id)
         ids.add(rule.id)
     return rules
 
 
-def _rule(kind: str, found: Element) -> Rule:
-    events = [each.content.strip() for each in found.all("Event")]
+def _parse_rule(kind: str, element: Element) -> NotificationRule:
+    events = [each.content.strip() for each in element.find_all("Event")]
     if not events:
-        raise S3Error("MalformedXML", f"{found.name} requires an Event element")
+        raise S3Error("MalformedXML", f"{element.name} requires an Event element")
     for event in events:
-        if event not in _EVENTS:
-            raise not_implemented(f"the event {event} (supported events: {', '.join(_EVENTS)})")
-    ends = dict[str, str]()
-    for each in (each for said in found.all("Filter") for keys in said.all("S3Key") for each in keys.all("FilterRule")):
+        if event not in _SUPPORTED_EVENTS:
+            raise not_implemented(f"the event {event} (supported events: {', '.join(_SUPPORTED_EVENTS)})")
+    filters = dict[str, str]()
+    for each in (
+        each
+        for spec in element.find_all("Filter")
+        for keys in spec.find_all("S3Key")
+        for each in keys.find_all("FilterRule")
+    ):
         name = each.required_text("Name").strip()
-        if name.lower() not in ("prefix", "suffix") or name.lower() in ends:
-            raise _invalid(
+        if name.lower() not in ("prefix", "suffix") or name.lower() in filters:
+            raise _invalid_argument(
                 f"Unexpected filter rule {name}: a filter can have at most one prefix rule and one suffix rule", name
             )
-        ends[name.lower()] = each.required_text("Value")
-    return Rule(found.text("Id") or str(uuid.uuid4()), kind, found.required_text(kind).strip(), events, **ends)
+        filters[name.lower()] = each.required_text("Value")
+    return NotificationRule(
+        element.child_text("Id") or str(uuid.uuid4()), kind, element.required_text(kind).strip(), events, **filters
+    )
 
 
-def _invalid(message: str, value: str) -> S3Error:
+def _invalid_argument(message: str, value: str) -> S3Error:
     return S3Error("InvalidArgument", message, ArgumentValue=value)
 
 
-def dump(rules: Sequence[Rule]) -> str:
+def to_json(rules: Sequence[NotificationRule]) -> str:
     return msgspec.json.encode(rules).decode()
 
 
-def load(text: str) -> list[Rule]:
+def from_json(text: str) -> list[NotificationRule]:
     """Parse the rules in a bucket's metadata. Raise ValueError if they are malformed: any client can write there."""
     try:
-        return msgspec.json.decode(text or "[]", type=list[Rule])
+        return msgspec.json.decode(text or "[]", type=list[NotificationRule])
     except msgspec.MsgspecError as error:
-        raise ValueError(decoding_problem(error)) from None
+        raise ValueError(describe_decode_error(error)) from None
 
 
-def elements(rules: Sequence[Rule]) -> Value:
-    return {f"{kind}Configuration": [_element(rule) for rule in rules if rule.kind == kind] for kind in _KINDS}
+def to_xml(rules: Sequence[NotificationRule]) -> Value:
+    return {
+        f"{kind}Configuration": [_rule_to_xml(rule) for rule in rules if rule.kind == kind]
+        for kind in _DESTINATION_KINDS
+    }
 
 
-def _element(rule: Rule) -> Value:
-    ends = {"prefix": rule.prefix, "suffix": rule.suffix}
-    said: list[Value] = [{"Name": name, "Value": value} for name, value in ends.items() if value]
+def _rule_to_xml(rule: NotificationRule) -> Value:
+    filters = {"prefix": rule.prefix, "suffix": rule.suffix}
+    elements: list[Value] = [{"Name": name, "Value": value} for name, value in filters.items() if value]
     return {
         "Id": rule.id, rule.kind: rule.arn, "Event": rule.events,
-        "Filter": {"S3Key": {"FilterRule": said}} if said else None,
+        "Filter": {"S3Key": {"FilterRule": elements}} if elements else None,
     }  # fmt: skip

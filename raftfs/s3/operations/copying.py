@@ -10,30 +10,30 @@ from contextlib import aclosing
 from typing import Final
 from urllib.parse import unquote_to_bytes
 
-from raftfs.client.checksums import without_sums
+from raftfs.client.checksums import without_checksums
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Version
 from raftfs.models.transactions import ComposeOperation, FilePart
-from raftfs.s3.call import Call, answer, object_path
-from raftfs.s3.conditions import check_read, condition_of_write
+from raftfs.s3.call import S3Call, object_path, xml_response
+from raftfs.s3.conditions import check_read_conditions, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.protocol import attributes, checksums
-from raftfs.s3.protocol.attributes import Sums
-from raftfs.s3.protocol.errors import S3Error, from_store
-from raftfs.s3.protocol.request import as_text
-from raftfs.s3.protocol.xml import Value, from_ms
+from raftfs.s3.protocol.attributes import Checksums
+from raftfs.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.s3.protocol.request import decode_text
+from raftfs.s3.protocol.xml import Value, time_from_ms
 
-_CHANGING: Final = ("x-amz-storage-class", "x-amz-website-redirect-location", "x-amz-checksum-algorithm")
+_MODIFYING_HEADERS: Final = ("x-amz-storage-class", "x-amz-website-redirect-location", "x-amz-checksum-algorithm")
 """Headers that, like the directives, make a copy differ from its source."""
 
 
-class Source:
+class CopySourceObject:
     """The object named in ``x-amz-copy-source``. The header is encoded like a URL query, so ``+`` is a space."""
 
-    def __init__(self, call: Call) -> None:
-        text, _, query = as_text(call.request.header("x-amz-copy-source")).partition("?")
+    def __init__(self, call: S3Call) -> None:
+        text, _, query = decode_text(call.request.header("x-amz-copy-source")).partition("?")
         name, _, version = query.partition("=")
         if query and name != "versionId":
             raise S3Error(
@@ -50,86 +50,90 @@ class Source:
             )
         self.path, self.version = object_path(self.bucket, self.key), version or None
 
-    async def stat(self, call: Call) -> Entry:
+    async def stat(self, call: S3Call) -> Entry:
         """Return the source's entry, or raise S3Error if it fails the request's copy-source conditions."""
         entry = await stat_object(call, self.bucket, self.key, self.version)
-        if condition := check_read(call.request.headers, entry, prefix="x-amz-copy-source-"):
+        if condition := check_read_conditions(call.request.headers, entry, prefix="x-amz-copy-source-"):
             raise S3Error("PreconditionFailed", Condition=condition)
         return entry
 
-    def part(self, entry: Entry, start: int = 0, stop: int | None = None) -> FilePart:
+    def file_part(self, entry: Entry, start: int = 0, stop: int | None = None) -> FilePart:
         """Return a reference to bytes [start, stop) of the version ``entry``. ``stop`` defaults to the end."""
         revision = entry.at if isinstance(entry, Version) else entry.revision
         stop = entry.size if stop is None else stop
         return FilePart(path=self.path, revision=revision, offset=start, length=stop - start)
 
-    async def version_header(self, call: Call, entry: Entry) -> dict[str, str]:
+    async def version_header(self, call: S3Call, entry: Entry) -> dict[str, str]:
         """Return the header with the source's version id, or no header if its bucket is unversioned."""
         version = (await call.version_header(entry, self.bucket)).get("x-amz-version-id")
         return {} if version is None else {"x-amz-copy-source-version-id": version}
 
 
-async def copy_object(call: Call) -> Response:
+async def copy_object(call: S3Call) -> Response:
     """Copy an object. Copying an object onto itself also creates a new version."""
-    source = Source(call)
-    entry, condition = await source.stat(call), await condition_of_write(call)
-    is_new = _directive(call, "x-amz-metadata-directive")
-    is_tagged = _directive(call, "x-amz-tagging-directive")
-    is_other = is_new or is_tagged or any(name in call.request.headers for name in _CHANGING)
-    if source.path == call.path and source.version is None and not is_other:
+    source = CopySourceObject(call)
+    entry, condition = await source.stat(call), await write_condition(call)
+    new_metadata = _is_replace_directive(call, "x-amz-metadata-directive")
+    new_tags = _is_replace_directive(call, "x-amz-tagging-directive")
+    differs = new_metadata or new_tags or any(name in call.request.headers for name in _MODIFYING_HEADERS)
+    if source.path == call.path and source.version is None and not differs:
         raise S3Error(
             "InvalidRequest", "This copy request is illegal because it is trying to copy an object to itself without "
             "changing the object's metadata, storage class, website redirect location or encryption attributes.",
         )  # fmt: skip
-    metadata = attributes.copied(entry, attributes.requested_metadata(call.request), is_new=is_new, is_tagged=is_tagged)
-    content_type = attributes.content_type(call.request) if is_new else attributes.stored_content_type(entry)
+    metadata = attributes.metadata_for_copy(
+        entry, attributes.requested_metadata(call.request), new_metadata=new_metadata, new_tags=new_tags
+    )
+    content_type = attributes.requested_type(call.request) if new_metadata else attributes.stored_content_type(entry)
     if text := call.request.header("x-amz-checksum-algorithm"):
-        algorithm = checksums.known(text)
-        if attributes.sums(entry).algorithm != algorithm:
-            sums = await read_sums(call, source.part(entry), algorithm)
-            metadata = without_sums(metadata) | attributes.with_sums(sums, entry.size)
-    is_public = await public_access.prepare(call)
-    if call.is_folder:
+        algorithm = checksums.parse_algorithm(text)
+        if attributes.stored_sums(entry).algorithm != algorithm:
+            sums = await compute_sums(call, source.file_part(entry), algorithm)
+            metadata = without_checksums(metadata) | attributes.sums_metadata(sums, entry.size)
+    is_public = await public_access.prepare_acl(call)
+    if call.is_directory_key:
         if entry.size:
-            raise writing.no_content(call)
-        revision = await writing.make_folder(call, content_type or attributes.TYPE_DEFAULT, metadata, condition)
+            raise writing.directory_content_error(call)
+        revision = await writing.create_directory_key(
+            call, content_type or attributes.DEFAULT_CONTENT_TYPE, metadata, condition
+        )
     else:
-        whole = ComposeOperation(
-            path=call.path, parts=[source.part(entry)] if entry.size else [], content_type=content_type,
+        operation = ComposeOperation(
+            path=call.path, parts=[source.file_part(entry)] if entry.size else [], content_type=content_type,
             metadata=metadata, parents=True,
         )  # fmt: skip
-        revision = await writing.compose(call, whole, condition)
+        revision = await writing.compose(call, operation, condition)
         if is_public:
             await public_access.publish(call, call.path, revision)
-    made = await call.stat()
+    created = await call.stat()
     content: Value = {
-        "LastModified": from_ms(made.modified_ms), "ETag": f'"{attributes.sums(made).etag}"',
-        **attributes.sums(made).elements,
+        "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_sums(created).etag}"',
+        **attributes.stored_sums(created).xml_elements,
     }  # fmt: skip
-    headers = await call.written_header(revision) | await source.version_header(call, entry)
-    return answer("CopyObjectResult", content, headers=headers)
+    headers = await call.new_version_header(revision) | await source.version_header(call, entry)
+    return xml_response("CopyObjectResult", content, headers=headers)
 
 
-def _directive(call: Call, name: str) -> bool:
+def _is_replace_directive(call: S3Call, name: str) -> bool:
     """Return True if the directive header ``name`` is REPLACE, and False if it is COPY or missing."""
-    said = call.request.header(name).upper() or "COPY"
-    if said not in ("COPY", "REPLACE"):
-        raise S3Error("InvalidArgument", f"Unknown {name}: {said}", ArgumentName=name, ArgumentValue=said)
-    return said == "REPLACE"
+    value = call.request.header(name).upper() or "COPY"
+    if value not in ("COPY", "REPLACE"):
+        raise S3Error("InvalidArgument", f"Unknown {name}: {value}", ArgumentName=name, ArgumentValue=value)
+    return value == "REPLACE"
 
 
-async def read_sums(call: Call, part: FilePart, algorithm: str) -> Sums:
+async def compute_sums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
     """Download a part of a file and return its ETag and checksum."""
-    md5, whole = hashlib.md5(usedforsecurity=False), checksums.start(algorithm)
+    md5, hasher = hashlib.md5(usedforsecurity=False), checksums.new_hasher(algorithm)
     assert part.path is not None
     if part.length:
-        asked = f"bytes={part.offset}-{part.offset + part.length - 1}"
+        byte_range = f"bytes={part.offset}-{part.offset + part.length - 1}"
         try:
-            _, download = await call.store.open_version(part.path, part=asked, revision=part.revision)
+            _, download = await call.store.open_version(part.path, byte_range=byte_range, revision=part.revision)
             async with aclosing(download.chunks()) as pieces:
                 async for piece in pieces:
                     md5.update(piece)
-                    whole.update(piece)
+                    hasher.update(piece)
         except RaftfsError as error:
-            raise from_store(error) from None
-    return attributes.sums_of(md5.digest(), (algorithm, whole.digest()))
+            raise to_s3_error(error) from None
+    return attributes.build_sums(md5.digest(), (algorithm, hasher.digest()))

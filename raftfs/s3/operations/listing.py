@@ -11,172 +11,172 @@ from raftfs import errors, limits
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
-from raftfs.s3.call import OWNER_ELEMENT, Call, answer, directory_of
+from raftfs.s3.call import OWNER_ELEMENT, S3Call, prefix_directory, xml_response
 from raftfs.s3.protocol import attributes
-from raftfs.s3.protocol.errors import S3Error, from_store
-from raftfs.s3.protocol.xml import ListedKey, Value, from_ms
+from raftfs.s3.protocol.errors import S3Error, to_s3_error
+from raftfs.s3.protocol.xml import ListedKey, Value, time_from_ms
 
 KEYS_MAX: Final = limits.S3_KEYS_MAX
-LAST: Final = "\U0010ffff"
+MAX_CHAR: Final = "\U0010ffff"
 """The highest code point, which no key contains. ``prefix + MAX_CHAR`` sorts after all keys with that prefix."""
 
 
-class Found(NamedTuple):
+class ObjectPage(NamedTuple):
     """One page of a listing. The next page starts after ``last_key`` (a key or common prefix; None at the end)."""
 
     objects: list[tuple[str, Entry]]
     prefixes: list[str]
-    last: str | None
+    last_key: str | None
 
 
-class _Keys:
+class _KeyPager:
     """Reads the keys of a bucket that start with ``prefix``, page by page."""
 
-    def __init__(self, call: Call, prefix: str, *, recursive: bool) -> None:
+    def __init__(self, call: S3Call, prefix: str, *, recursive: bool) -> None:
         self._call, self._recursive = call, recursive
-        folder, slash, self._name = prefix.rpartition("/")
-        self._folder = folder + slash
-        self._path = directory_of(call.bucket, prefix)
+        directory, slash, self._name_prefix = prefix.rpartition("/")
+        self._dir_prefix = directory + slash
+        self._path = prefix_directory(call.bucket, prefix)
 
-    async def page(self, after: str, limit: int) -> tuple[list[tuple[str, Entry]], str | None]:
+    async def read_page(self, after: str, limit: int) -> tuple[list[tuple[str, Entry]], str | None]:
         """Return up to ``limit`` objects after the key ``after``, and the last key if more follow."""
-        below: str | None = None if self._folder else ""  # the bucket itself is not a key
-        if after.startswith(self._folder):
-            below = after[len(self._folder) :] or below
-            below = "" if after == self._folder else below
-        if self._path is None or (after > self._folder and not after.startswith(self._folder)):
+        start: str | None = None if self._dir_prefix else ""  # the bucket itself is not a key
+        if after.startswith(self._dir_prefix):
+            start = after[len(self._dir_prefix) :] or start
+            start = "" if after == self._dir_prefix else start
+        if self._path is None or (after > self._dir_prefix and not after.startswith(self._dir_prefix)):
             await self._call.require_bucket()
             return [], None
         try:
-            page = await self._call.store.keys_page(
-                self._path, limit=limit, recursive=self._recursive, prefix=self._name, after=below
+            page = await self._call.store.list_keys_page(
+                self._path, limit=limit, recursive=self._recursive, prefix=self._name_prefix, after=start
             )
         except (errors.NotFound, errors.NotADirectory):
             await self._call.require_bucket()
             return [], None
         except RaftfsError as error:
-            raise from_store(error) from None
-        found = [(self._key(entry), entry) for entry in page.entries]
-        return found, None if page.next is None else self._folder + page.next
+            raise to_s3_error(error) from None
+        found = [(self._key_of(entry), entry) for entry in page.entries]
+        return found, None if page.next is None else self._dir_prefix + page.next
 
-    def _key(self, entry: Entry) -> str:
+    def _key_of(self, entry: Entry) -> str:
         if entry.path == self._path:
-            return self._folder
+            return self._dir_prefix
         return entry.path[len(self._call.bucket_path) + 1 :] + ("/" if entry.type == "directory" else "")
 
 
-async def find(call: Call, prefix: str, delimiter: str, after: str, limit: int) -> Found:
+async def list_page(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
     """Return a page of at most ``limit`` objects and common prefixes."""
     if not limit:
         await call.require_bucket()
-        return Found([], [], None)
+        return ObjectPage([], [], None)
     if delimiter not in ("", "/"):
-        return await _grouped(call, prefix, delimiter, after, limit)
-    found, last = await _Keys(call, prefix, recursive=not delimiter).page(after, limit)
-    is_prefix = {key for key, entry in found if delimiter and entry.type == "directory" and key != prefix}
-    return Found([each for each in found if each[0] not in is_prefix], sorted(is_prefix, key=str.encode), last)
+        return await _list_custom_delimiter(call, prefix, delimiter, after, limit)
+    found, last = await _KeyPager(call, prefix, recursive=not delimiter).read_page(after, limit)
+    prefixes = {key for key, entry in found if delimiter and entry.type == "directory" and key != prefix}
+    return ObjectPage([each for each in found if each[0] not in prefixes], sorted(prefixes, key=str.encode), last)
 
 
-async def _grouped(call: Call, prefix: str, delimiter: str, after: str, limit: int) -> Found:
+async def _list_custom_delimiter(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
     """Return a page for a delimiter other than ``/``. The store cannot group by it, so the listing skips to the end of
     each group after reading the group's first key."""
-    keys, objects, prefixes = _Keys(call, prefix, recursive=True), list[tuple[str, Entry]](), list[str]()
+    keys, objects, prefixes = _KeyPager(call, prefix, recursive=True), list[tuple[str, Entry]](), list[str]()
     last: str | None = after
 
-    def group(key: str) -> str | None:
+    def common_prefix(key: str) -> str | None:
         begin, found, _ = key[len(prefix) :].partition(delimiter)
         return prefix + begin + delimiter if found and key.startswith(prefix) else None
 
-    if (passed := group(after)) is not None:
-        last = passed + LAST
-    shown, size = after, limit
+    if (passed := common_prefix(after)) is not None:
+        last = passed + MAX_CHAR
+    listed, size = after, limit
     while last is not None:
-        page, following = await keys.page(last, size)
+        page, following = await keys.read_page(last, size)
         last, size = following, min(size * 8, limit)
         for key, entry in page:
             if len(objects) + len(prefixes) >= limit:
-                return Found(objects, prefixes, shown)
-            if (common := group(key)) is None:
+                return ObjectPage(objects, prefixes, listed)
+            if (common := common_prefix(key)) is None:
                 objects.append((key, entry))
-                shown = key
+                listed = key
                 continue
             prefixes.append(common)
-            shown, last, size = common, common + LAST, max(size // 64, 1)  # many groups: read smaller pages
+            listed, last, size = common, common + MAX_CHAR, max(size // 64, 1)  # many groups: read smaller pages
             break
-    return Found(objects, prefixes, None)
+    return ObjectPage(objects, prefixes, None)
 
 
 class KeyEncoder:
     """Encodes keys for a listing. ``encoding-type=url`` can represent characters that XML forbids. Without it they are
     replaced or, if ``exact``, written as character references, which strict parsers reject."""
 
-    def __init__(self, call: Call, *, exact: bool = True) -> None:
-        self._plain = ListedKey if exact else str
+    def __init__(self, call: S3Call, *, exact: bool = True) -> None:
+        self._as_xml_text = ListedKey if exact else str
         self.encoding = call.request.query.get("encoding-type")
         if self.encoding not in (None, "", "url"):
             raise S3Error("InvalidArgument", "Invalid Encoding Method specified in Request")
 
     def encode(self, text: str) -> str:
-        return quote(text, safe="/-_.~") if self.encoding else self._plain(text)
+        return quote(text, safe="/-_.~") if self.encoding else self._as_xml_text(text)
 
 
-def object_element(key: str, entry: Entry, owner: bool) -> dict[str, Value]:
+def object_element(key: str, entry: Entry, with_owner: bool) -> dict[str, Value]:
     """Return the XML elements that describe an object in a listing. ``key`` must already be encoded."""
-    sums = attributes.sums(entry)
+    sums = attributes.stored_sums(entry)
     content: dict[str, Value] = {
-        "Key": key, "LastModified": from_ms(entry.modified_ms), "ETag": f'"{sums.etag}"',
-        "ChecksumAlgorithm": sums.algorithm.upper() or None, "ChecksumType": sums.kind or None, "Size": entry.size,
+        "Key": key, "LastModified": time_from_ms(entry.modified_ms), "ETag": f'"{sums.etag}"',
+        "ChecksumAlgorithm": sums.algorithm.upper() or None, "ChecksumType": sums.checksum_type or None, "Size": entry.size,
         "StorageClass": "STANDARD",
     }  # fmt: skip
-    return content | ({"Owner": OWNER_ELEMENT} if owner else {})
+    return content | ({"Owner": OWNER_ELEMENT} if with_owner else {})
 
 
-async def list_objects(call: Call) -> Response:
+async def list_objects(call: S3Call) -> Response:
     """Handle ListObjects (version 1), which paginates by key instead of by continuation token."""
     query, encoder = call.request.query, KeyEncoder(call)
-    prefix, delimiter, marker = query.text("prefix"), query.text("delimiter"), query.text("marker")
-    limit = query.number("max-keys", KEYS_MAX, KEYS_MAX)
-    found = await find(call, prefix, delimiter, marker, limit)
-    return answer("ListBucketResult", {
+    prefix, delimiter, marker = query.get_text("prefix"), query.get_text("delimiter"), query.get_text("marker")
+    limit = query.get_int("max-keys", KEYS_MAX, KEYS_MAX)
+    found = await list_page(call, prefix, delimiter, marker, limit)
+    return xml_response("ListBucketResult", {
         "Name": call.bucket, "Prefix": encoder.encode(prefix), "Marker": encoder.encode(marker), "MaxKeys": limit,
-        "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last is not None,
+        "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None,
-        "NextMarker": None if found.last is None or not delimiter else encoder.encode(found.last),
+        "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
         "Contents": [object_element(encoder.encode(key), entry, True) for key, entry in found.objects],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
     })  # fmt: skip
 
 
-async def list_objects_v2(call: Call) -> Response:
+async def list_objects_v2(call: S3Call) -> Response:
     query, encoder = call.request.query, KeyEncoder(call)
-    prefix, delimiter, start = query.text("prefix"), query.text("delimiter"), query.get("start-after")
+    prefix, delimiter, start = query.get_text("prefix"), query.get_text("delimiter"), query.get("start-after")
     token = query.get("continuation-token")
-    limit = query.number("max-keys", KEYS_MAX, KEYS_MAX)
-    after = from_token(token) if token else start or ""
-    found = await find(call, prefix, delimiter, after, limit)
-    owner = query.text("fetch-owner").lower() == "true"
-    return answer("ListBucketResult", {
+    limit = query.get_int("max-keys", KEYS_MAX, KEYS_MAX)
+    after = decode_token(token) if token else start or ""
+    found = await list_page(call, prefix, delimiter, after, limit)
+    owner = query.get_text("fetch-owner").lower() == "true"
+    return xml_response("ListBucketResult", {
         "Name": call.bucket, "Prefix": encoder.encode(prefix), "MaxKeys": limit,
         "Delimiter": encoder.encode(delimiter) or None,
-        "KeyCount": len(found.objects) + len(found.prefixes), "IsTruncated": found.last is not None,
+        "KeyCount": len(found.objects) + len(found.prefixes), "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None, "ContinuationToken": token,
-        "NextContinuationToken": None if found.last is None else to_token(found.last),
+        "NextContinuationToken": None if found.last_key is None else encode_token(found.last_key),
         "StartAfter": None if start is None else encoder.encode(start),
         "Contents": [object_element(encoder.encode(key), entry, owner) for key, entry in found.objects],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
     })  # fmt: skip
 
 
-def to_token(key: str) -> str:
+def encode_token(key: str) -> str:
     return urlsafe_b64encode(key.encode()).decode()
 
 
-def from_token(token: str) -> str:
+def decode_token(token: str) -> str:
     """Return the key in a continuation token."""
     try:
         found = urlsafe_b64decode(token.encode("ascii")).decode()
     except (binascii.Error, ValueError):
         found = ""
-    if not found or to_token(found) != token:
+    if not found or encode_token(found) != token:
         raise S3Error("InvalidArgument", "The continuation token provided is incorrect")
     return found

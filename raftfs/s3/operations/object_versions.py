@@ -17,11 +17,11 @@ from raftfs.client.http.download import Download
 from raftfs.errors import RaftfsError
 from raftfs.limits import PAGE_ENTRIES_MAX, REVISIONS_MAX
 from raftfs.models import Entry, Removal, Version, VersionList
-from raftfs.s3.bucket_settings import NULL, BucketSettings
-from raftfs.s3.call import Call
-from raftfs.s3.protocol.errors import S3Error, from_store, range_error
+from raftfs.s3.bucket_settings import NULL_ID, BucketSettings
+from raftfs.s3.call import S3Call
+from raftfs.s3.protocol.errors import S3Error, range_error, to_s3_error
 
-_FOREIGN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
+_AWS_VERSION_ID_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{32}")
 """Some clients request a version id in the AWS format to probe how unknown versions are handled."""
 
 
@@ -33,9 +33,9 @@ class HistoryEntry(NamedTuple):
     for the same data, or it was removed and restored."""
     revision: int
     """The revision that identifies the entry in the store."""
-    came_with: int
+    origin_revision: int
     """The revision at which the data was written, or that of the removal."""
-    since: int
+    start_revision: int
     """The revision at which the entry appeared at this key."""
     is_null: bool
     """Whether the entry was created while versioning was not enabled."""
@@ -43,66 +43,66 @@ class HistoryEntry(NamedTuple):
     removed_ms: int = 0
 
     @property
-    def is_there(self) -> bool:
+    def is_current(self) -> bool:
         return isinstance(self.entry, Version) and self.entry.until is None
 
 
-def revision_of(version: str) -> int:
+def parse_version_id(version: str) -> int:
     """Return the revision in a version id, or 0 (which matches no version) for an id in the AWS format."""
     if version.isascii() and version.isdigit() and len(version) < 20 and int(version) <= REVISIONS_MAX:
         return int(version)
-    if _FOREIGN.fullmatch(version):
+    if _AWS_VERSION_ID_PATTERN.fullmatch(version):
         return 0
-    said = "Invalid version id specified" if version else "Version id cannot be the empty string"
-    raise S3Error("InvalidArgument", said, ArgumentName="versionId", ArgumentValue=version)
+    message = "Invalid version id specified" if version else "Version id cannot be the empty string"
+    raise S3Error("InvalidArgument", message, ArgumentName="versionId", ArgumentValue=version)
 
 
-def in_order(page: VersionList) -> list[Version | Removal]:
+def sorted_history(page: VersionList) -> list[Version | Removal]:
     """Merge versions and removals, sorted by key and then from newest to oldest."""
-    return sorted([*page.versions, *page.removals], key=lambda one: (_key(one), -_since(one)))
+    return sorted([*page.versions, *page.removals], key=lambda one: (_key_bytes(one), -_start_revision(one)))
 
 
-def _key(one: Version | Removal) -> bytes:
-    return (f"{one.path}/" if isinstance(one, Version) and one.type == "directory" else one.path).encode()
+def _key_bytes(item: Version | Removal) -> bytes:
+    return (f"{item.path}/" if isinstance(item, Version) and item.type == "directory" else item.path).encode()
 
 
-def _since(one: Version | Removal) -> int:
-    return one.since if isinstance(one, Version) else one.revision
+def _start_revision(item: Version | Removal) -> int:
+    return item.since if isinstance(item, Version) else item.revision
 
 
-def with_ids(
-    settings: BucketSettings, found: Iterable[Version | Removal], seen: set[int], *, had_null: bool = False
+def assign_version_ids(
+    settings: BucketSettings, items: Iterable[Version | Removal], seen: set[int], *, had_null: bool = False
 ) -> Iterator[HistoryEntry]:
     """Yield a key's history with S3 version ids, newest first. ``seen`` holds the data revisions of newer versions and
     is updated. ``had_null`` is True if a newer version had the id "null"."""
-    for one in found:
-        is_folder = isinstance(one, Version) and one.type == "directory"  # directories have no versions
-        came_with = one.revision if isinstance(one, Removal) else one.contents_revision
-        version = NULL if is_folder else settings.id_of(came_with)
-        is_null, since = version == NULL, _since(one)
+    for item in items:
+        is_directory = isinstance(item, Version) and item.type == "directory"  # directories have no versions
+        origin = item.revision if isinstance(item, Removal) else item.contents_revision
+        version = NULL_ID if is_directory else settings.version_id_at(origin)
+        is_null, since = version == NULL_ID, _start_revision(item)
         if is_null:
             # A removal that predates versioning is not a delete marker.
-            is_nothing = isinstance(one, Removal) and settings.is_before(one.revision)
-            version, had_null = "" if had_null or is_nothing else NULL, True
-        if isinstance(one, Removal):
-            yield HistoryEntry(version, one.revision, came_with, since, is_null, removed_ms=one.removed_ms)
+            is_hidden = isinstance(item, Removal) and settings.predates_versioning(item.revision)
+            version, had_null = "" if had_null or is_hidden else NULL_ID, True
+        if isinstance(item, Removal):
+            yield HistoryEntry(version, item.revision, origin, since, is_null, removed_ms=item.removed_ms)
         else:
-            yield HistoryEntry("" if came_with in seen else version, one.revision, came_with, since, is_null, one)
-            seen.add(came_with)
+            yield HistoryEntry("" if origin in seen else version, item.revision, origin, since, is_null, item)
+            seen.add(origin)
 
 
-async def versions_of(call: Call, path: str) -> AsyncIterator[HistoryEntry]:
+async def iter_history(call: S3Call, path: str) -> AsyncIterator[HistoryEntry]:
     """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
-    settings, before, had_null, seen = await call.settings_of(path), None, False, set[int]()
+    settings, before, had_null, seen = await call.settings_for(path), None, False, set[int]()
     while True:
         try:
             page = await call.store.history(path, limit=PAGE_ENTRIES_MAX, before=before)
         except RaftfsError as error:
-            raise from_store(error) from None
+            raise to_s3_error(error) from None
         files = VersionList(
             versions=[one for one in page.versions if one.type == "file"], removals=page.removals, next=None, revision=0
         )
-        for one in with_ids(settings, in_order(files), seen, had_null=had_null):
+        for one in assign_version_ids(settings, sorted_history(files), seen, had_null=had_null):
             had_null = had_null or one.is_null
             yield one
         if page.next is None:
@@ -110,89 +110,95 @@ async def versions_of(call: Call, path: str) -> AsyncIterator[HistoryEntry]:
         before = page.next
 
 
-async def _find(call: Call, path: str, version: str) -> HistoryEntry | None:
+async def _find_version(call: S3Call, path: str, version: str) -> HistoryEntry | None:
     """Return the version or delete marker with this id, if any."""
-    revision = 0 if version == NULL else revision_of(version)
-    if version != NULL and not revision:
+    revision = 0 if version == NULL_ID else parse_version_id(version)
+    if version != NULL_ID and not revision:
         return None
-    if revision and (found := await _at(call, path, revision)) is not None and found.revision == revision:
+    if revision and (found := await _version_at(call, path, revision)) is not None and found.revision == revision:
         # Avoid reading the whole history in the common case that the version's metadata never changed.
         if found.contents_revision != revision:
             return None
-        following = None if found.until is None else await _at(call, path, found.until)
+        following = None if found.until is None else await _version_at(call, path, found.until)
         if following is None or following.revision == revision or following.contents_revision != revision:
             return HistoryEntry(version, revision, revision, found.since, False, found)
-    async for one in versions_of(call, path):
-        if one.id == version or (revision and one.came_with == revision):
+    async for one in iter_history(call, path):
+        if one.id == version or (revision and one.origin_revision == revision):
             return one
     return None
 
 
-async def _at(call: Call, path: str, revision: int) -> Version | None:
+async def _version_at(call: S3Call, path: str, revision: int) -> Version | None:
     """Return the newest version of ``path`` up to ``revision``, if it is a file."""
     try:
         newest = (await call.store.history(path, limit=1, before=revision + 1)).versions
     except RaftfsError as error:
-        raise from_store(error) from None
+        raise to_s3_error(error) from None
     return newest[0] if newest and newest[0].type == "file" else None
 
 
-async def stat_version(call: Call, path: str | None = None, version: str | None = None) -> Entry:
+async def stat_version(call: S3Call, path: str | None = None, version: str | None = None) -> Entry:
     """Return a version of a file (None: the current one). Without ``path``, use the request's object and version."""
     if path is None:
         path, version = call.path, call.request.query.get("versionId")
     bucket = path.split("/")[1]
-    if version is None or (version == NULL and not (await call.settings_of(path)).versioning):
+    if version is None or (version == NULL_ID and not (await call.settings_for(path)).versioning):
         try:
             entry = await call.store.stat(path)
         except (errors.NotFound, errors.NotADirectory):
-            raise await _missing(call, path, bucket) from None
+            raise await _missing_key_error(call, path, bucket) from None
         except RaftfsError as error:
-            raise from_store(error) from None
+            raise to_s3_error(error) from None
         if entry.type == "directory":
-            raise await call.missing(bucket=bucket)
+            raise await call.not_found_error(bucket=bucket)
         return entry
-    found = await _find(call, path, version)
+    found = await _find_version(call, path, version)
     if found is None:
-        unknown = await call.missing("NoSuchVersion", bucket)
+        unknown = await call.not_found_error("NoSuchVersion", bucket)
         unknown.fields["VersionId"] = version
         raise unknown
     if found.entry is None:
-        refusal = S3Error("MethodNotAllowed", Method=call.request.method, ResourceType="DeleteMarker")
-        moment = formatdate(found.removed_ms // 1000, usegmt=True)
-        refusal.headers = {**marker_headers(found.id), "Allow": "DELETE", "Last-Modified": moment}
-        raise refusal
+        rejection = S3Error("MethodNotAllowed", Method=call.request.method, ResourceType="DeleteMarker")
+        date = formatdate(found.removed_ms // 1000, usegmt=True)
+        rejection.headers = {**delete_marker_headers(found.id), "Allow": "DELETE", "Last-Modified": date}
+        raise rejection
     return found.entry
 
 
-async def _missing(call: Call, path: str, bucket: str) -> S3Error:
+async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     """Return the error for a missing object, with delete marker headers if a delete marker is the cause."""
-    error = await call.missing(bucket=bucket)
-    if error.code == "NoSuchKey" and call.store is not call.everybody and (await call.settings_of(path)).versioning:
-        async for one in versions_of(call, path):
+    error = await call.not_found_error(bucket=bucket)
+    if (
+        error.code == "NoSuchKey"
+        and call.store is not call.anonymous_store
+        and (await call.settings_for(path)).versioning
+    ):
+        async for one in iter_history(call, path):
             if one.entry is None and one.id:
-                error.headers = marker_headers(one.id)
+                error.headers = delete_marker_headers(one.id)
             break
     return error
 
 
-def marker_headers(version: str) -> dict[str, str]:
+def delete_marker_headers(version: str) -> dict[str, str]:
     return {"x-amz-delete-marker": "true", "x-amz-version-id": version}
 
 
-async def open_version(call: Call, part: str | None) -> tuple[Entry, Download]:
+async def open_version(call: S3Call, byte_range: str | None) -> tuple[Entry, Download]:
     """Start downloading the requested version of the object. ``byte_range`` is a Range header value, or None."""
     revision = None
     if call.request.query.get("versionId") is not None:
         entry = await stat_version(call)
         revision = entry.at if isinstance(entry, Version) else None
     try:
-        return await call.store.open_version(call.path, part=part, revision=revision, begun=call.request.begun)
+        return await call.store.open_version(
+            call.path, byte_range=byte_range, revision=revision, pending=call.request.pending_read
+        )
     except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):
-        raise await _missing(call, call.path, call.bucket) from None
+        raise await _missing_key_error(call, call.path, call.bucket) from None
     except errors.RangeNotSatisfiable as error:
-        raise range_error(error.size or 0, part or "") from None
+        raise range_error(error.size or 0, byte_range or "") from None
     except (errors.Pruned, errors.InvalidRequest):
         raise S3Error("NoSuchVersion", Key=call.key) from None
     except RaftfsError as error:
-        raise from_store(error) from None
+        raise to_s3_error(error) from None

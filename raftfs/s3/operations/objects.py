@@ -13,57 +13,57 @@ from raftfs.http import Response
 from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.models import Entry, Version
-from raftfs.s3.body import Content
-from raftfs.s3.bucket_settings import NULL
-from raftfs.s3.call import Call, answer, object_path
-from raftfs.s3.conditions import check_read, condition_of_write, matches
+from raftfs.s3.body import VerifiedBody
+from raftfs.s3.bucket_settings import NULL_ID
+from raftfs.s3.call import S3Call, object_path, xml_response
+from raftfs.s3.conditions import check_read_conditions, etag_matches, write_condition
 from raftfs.s3.operations import public_access, writing
 from raftfs.s3.operations.object_versions import open_version, stat_version
 from raftfs.s3.protocol import attributes, checksums
-from raftfs.s3.protocol.attributes import Sums
-from raftfs.s3.protocol.errors import S3Error, from_store, not_implemented, range_error
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.attributes import Checksums
+from raftfs.s3.protocol.errors import S3Error, not_implemented, range_error, to_s3_error
+from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
-_RANGE: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
-_OVERRIDES: Final = {
+_RANGE_PATTERN: Final = re.compile(r"bytes=([0-9]{1,18})?-([0-9]{1,18})?")
+_RESPONSE_OVERRIDES: Final = {
     "response-cache-control": "Cache-Control", "response-content-disposition": "Content-Disposition",
     "response-content-encoding": "Content-Encoding", "response-content-language": "Content-Language",
     "response-content-type": "Content-Type", "response-expires": "Expires",
 }  # fmt: skip
 
 
-async def put_object(call: Call) -> Response:
+async def put_object(call: S3Call) -> Response:
     if call.request.header("x-amz-checksum-type").upper() not in ("", "FULL_OBJECT"):
         raise S3Error("InvalidRequest", "An object uploaded in a single part must use the checksum type FULL_OBJECT")
-    return await put_content(call, call.content())
+    return await put_content(call, call.open_body())
 
 
-async def put_content(call: Call, content: Content) -> Response:
+async def put_content(call: S3Call, content: VerifiedBody) -> Response:
     """Store ``content`` as the object, with the attributes given in the request headers."""
-    metadata, content_type = attributes.requested_metadata(call.request), attributes.content_type(call.request)
-    is_public = await public_access.prepare(call)
-    if not call.is_folder:
-        written = await writing.put(call, content, content_type, metadata, await condition_of_write(call))
+    metadata, content_type = attributes.requested_metadata(call.request), attributes.requested_type(call.request)
+    is_public = await public_access.prepare_acl(call)
+    if not call.is_directory_key:
+        written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
         if is_public:
             await public_access.publish(call, call.path, written.revision)
         headers = {"ETag": f'"{written.sums.etag}"', **written.sums.headers}
-        return Response(headers=headers | await call.written_header(written.revision))
+        return Response(headers=headers | await call.new_version_header(written.revision))
     if content.size or await content.read():
-        raise writing.no_content(call)
-    await writing.make_folder(call, content_type, metadata, await condition_of_write(call))
-    sums = attributes.sums_of(content.md5, content.checksum)
+        raise writing.directory_content_error(call)
+    await writing.create_directory_key(call, content_type, metadata, await write_condition(call))
+    sums = attributes.build_sums(content.md5, content.checksum)
     return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
 
 
-def wants_sums(request: Request) -> bool:
+def wants_checksum(request: S3Request) -> bool:
     return request.header("x-amz-checksum-mode").upper() == "ENABLED"
 
 
-def describe(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
+def object_headers(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
     """Return the response headers that describe an object, except its version id. ``with_sums`` adds its checksum."""
-    headers = attributes.headers(entry)
-    sums = attributes.sums(entry)
+    headers = attributes.stored_headers(entry)
+    sums = attributes.stored_sums(entry)
     headers["ETag"] = f'"{sums.etag}"'
     headers["Last-Modified"] = http_date(entry.modified_ms // 1000)
     headers["Accept-Ranges"] = "bytes"
@@ -77,65 +77,65 @@ class _RequestedPart(NamedTuple):
     by part number, ``part_count`` is the number of parts and ``sums`` holds the part's checksum."""
 
     range: str | None = None
-    parts: int = 0
-    sums: Sums | None = None
+    part_count: int = 0
+    sums: Checksums | None = None
 
 
-async def get_object(call: Call) -> Response:
-    if call.is_folder:
+async def get_object(call: S3Call) -> Response:
+    if call.is_directory_key:
         return await head_object(call)  # a directory has no content
-    asked = await _find_requested_part(call)
-    entry, download = await open_version(call, asked.range)
+    part = await _find_requested_part(call)
+    entry, download = await open_version(call, part.range)
     try:
-        headers = await _describe_version(call, entry)
-        if check_read(call.request.headers, entry):
+        headers = await _response_headers(call, entry)
+        if check_read_conditions(call.request.headers, entry):
             await download.aclose()
-            return _not_modified(headers)
-        if asked.range is not None and not entry.size:
-            raise range_error(0, asked.range)
+            return _not_modified_response(headers)
+        if part.range is not None and not entry.size:
+            raise range_error(0, part.range)
     except BaseException:
         await download.aclose()
         raise
-    status = _describe_part(call, headers, asked, download.start, download.stop, entry)
-    return Response(download.body(takes_sockets=call.request.takes_sockets), status=status, headers=headers)
+    status = _add_range_headers(call, headers, part, download.start, download.stop, entry)
+    return Response(download.as_response_body(takes_sockets=call.request.takes_sockets), status=status, headers=headers)
 
 
-def _describe_part(
-    call: Call, headers: CIMultiDict[str], asked: _RequestedPart, start: int, stop: int, entry: Entry
+def _add_range_headers(
+    call: S3Call, headers: CIMultiDict[str], part: _RequestedPart, start: int, stop: int, entry: Entry
 ) -> int:
     """Adjust the headers for a response with the bytes [start, stop), and return its status."""
     headers["Content-Length"] = str(stop - start)
-    if stop - start != entry.size or asked.parts:
-        attributes.drop_sums(headers)
-    if asked.sums and wants_sums(call.request):
-        headers.update(asked.sums.headers)
-    if asked.parts:
-        headers["x-amz-mp-parts-count"] = str(asked.parts)
-    if asked.range is None:
+    if stop - start != entry.size or part.part_count:
+        attributes.drop_checksum_headers(headers)
+    if part.sums and wants_checksum(call.request):
+        headers.update(part.sums.headers)
+    if part.part_count:
+        headers["x-amz-mp-parts-count"] = str(part.part_count)
+    if part.range is None:
         return 200
     headers["Content-Range"] = f"bytes {start}-{stop - 1}/{entry.size}"
     return 206
 
 
-async def _describe_version(call: Call, entry: Entry) -> CIMultiDict[str]:
+async def _response_headers(call: S3Call, entry: Entry) -> CIMultiDict[str]:
     """Return the object's headers with its version id and the request's ``response-*`` overrides."""
-    headers = describe(entry, with_sums=wants_sums(call.request))
-    if not _OVERRIDES.keys().isdisjoint(call.request.query):
-        for parameter, name in _OVERRIDES.items():
+    headers = object_headers(entry, with_sums=wants_checksum(call.request))
+    if not _RESPONSE_OVERRIDES.keys().isdisjoint(call.request.query):
+        for parameter, name in _RESPONSE_OVERRIDES.items():
             if value := call.request.query.get(parameter):
                 headers[name] = attributes.encode_header(value)
     headers.update(await call.version_header(entry))
     return headers
 
 
-def _not_modified(headers: CIMultiDict[str]) -> Response:
+def _not_modified_response(headers: CIMultiDict[str]) -> Response:
     headers.popall("Content-Type", None)
-    attributes.drop_sums(headers)
+    attributes.drop_checksum_headers(headers)
     return Response(status=304, headers=headers)
 
 
 async def stat_object(
-    call: Call, bucket: str | None = None, key: str | None = None, version: str | None = None
+    call: S3Call, bucket: str | None = None, key: str | None = None, version: str | None = None
 ) -> Entry:
     """Return a version of an object, by default the one that the request names. A key that ends with a slash exists if
     its directory is empty or has metadata."""
@@ -144,36 +144,36 @@ async def stat_object(
     path = object_path(bucket, key)
     if not key.endswith("/"):
         return await stat_version(call, path, version)
-    if version not in (None, NULL):
+    if version not in (None, NULL_ID):
         raise S3Error("NoSuchVersion", Key=key)
     try:
-        found = (await call.store.keys_page(path, limit=1)).entries
+        found = (await call.store.list_keys_page(path, limit=1)).entries
     except (errors.NotFound, errors.NotADirectory):
         found = []
     except RaftfsError as error:
-        raise from_store(error) from None
+        raise to_s3_error(error) from None
     if not found or found[0].path != path or found[0].type != "directory":
-        raise await call.missing(bucket=bucket)
+        raise await call.not_found_error(bucket=bucket)
     return found[0]
 
 
-async def _find_requested_part(call: Call) -> _RequestedPart:
+async def _find_requested_part(call: S3Call) -> _RequestedPart:
     text = call.request.headers.get("Range")
     if call.request.query.get("partNumber") is None:
-        match = None if text is None else _RANGE.fullmatch(text.strip())
+        match = None if text is None else _RANGE_PATTERN.fullmatch(text.strip())
         if match is None or (match[1] is None and match[2] is None):
             return _RequestedPart()
         if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
             return _RequestedPart()
-        wanted = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
-        if wanted is not None and not matches(wanted, attributes.sums(await stat_object(call)).etag):
+        if_range = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
+        if if_range is not None and not etag_matches(if_range, attributes.stored_sums(await stat_object(call)).etag):
             return _RequestedPart()
         return _RequestedPart(match[0])
     if text is not None:
         raise S3Error("InvalidRequest", "Cannot specify both Range header and partNumber query parameter")
     number = call.part_number
     entry = await stat_object(call)
-    sizes = attributes.parts(entry)
+    sizes = attributes.part_sizes(entry)
     if number > max(1, len(sizes)):
         raise S3Error("InvalidPartNumber", ActualPartCount=str(max(1, len(sizes))), PartNumberRequested=str(number))
     if not sizes or not entry.size:
@@ -183,110 +183,113 @@ async def _find_requested_part(call: Call) -> _RequestedPart:
     return _RequestedPart(part, len(sizes), attributes.part_sums(entry, number))
 
 
-async def head_object(call: Call) -> Response:
-    asked, entry = await _find_requested_part(call), await stat_object(call)
-    headers = await _describe_version(call, entry)
-    if check_read(call.request.headers, entry):
-        return _not_modified(headers)
-    start, stop = (0, entry.size) if asked.range is None else _slice(asked.range, entry)
-    return Response(status=_describe_part(call, headers, asked, start, stop, entry), headers=headers)
+async def head_object(call: S3Call) -> Response:
+    part, entry = await _find_requested_part(call), await stat_object(call)
+    headers = await _response_headers(call, entry)
+    if check_read_conditions(call.request.headers, entry):
+        return _not_modified_response(headers)
+    start, stop = (0, entry.size) if part.range is None else _resolve_range(part.range, entry)
+    return Response(status=_add_range_headers(call, headers, part, start, stop, entry), headers=headers)
 
 
-def _slice(part: str, entry: Entry) -> tuple[int, int]:
+def _resolve_range(byte_range: str, entry: Entry) -> tuple[int, int]:
     """Return the offsets [start, stop) that a Range header value selects, or raise InvalidRange."""
-    match = _RANGE.fullmatch(part)
+    match = _RANGE_PATTERN.fullmatch(byte_range)
     assert match is not None
     first, last, size = match[1], match[2], entry.size
     start = max(0, size - int(last)) if first is None else int(first)
     stop = size if first is None or last is None else min(size, int(last) + 1)
     if start >= stop:
-        raise range_error(size, part)
+        raise range_error(size, byte_range)
     return start, stop
 
 
-async def get_attributes(call: Call) -> Response:
-    wanted = {name.strip() for name in call.request.header("x-amz-object-attributes").split(",")} - {""}
+async def get_attributes(call: S3Call) -> Response:
+    requested = {name.strip() for name in call.request.header("x-amz-object-attributes").split(",")} - {""}
     known = {"ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"}
-    if not wanted or wanted - known:
+    if not requested or requested - known:
         raise S3Error("InvalidArgument", "Invalid attribute name specified.")
     entry = await stat_object(call)
-    sums, sizes = attributes.sums(entry), attributes.parts(entry)
+    sums, sizes = attributes.stored_sums(entry), attributes.part_sizes(entry)
     content: dict[str, Value] = {}
-    if "ETag" in wanted:
+    if "ETag" in requested:
         content["ETag"] = sums.etag
-    if "Checksum" in wanted and sums.algorithm:
-        content["Checksum"] = {**sums.elements, checksums.element(sums.algorithm): sums.checksum.partition("-")[0]}
-    if "ObjectParts" in wanted and sizes:
-        most = call.request.header("x-amz-max-parts") or "1000"
+    if "Checksum" in requested and sums.algorithm:
+        content["Checksum"] = {
+            **sums.xml_elements,
+            checksums.element_name(sums.algorithm): sums.checksum.partition("-")[0],
+        }
+    if "ObjectParts" in requested and sizes:
+        limit = call.request.header("x-amz-max-parts") or "1000"
         marker = call.request.header("x-amz-part-number-marker") or "0"
-        if not (is_digits(most) and is_digits(marker)):
+        if not (is_digits(limit) and is_digits(marker)):
             raise S3Error(
                 "InvalidArgument", "x-amz-max-parts and x-amz-part-number-marker must be non-negative integers"
             )
-        shown = sizes[int(marker) :][: int(most)]
+        shown = sizes[int(marker) :][: int(limit)]
         following = int(marker) + len(shown)
         content["ObjectParts"] = {
             "PartsCount": len(sizes), "PartNumberMarker": int(marker), "NextPartNumberMarker": following,
-            "MaxParts": int(most), "IsTruncated": following < len(sizes),
+            "MaxParts": int(limit), "IsTruncated": following < len(sizes),
             "Part": [
-                {"PartNumber": number, "Size": size, **(attributes.part_sums(entry, number) or Sums("")).part_elements}
+                {"PartNumber": number, "Size": size, **(attributes.part_sums(entry, number) or Checksums("")).part_xml_elements}
                 for number, size in enumerate(shown, int(marker) + 1)
             ],
         }  # fmt: skip
-    if "StorageClass" in wanted:
+    if "StorageClass" in requested:
         content["StorageClass"] = "STANDARD"
-    if "ObjectSize" in wanted:
+    if "ObjectSize" in requested:
         content["ObjectSize"] = entry.size
     headers = {"Last-Modified": http_date(entry.modified_ms // 1000)}
-    return answer("GetObjectAttributesResponse", content, headers=headers | await call.version_header(entry))
+    return xml_response("GetObjectAttributesResponse", content, headers=headers | await call.version_header(entry))
 
 
-async def get_tagging(call: Call) -> Response:
+async def get_tagging(call: S3Call) -> Response:
     entry = await stat_object(call)
-    return answer("Tagging", tag_set(attributes.tags(entry)), headers=await call.version_header(entry))
+    return xml_response("Tagging", tag_set_xml(attributes.stored_tags(entry)), headers=await call.version_header(entry))
 
 
-def tag_set(tags: dict[str, str]) -> Value:
+def tag_set_xml(tags: dict[str, str]) -> Value:
     return {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags.items()]}}
 
 
-def read_tags(document: Element, most: int = 10) -> dict[str, str]:
+def parse_tagging(document: Element, limit: int = 10) -> dict[str, str]:
     """Return the tags in a Tagging document. More than ``limit`` tags are an error."""
-    found = document.first("TagSet")
+    found = document.find("TagSet")
     if found is None:
         raise S3Error("MalformedXML", f"{document.name} requires a TagSet element")
-    return tags_in(found, most)
+    return parse_tag_set(found, limit)
 
 
-def tags_in(found: Element, most: int) -> dict[str, str]:
-    pairs = [(tag.required_text("Key"), tag.required_text("Value")) for tag in found.all("Tag")]
+def parse_tag_set(element: Element, limit: int) -> dict[str, str]:
+    pairs = [(tag.required_text("Key"), tag.required_text("Value")) for tag in element.find_all("Tag")]
     if len(dict(pairs)) != len(pairs):
         raise S3Error("InvalidTag", "Cannot provide multiple Tags with the same key")
-    return attributes.check_tags(dict(pairs), most)
+    return attributes.check_tags(dict(pairs), limit)
 
 
-async def put_tagging(call: Call) -> Response:
-    return await _set_tags(call, read_tags(await call.document("Tagging")), 200)
+async def put_tagging(call: S3Call) -> Response:
+    return await _set_tags(call, parse_tagging(await call.read_xml("Tagging")), 200)
 
 
-async def delete_tagging(call: Call) -> Response:
+async def delete_tagging(call: S3Call) -> Response:
     return await _set_tags(call, {}, 204)
 
 
-async def _set_tags(call: Call, tags: dict[str, str], status: int) -> Response:
-    changes = {**attributes.no_tags(), **attributes.with_tags(tags)}
+async def _set_tags(call: S3Call, tags: dict[str, str], status: int) -> Response:
+    changes = {**attributes.tags_removal(), **attributes.tags_metadata(tags)}
     while True:
         entry = await stat_object(call)
         if isinstance(entry, Version) and entry.until is not None:
             raise not_implemented("changing tags of an old version")
         try:
             await call.store.set_metadata(
-                call.path, attributes.make_room(entry.metadata, changes), if_match=entry.revision
+                call.path, attributes.fit_size_limit(entry.metadata, changes), if_match=entry.revision
             )
         except errors.PreconditionFailed:  # the object has changed, so this version may no longer be current
             continue
         except errors.NotFound:
-            raise await call.missing() from None
+            raise await call.not_found_error() from None
         except RaftfsError as error:
-            raise from_store(error) from None
+            raise to_s3_error(error) from None
         return Response(status=status, headers=await call.version_header(entry))

@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from raftfs.http import Response
-from raftfs.s3.call import Call
+from raftfs.s3.call import S3Call
 from raftfs.s3.operations import (
     acl,
     buckets,
@@ -20,82 +20,84 @@ from raftfs.s3.operations import (
 )
 from raftfs.s3.protocol import parameters
 from raftfs.s3.protocol.errors import S3Error, not_implemented
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.request import S3Request
 
 
-class Operation(NamedTuple):
+class S3Operation(NamedTuple):
     """An S3 operation: its name in the AWS API reference, and the function that handles it."""
 
     name: str
-    answer: Callable[[Call], Awaitable[Response]]
+    handler: Callable[[S3Call], Awaitable[Response]]
 
 
-_SERVICE: Final[dict[tuple[str, str], Operation]] = {("GET", ""): Operation("ListBuckets", buckets.list_buckets)}
-_BUCKET: Final[dict[tuple[str, str], Operation]] = {
-    ("GET", ""): Operation("ListObjects", listing.list_objects),
-    ("GET", "list-type"): Operation("ListObjectsV2", listing.list_objects_v2),
-    ("GET", "versions"): Operation("ListObjectVersions", version_listing.list_versions),
-    ("GET", "uploads"): Operation("ListMultipartUploads", multipart.list_uploads),
-    ("GET", "location"): Operation("GetBucketLocation", buckets.get_location),
-    ("GET", "versioning"): Operation("GetBucketVersioning", buckets.get_versioning),
-    ("GET", "cors"): Operation("GetBucketCors", buckets.get_cors),
-    ("GET", "notification"): Operation("GetBucketNotificationConfiguration", buckets.get_notification),
-    ("GET", "tagging"): Operation("GetBucketTagging", buckets.get_tagging),
-    ("GET", "acl"): Operation("GetBucketAcl", acl.get_acl),
-    ("GET", "ownershipControls"): Operation("GetBucketOwnershipControls", buckets.get_ownership),
-    ("HEAD", ""): Operation("HeadBucket", buckets.head_bucket),
-    ("PUT", ""): Operation("CreateBucket", buckets.create_bucket),
-    ("PUT", "acl"): Operation("PutBucketAcl", acl.put_acl),
-    ("PUT", "ownershipControls"): Operation("PutBucketOwnershipControls", buckets.put_ownership),
-    ("PUT", "accelerate"): Operation(
+_SERVICE_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
+    ("GET", ""): S3Operation("ListBuckets", buckets.list_buckets)
+}
+_BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
+    ("GET", ""): S3Operation("ListObjects", listing.list_objects),
+    ("GET", "list-type"): S3Operation("ListObjectsV2", listing.list_objects_v2),
+    ("GET", "versions"): S3Operation("ListObjectVersions", version_listing.list_versions),
+    ("GET", "uploads"): S3Operation("ListMultipartUploads", multipart.list_uploads),
+    ("GET", "location"): S3Operation("GetBucketLocation", buckets.get_location),
+    ("GET", "versioning"): S3Operation("GetBucketVersioning", buckets.get_versioning),
+    ("GET", "cors"): S3Operation("GetBucketCors", buckets.get_cors),
+    ("GET", "notification"): S3Operation("GetBucketNotificationConfiguration", buckets.get_notification),
+    ("GET", "tagging"): S3Operation("GetBucketTagging", buckets.get_tagging),
+    ("GET", "acl"): S3Operation("GetBucketAcl", acl.get_acl),
+    ("GET", "ownershipControls"): S3Operation("GetBucketOwnershipControls", buckets.get_ownership),
+    ("HEAD", ""): S3Operation("HeadBucket", buckets.head_bucket),
+    ("PUT", ""): S3Operation("CreateBucket", buckets.create_bucket),
+    ("PUT", "acl"): S3Operation("PutBucketAcl", acl.put_acl),
+    ("PUT", "ownershipControls"): S3Operation("PutBucketOwnershipControls", buckets.put_ownership),
+    ("PUT", "accelerate"): S3Operation(
         "PutBucketAccelerateConfiguration", unsupported_settings.accept_default("accelerate")
     ),
-    ("PUT", "logging"): Operation("PutBucketLogging", unsupported_settings.accept_default("logging")),
-    ("PUT", "notification"): Operation("PutBucketNotificationConfiguration", buckets.put_notification),
-    ("PUT", "requestPayment"): Operation(
+    ("PUT", "logging"): S3Operation("PutBucketLogging", unsupported_settings.accept_default("logging")),
+    ("PUT", "notification"): S3Operation("PutBucketNotificationConfiguration", buckets.put_notification),
+    ("PUT", "requestPayment"): S3Operation(
         "PutBucketRequestPayment", unsupported_settings.accept_default("requestPayment")
     ),
-    ("PUT", "versioning"): Operation("PutBucketVersioning", buckets.put_versioning),
-    ("PUT", "cors"): Operation("PutBucketCors", buckets.put_cors),
-    ("PUT", "tagging"): Operation("PutBucketTagging", buckets.put_tagging),
-    ("POST", "delete"): Operation("DeleteObjects", deleting.delete_objects),
-    ("DELETE", ""): Operation("DeleteBucket", buckets.delete_bucket),
-    ("DELETE", "cors"): Operation("DeleteBucketCors", buckets.delete_cors),
-    ("DELETE", "tagging"): Operation("DeleteBucketTagging", buckets.delete_tagging),
-    **{key: Operation(" ?".join(key), answer) for key, answer in unsupported_settings.OPERATIONS.items()},
+    ("PUT", "versioning"): S3Operation("PutBucketVersioning", buckets.put_versioning),
+    ("PUT", "cors"): S3Operation("PutBucketCors", buckets.put_cors),
+    ("PUT", "tagging"): S3Operation("PutBucketTagging", buckets.put_tagging),
+    ("POST", "delete"): S3Operation("DeleteObjects", deleting.delete_objects),
+    ("DELETE", ""): S3Operation("DeleteBucket", buckets.delete_bucket),
+    ("DELETE", "cors"): S3Operation("DeleteBucketCors", buckets.delete_cors),
+    ("DELETE", "tagging"): S3Operation("DeleteBucketTagging", buckets.delete_tagging),
+    **{key: S3Operation(" ?".join(key), answer) for key, answer in unsupported_settings.HANDLERS.items()},
 }
-_OBJECT: Final[dict[tuple[str, str], Operation]] = {
-    ("GET", ""): Operation("GetObject", objects.get_object),
-    ("GET", "uploadId"): Operation("ListParts", multipart.list_parts),
-    ("GET", "tagging"): Operation("GetObjectTagging", objects.get_tagging),
-    ("GET", "attributes"): Operation("GetObjectAttributes", objects.get_attributes),
-    ("GET", "acl"): Operation("GetObjectAcl", acl.get_acl),
-    ("HEAD", ""): Operation("HeadObject", objects.head_object),
-    ("PUT", ""): Operation("PutObject", objects.put_object),
-    ("PUT", "copy"): Operation("CopyObject", copying.copy_object),
-    ("PUT", "uploadId"): Operation("UploadPart", multipart.upload_part),
-    ("PUT", "uploadId copy"): Operation("UploadPartCopy", multipart.copy_part),
-    ("PUT", "acl"): Operation("PutObjectAcl", acl.put_acl),
-    ("PUT", "tagging"): Operation("PutObjectTagging", objects.put_tagging),
-    ("POST", "uploads"): Operation("CreateMultipartUpload", multipart.create),
-    ("POST", "uploadId"): Operation("CompleteMultipartUpload", multipart.complete),
-    ("DELETE", ""): Operation("DeleteObject", deleting.delete_object),
-    ("DELETE", "uploadId"): Operation("AbortMultipartUpload", multipart.abort),
-    ("DELETE", "tagging"): Operation("DeleteObjectTagging", objects.delete_tagging),
+_OBJECT_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
+    ("GET", ""): S3Operation("GetObject", objects.get_object),
+    ("GET", "uploadId"): S3Operation("ListParts", multipart.list_parts),
+    ("GET", "tagging"): S3Operation("GetObjectTagging", objects.get_tagging),
+    ("GET", "attributes"): S3Operation("GetObjectAttributes", objects.get_attributes),
+    ("GET", "acl"): S3Operation("GetObjectAcl", acl.get_acl),
+    ("HEAD", ""): S3Operation("HeadObject", objects.head_object),
+    ("PUT", ""): S3Operation("PutObject", objects.put_object),
+    ("PUT", "copy"): S3Operation("CopyObject", copying.copy_object),
+    ("PUT", "uploadId"): S3Operation("UploadPart", multipart.upload_part),
+    ("PUT", "uploadId copy"): S3Operation("UploadPartCopy", multipart.copy_part),
+    ("PUT", "acl"): S3Operation("PutObjectAcl", acl.put_acl),
+    ("PUT", "tagging"): S3Operation("PutObjectTagging", objects.put_tagging),
+    ("POST", "uploads"): S3Operation("CreateMultipartUpload", multipart.create_upload),
+    ("POST", "uploadId"): S3Operation("CompleteMultipartUpload", multipart.complete_upload),
+    ("DELETE", ""): S3Operation("DeleteObject", deleting.delete_object),
+    ("DELETE", "uploadId"): S3Operation("AbortMultipartUpload", multipart.abort_upload),
+    ("DELETE", "tagging"): S3Operation("DeleteObjectTagging", objects.delete_tagging),
 }
 
 
-def find(request: Request) -> Operation:
+def find_operation(request: S3Request) -> S3Operation:
     """Return a request's operation. Raise S3Error if there is none, or if it does not support the parameters."""
-    table = _OBJECT if request.key else _BUCKET if request.bucket else _SERVICE
+    table = _OBJECT_OPERATIONS if request.key else _BUCKET_OPERATIONS if request.bucket else _SERVICE_OPERATIONS
     subresource = next((name for name in request.query if name in parameters.SUBRESOURCES), "")
-    if table is _BUCKET and request.method == "GET" and request.query.get("list-type") not in (None, "1"):
+    if table is _BUCKET_OPERATIONS and request.method == "GET" and request.query.get("list-type") not in (None, "1"):
         subresource = subresource or "list-type"
-    is_copy = table is _OBJECT and request.method == "PUT" and "x-amz-copy-source" in request.headers
+    is_copy = table is _OBJECT_OPERATIONS and request.method == "PUT" and "x-amz-copy-source" in request.headers
     is_copy = is_copy and subresource in ("", "uploadId")
     found = table.get((request.method, f"{subresource} copy".strip() if is_copy else subresource))
     if found is not None:
-        parameters.check(request, found.name, subresource)
+        parameters.check_request(request, found.name, subresource)
         return found
     if subresource and request.method in ("GET", "HEAD", "PUT", "POST", "DELETE"):
         raise not_implemented(f"{request.method} ?{subresource}")

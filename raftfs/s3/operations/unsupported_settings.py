@@ -7,11 +7,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final
 
 from raftfs.http import Response
-from raftfs.s3.call import Call, answer
+from raftfs.s3.call import S3Call, xml_response
 from raftfs.s3.protocol.errors import S3Error, not_implemented
 from raftfs.s3.protocol.xml import Value
 
-_MISSING: Final[Mapping[str, str]] = {
+_NOT_CONFIGURED_ERRORS: Final[Mapping[str, str]] = {
     "encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "lifecycle": "NoSuchLifecycleConfiguration",
     "object-lock": "ObjectLockConfigurationNotFoundError",
@@ -22,53 +22,53 @@ _MISSING: Final[Mapping[str, str]] = {
     "website": "NoSuchWebsiteConfiguration",
 }
 """Subresource → error code for a bucket without this setting."""
-_EMPTY: Final[Mapping[str, tuple[str, Value]]] = {
+_DEFAULT_DOCUMENTS: Final[Mapping[str, tuple[str, Value]]] = {
     "accelerate": ("AccelerateConfiguration", None),
     "logging": ("BucketLoggingStatus", None),
     "requestPayment": ("RequestPaymentConfiguration", {"Payer": "BucketOwner"}),
 }
 """Subresource → root element and content of the setting's default document."""
-_DELETED: Final = ("encryption", "lifecycle", "policy", "publicAccessBlock", "replication", "website")
+_DELETABLE_SETTINGS: Final = ("encryption", "lifecycle", "policy", "publicAccessBlock", "replication", "website")
 
 
-def _missing(code: str) -> Callable[[Call], Awaitable[Response]]:
-    async def refuse(call: Call) -> Response:
+def _error_handler(code: str) -> Callable[[S3Call], Awaitable[Response]]:
+    async def reject(call: S3Call) -> Response:
         await call.require_bucket()
         raise S3Error(code, BucketName=call.bucket)
 
-    return refuse
+    return reject
 
 
-def _empty(root: str, content: Value) -> Callable[[Call], Awaitable[Response]]:
-    async def show(call: Call) -> Response:
+def _document_handler(root: str, content: Value) -> Callable[[S3Call], Awaitable[Response]]:
+    async def respond(call: S3Call) -> Response:
         await call.require_bucket()
-        return answer(root, content)
+        return xml_response(root, content)
 
-    return show
+    return respond
 
 
-def accept_default(part: str) -> Callable[[Call], Awaitable[Response]]:
+def accept_default(subresource: str) -> Callable[[S3Call], Awaitable[Response]]:
     """Return a handler that accepts only a setting's default value, because programs copy settings between buckets."""
-    root, content = _EMPTY[part]
+    root, content = _DEFAULT_DOCUMENTS[subresource]
 
-    async def check(call: Call) -> Response:
-        said = {child.name: child.content.strip() for child in (await call.document(root)).children}
-        if said != (content or {}):
-            raise not_implemented(f"{root} with {said}")
+    async def check(call: S3Call) -> Response:
+        values = {child.name: child.content.strip() for child in (await call.read_xml(root)).children}
+        if values != (content or {}):
+            raise not_implemented(f"{root} with {values}")
         await call.require_bucket()
         return Response()
 
     return check
 
 
-async def _delete(call: Call) -> Response:
+async def _delete_setting(call: S3Call) -> Response:
     await call.require_bucket()
     return Response(status=204)
 
 
-OPERATIONS: Final = {
-    **{("GET", part): _missing(code) for part, code in _MISSING.items()},
-    **{("GET", part): _empty(*document) for part, document in _EMPTY.items()},
-    **{("DELETE", part): _delete for part in _DELETED},
+HANDLERS: Final = {
+    **{("GET", part): _error_handler(code) for part, code in _NOT_CONFIGURED_ERRORS.items()},
+    **{("GET", part): _document_handler(*document) for part, document in _DEFAULT_DOCUMENTS.items()},
+    **{("DELETE", part): _delete_setting for part in _DELETABLE_SETTINGS},
 }
 """(method, subresource) → handler."""

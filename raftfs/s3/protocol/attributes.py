@@ -17,207 +17,221 @@ from urllib.parse import parse_qsl, urlencode
 from multidict import CIMultiDict
 
 from raftfs import limits
-from raftfs.client.checksums import PART_SUMS, PARTS, SUMS, UPLOAD, without_sums
+from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request, as_text
+from raftfs.s3.protocol.request import S3Request, decode_text
 
-_OURS: Final = "s3:"
-_TAGS: Final = _OURS + "tags"
-_REDIRECT: Final = _OURS + "x-amz-website-redirect-location"
-FOLDER: Final = _OURS + "folder"
+_KEY_PREFIX: Final = "s3:"
+_TAGS_KEY: Final = _KEY_PREFIX + "tags"
+_REDIRECT_KEY: Final = _KEY_PREFIX + "x-amz-website-redirect-location"
+DIRECTORY_FLAG: Final = _KEY_PREFIX + "folder"
 """The metadata key that marks a directory created as an S3 key with a trailing slash."""
-TYPE: Final = _OURS + "type"
+CONTENT_TYPE_KEY: Final = _KEY_PREFIX + "type"
 """The metadata key for the content type of directories and unfinished uploads, which have no field for it."""
-_PARTS_BYTES_MAX: Final = 1024
+_PART_SIZES_BYTES_MAX: Final = 1024
 _PART_SUMS_BYTES_MAX: Final = 2048
-_ENCODED: Final = re.compile(
+_AWS_CHUNKED_PATTERN: Final = re.compile(
     r"(?<!\s)\s*,\s*aws-chunked(?=\s*(?:,|$))|^\s*(?:aws-chunked\s*(?:,\s*|$))+", re.IGNORECASE
 )
 """Matches ``aws-chunked`` in a Content-Encoding header, where it describes the request and not the object."""
-_META: Final = "x-amz-meta-"
-_META_BYTES_MAX: Final = 2048
+_USER_META_PREFIX: Final = "x-amz-meta-"
+_USER_META_BYTES_MAX: Final = 2048
 _TAGS_MAX: Final = limits.S3_TAGS_MAX
-_TOKEN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
-_TAG: Final = re.compile(r"[\w\s+\-=._:/@]*")
-_HEADERS: Final = (
+_HEADER_NAME_PATTERN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
+_TAG_PATTERN: Final = re.compile(r"[\w\s+\-=._:/@]*")
+_STORED_HEADERS: Final = (
     "Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires",
     "x-amz-website-redirect-location",
 )  # fmt: skip
-_KEPT: Final = tuple((name, _OURS + name.lower()) for name in _HEADERS)
-TYPE_DEFAULT: Final = "binary/octet-stream"
+_STORED_HEADER_KEYS: Final = tuple((name, _KEY_PREFIX + name.lower()) for name in _STORED_HEADERS)
+DEFAULT_CONTENT_TYPE: Final = "binary/octet-stream"
 
 
-class Sums(NamedTuple):
+class Checksums(NamedTuple):
     """The unquoted ETag and the base64 checksum of an object or part. ``checksum_type`` is FULL_OBJECT or COMPOSITE.
     ``algorithm`` is empty if there is no checksum."""
 
     etag: str
     algorithm: str = ""
     checksum: str = ""
-    kind: str = ""
+    checksum_type: str = ""
 
     @property
     def headers(self) -> dict[str, str]:
         """The checksum as response headers."""
         if not self.algorithm:
             return {}
-        return {checksums.HEADER + self.algorithm: self.checksum, checksums.HEADER + "type": self.kind}
+        return {
+            checksums.HEADER_PREFIX + self.algorithm: self.checksum,
+            checksums.HEADER_PREFIX + "type": self.checksum_type,
+        }
 
     @property
-    def elements(self) -> dict[str, str]:
+    def xml_elements(self) -> dict[str, str]:
         if not self.algorithm:
             return {}
-        return {**self.part_elements, "ChecksumType": self.kind}
+        return {**self.part_xml_elements, "ChecksumType": self.checksum_type}
 
     @property
-    def part_elements(self) -> dict[str, str]:
+    def part_xml_elements(self) -> dict[str, str]:
         """The checksum as XML elements of a part, which has no ChecksumType."""
-        return {checksums.element(self.algorithm): self.checksum} if self.algorithm else {}
+        return {checksums.element_name(self.algorithm): self.checksum} if self.algorithm else {}
 
 
-EMPTY: Final = Sums("d41d8cd98f00b204e9800998ecf8427e")
+EMPTY_OBJECT_SUMS: Final = Checksums("d41d8cd98f00b204e9800998ecf8427e")
 
 
-def sums_of(md5: bytes, checksum: tuple[str, bytes] | None) -> Sums:
+def build_sums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums:
     """Return the ETag and checksum of data uploaded in a single request. ``checksum`` is (algorithm, digest)."""
     if checksum is None:
-        return Sums(md5.hex())
-    return Sums(md5.hex(), checksum[0], checksums.encode(checksum[1]), "FULL_OBJECT")
+        return Checksums(md5.hex())
+    return Checksums(md5.hex(), checksum[0], checksums.encode(checksum[1]), "FULL_OBJECT")
 
 
-def requested_metadata(request: Request) -> dict[str, str]:
+def requested_metadata(request: S3Request) -> dict[str, str]:
     """Return the file metadata that a request's headers specify for an object."""
     found = _user_metadata(request.headers)
-    for name in _HEADERS:
-        value = request.text(name)
+    for name in _STORED_HEADERS:
+        value = request.joined_header(name)
         if name == "Content-Encoding":
-            value = _ENCODED.sub("", value)
+            value = _AWS_CHUNKED_PATTERN.sub("", value)
         if value:
-            found[_OURS + name.lower()] = value
+            found[_KEY_PREFIX + name.lower()] = value
     if text := request.header("x-amz-tagging"):
-        found |= with_tags(dict(_split_tags(text)))
+        found |= tags_metadata(dict(_parse_tagging_header(text)))
     return found
 
 
 def _user_metadata(headers: Mapping[str, str]) -> dict[str, str]:
     found: dict[str, str] = {}
     for header, value in headers.items():
-        if (name := header.lower()).startswith(_META):
-            key = name[len(_META) :]
+        if (name := header.lower()).startswith(_USER_META_PREFIX):
+            key = name[len(_USER_META_PREFIX) :]
             if not key:
                 raise S3Error("InvalidArgument", "A user metadata key is empty")
-            found[key] = f"{found[key]},{as_text(value)}" if key in found else as_text(value)
+            found[key] = f"{found[key]},{decode_text(value)}" if key in found else decode_text(value)
     size = sum(len(key.encode()) + len(value.encode()) for key, value in found.items())
-    if size > _META_BYTES_MAX:
-        raise S3Error("MetadataTooLarge", Size=str(size), MaxSizeAllowed=str(_META_BYTES_MAX))
+    if size > _USER_META_BYTES_MAX:
+        raise S3Error("MetadataTooLarge", Size=str(size), MaxSizeAllowed=str(_USER_META_BYTES_MAX))
     return found
 
 
-def content_type(request: Request) -> str:
-    return as_text(request.header("Content-Type")) or TYPE_DEFAULT
+def requested_type(request: S3Request) -> str:
+    return decode_text(request.header("Content-Type")) or DEFAULT_CONTENT_TYPE
 
 
 def stored_content_type(entry: Entry) -> str | None:
-    return entry.content_type or entry.metadata.get(TYPE)
+    return entry.content_type or entry.metadata.get(CONTENT_TYPE_KEY)
 
 
-def with_sums(sums: Sums, size: int) -> dict[str, str]:
-    return {SUMS: " ".join((str(size), *filter(None, sums)))}
+def sums_metadata(sums: Checksums, size: int) -> dict[str, str]:
+    return {CHECKSUMS_KEY: " ".join((str(size), *filter(None, sums)))}
 
 
-def with_tags(tags: Mapping[str, str]) -> dict[str, str]:
-    return {_TAGS: urlencode(tags)} if tags else {}
+def tags_metadata(tags: Mapping[str, str]) -> dict[str, str]:
+    return {_TAGS_KEY: urlencode(tags)} if tags else {}
 
 
-def with_parts(parts: Sequence[tuple[int, Sums]], upload: str) -> dict[str, str]:
+def parts_metadata(parts: Sequence[tuple[int, Checksums]], upload: str) -> dict[str, str]:
     """Return the metadata of a multipart object: its upload id, its part sizes as ``SIZExCOUNT`` runs, and its
     concatenated part checksums. Sizes or checksums that take too much space are omitted; without sizes, clients cannot
     request single parts."""
-    found = {UPLOAD: upload}
+    found = {UPLOAD_KEY: upload}
     runs = " ".join(f"{size}x{len(list(same))}" for size, same in groupby(size for size, _ in parts))
-    if len(runs) > _PARTS_BYTES_MAX:
+    if len(runs) > _PART_SIZES_BYTES_MAX:
         return found
-    found[PARTS] = runs
+    found[PARTS_KEY] = runs
     algorithm = parts[0][1].algorithm
     if algorithm and all(sums.algorithm == algorithm for _, sums in parts):
         digests = b"".join(checksums.decode(algorithm, sums.checksum) for _, sums in parts)
         if len(digests) * 4 // 3 <= _PART_SUMS_BYTES_MAX:
-            found[PART_SUMS] = f"{algorithm} {checksums.encode(digests)}"
+            found[PART_CHECKSUMS_KEY] = f"{algorithm} {checksums.encode(digests)}"
     return found
 
 
-def copied(source: Entry, asked: Mapping[str, str], *, is_new: bool, is_tagged: bool) -> dict[str, str]:
+def metadata_for_copy(
+    source: Entry, requested: Mapping[str, str], *, new_metadata: bool, new_tags: bool
+) -> dict[str, str]:
     """Return the metadata of a copy. ``new_metadata`` and ``new_tags`` select which of the source's values are replaced
     by the ``requested`` ones. A website redirect is never copied."""
-    described = without_sums(source.metadata)  # checksums stay valid, because the copy has the same data
+    replaceable = without_checksums(source.metadata)  # checksums stay valid, because the copy has the same data
     found = {
         key: value for key, value in source.metadata.items()
-        if not (is_tagged if key == _TAGS else is_new and key in described) and key not in (_REDIRECT, TYPE, FOLDER)
+        if not (new_tags if key == _TAGS_KEY else new_metadata and key in replaceable) and key not in (_REDIRECT_KEY, CONTENT_TYPE_KEY, DIRECTORY_FLAG)
     }  # fmt: skip
-    for key, value in asked.items():
-        if is_tagged if key == _TAGS else is_new or key == _REDIRECT:
+    for key, value in requested.items():
+        if new_tags if key == _TAGS_KEY else new_metadata or key == _REDIRECT_KEY:
             found[key] = value
     return found
 
 
-def no_tags() -> dict[str, str | None]:
+def tags_removal() -> dict[str, str | None]:
     """Return the metadata change that removes all tags."""
-    return {_TAGS: None}
+    return {_TAGS_KEY: None}
 
 
-def upload_of(entry: Entry) -> str | None:
+def upload_id_of(entry: Entry) -> str | None:
     """Return the id of the multipart upload that created the object, if any."""
-    return entry.metadata.get(UPLOAD)
+    return entry.metadata.get(UPLOAD_KEY)
 
 
-def sums(entry: Entry) -> Sums:
+def stored_sums(entry: Entry) -> Checksums:
     """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
     so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
-        return EMPTY
-    size, *found = entry.metadata.get(SUMS, "").split(" ")
+        return EMPTY_OBJECT_SUMS
+    size, *found = entry.metadata.get(CHECKSUMS_KEY, "").split(" ")
     if size == str(entry.size) and len(found) in (1, 4):
-        return Sums(*found)
-    return Sums(f"{entry.contents_revision:032x}-0")
+        return Checksums(*found)
+    return Checksums(f"{entry.contents_revision:032x}-0")
 
 
-def parts(entry: Entry) -> list[int]:
+def part_sizes(entry: Entry) -> list[int]:
     """Return the part sizes of a multipart object, or an empty list if it has no parts or their sizes are unknown."""
-    if entry.metadata.get(SUMS, "").partition(" ")[0] != str(entry.size):
+    if entry.metadata.get(CHECKSUMS_KEY, "").partition(" ")[0] != str(entry.size):
         return []
-    runs = (run.split("x") for run in entry.metadata.get(PARTS, "").split())
+    runs = (run.split("x") for run in entry.metadata.get(PARTS_KEY, "").split())
     return [int(size) for size, times in runs for _ in range(int(times))]
 
 
-def make_room(metadata: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str | None]:
+def fit_size_limit(metadata: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str | None]:
     """Return ``changes``, extended to remove the part checksums if the metadata would otherwise be too large."""
     after = {key: value for key, value in {**metadata, **changes}.items() if value is not None}
     size = sum(len(key.encode()) + len(value.encode()) for key, value in after.items())
-    return {**changes, PART_SUMS: None} if PART_SUMS in after and size > METADATA_BYTES_MAX else dict(changes)
+    return (
+        {**changes, PART_CHECKSUMS_KEY: None}
+        if PART_CHECKSUMS_KEY in after and size > METADATA_BYTES_MAX
+        else dict(changes)
+    )
 
 
-def part_sums(entry: Entry, number: int) -> Sums | None:
+def part_sums(entry: Entry, number: int) -> Checksums | None:
     """Return the checksum of the part with this 1-based number, or None if it is unknown."""
-    algorithm, _, text = entry.metadata.get(PART_SUMS, "").partition(" ")
+    algorithm, _, text = entry.metadata.get(PART_CHECKSUMS_KEY, "").partition(" ")
     if not algorithm:
         return None
-    digests, length = b64decode(text), len(checksums.start(algorithm).digest())
-    return Sums("", algorithm, checksums.encode(digests[(number - 1) * length : number * length]), sums(entry).kind)
+    digests, length = b64decode(text), len(checksums.new_hasher(algorithm).digest())
+    return Checksums(
+        "",
+        algorithm,
+        checksums.encode(digests[(number - 1) * length : number * length]),
+        stored_sums(entry).checksum_type,
+    )
 
 
-def tags(entry: Entry) -> dict[str, str]:
-    found = entry.metadata.get(_TAGS)
+def stored_tags(entry: Entry) -> dict[str, str]:
+    found = entry.metadata.get(_TAGS_KEY)
     return dict(parse_qsl(found, keep_blank_values=True)) if found else {}
 
 
-def _split_tags(text: str) -> Iterator[tuple[str, str]]:
+def _parse_tagging_header(text: str) -> Iterator[tuple[str, str]]:
     """Yield the tags in an ``x-amz-tagging`` header, which is encoded like a URL query."""
     seen = dict[str, str]()
     try:
-        pairs = parse_qsl(as_text(text), keep_blank_values=True, errors="strict")
+        pairs = parse_qsl(decode_text(text), keep_blank_values=True, errors="strict")
     except ValueError:
         raise S3Error("InvalidArgument", "The x-amz-tagging header must be a URL-encoded UTF-8 query string") from None
     for key, value in pairs:
@@ -227,41 +241,43 @@ def _split_tags(text: str) -> Iterator[tuple[str, str]]:
     yield from check_tags(seen).items()
 
 
-def check_tags(found: dict[str, str], most: int = _TAGS_MAX) -> dict[str, str]:
+def check_tags(tags: dict[str, str], limit: int = _TAGS_MAX) -> dict[str, str]:
     """Return the tags if they are valid in S3; otherwise raise InvalidTag."""
-    if len(found) > most:
-        raise S3Error("InvalidTag", f"Object tags cannot be greater than {most}")
-    for key, value in found.items():
-        if not 1 <= len(key) <= 128 or _TAG.fullmatch(key) is None:
+    if len(tags) > limit:
+        raise S3Error("InvalidTag", f"Object tags cannot be greater than {limit}")
+    for key, value in tags.items():
+        if not 1 <= len(key) <= 128 or _TAG_PATTERN.fullmatch(key) is None:
             raise S3Error("InvalidTag", "The TagKey you have provided is invalid")
-        if len(value) > 256 or _TAG.fullmatch(value) is None:
+        if len(value) > 256 or _TAG_PATTERN.fullmatch(value) is None:
             raise S3Error("InvalidTag", "The TagValue you have provided is invalid")
-    return found
+    return tags
 
 
-def headers(entry: Entry) -> CIMultiDict[str]:
+def stored_headers(entry: Entry) -> CIMultiDict[str]:
     """Return the response headers for an object's stored attributes, excluding its ETag, length and date."""
-    found: CIMultiDict[str] = CIMultiDict({"Content-Type": encode_header(stored_content_type(entry) or TYPE_DEFAULT)})
+    found: CIMultiDict[str] = CIMultiDict(
+        {"Content-Type": encode_header(stored_content_type(entry) or DEFAULT_CONTENT_TYPE)}
+    )
     missing = 0
     for key, value in entry.metadata.items():
-        if key.startswith(_OURS):
+        if key.startswith(_KEY_PREFIX):
             continue
-        if _TOKEN.fullmatch(key) is None:
+        if _HEADER_NAME_PATTERN.fullmatch(key) is None:
             missing += 1
         else:
-            found[_META + key] = encode_header(value)
-    for name, key in _KEPT:
-        if kept := entry.metadata.get(key):
-            found[name] = encode_header(kept)
+            found[_USER_META_PREFIX + key] = encode_header(value)
+    for name, key in _STORED_HEADER_KEYS:
+        if stored := entry.metadata.get(key):
+            found[name] = encode_header(stored)
     if missing:
         found["x-amz-missing-meta"] = str(missing)
-    if count := len(tags(entry)):
+    if count := len(stored_tags(entry)):
         found["x-amz-tagging-count"] = str(count)
     return found
 
 
-def drop_sums(headers: CIMultiDict[str]) -> None:
-    for name in [name for name in headers if name.lower().startswith(checksums.HEADER)]:
+def drop_checksum_headers(headers: CIMultiDict[str]) -> None:
+    for name in [name for name in headers if name.lower().startswith(checksums.HEADER_PREFIX)]:
         del headers[name]
 
 

@@ -17,13 +17,13 @@ class Polynomial(NamedTuple):
     def multiply(self, a: int, b: int) -> int:
         """Return a * b modulo this polynomial."""
         product = 0
-        for place in range(self.bits - 1, -1, -1):
-            if a >> place & 1:
+        for bit in range(self.bits - 1, -1, -1):
+            if a >> bit & 1:
                 product ^= b
             b = b >> 1 ^ (self.value if b & 1 else 0)
         return product
 
-    def power(self, exponent: int) -> int:
+    def power_of_x(self, exponent: int) -> int:
         """Return x**exponent modulo this polynomial."""
         found, square = 1 << self.bits - 1, 1 << self.bits - 2
         while exponent:
@@ -35,17 +35,17 @@ class Polynomial(NamedTuple):
 
     def combine(self, first: int, second: int, length: int) -> int:
         """Return the CRC of two concatenated byte strings from their CRCs. ``length`` is the size of the second."""
-        return self.multiply(self.power(8 * length), first) ^ second
+        return self.multiply(self.power_of_x(8 * length), first) ^ second
 
 
 CRC32: Final = Polynomial(0xEDB88320, 32)
 CRC32C: Final = Polynomial(0x82F63B78, 32)
 CRC64NVME: Final = Polynomial(0x9A6C9329AC4BC9B5, 64)
 
-_ONES: Final = 2**64 - 1
+_ALL_ONES: Final = 2**64 - 1
 
 
-def _table() -> tuple[int, ...]:
+def _build_lookup_table() -> tuple[int, ...]:
     found = []
     for byte in range(256):
         for _ in range(8):
@@ -54,10 +54,10 @@ def _table() -> tuple[int, ...]:
     return tuple(found)
 
 
-_TABLE: Final = _table()
+_LOOKUP_TABLE: Final = _build_lookup_table()
 
 
-class _Fold:
+class _FoldingStage:
     """Shortens data without changing its remainder modulo the CRC-64/NVME polynomial (CRC folding).
 
     The data is treated as one long polynomial. Its first ``step`` bytes are removed, multiplied by the remainder of
@@ -66,35 +66,35 @@ class _Fold:
 
     def __init__(self, step: int) -> None:
         self.step, self._mask = step, (1 << 8 * step) - 1
-        way = CRC64NVME.power(8 * (step + 8))
-        self._shifts = [place + 1 for place in range(64) if way >> place & 1]
+        factor = CRC64NVME.power_of_x(8 * (step + 8))
+        self._shifts = [bit + 1 for bit in range(64) if factor >> bit & 1]
 
-    def run(self, data: bytes) -> bytes:
+    def shorten(self, data: bytes) -> bytes:
         """Return data with the same remainder that is shorter than ``2 * step + 8`` bytes."""
-        step, kept = self.step, self.step + 8
-        if len(data) < kept + step:
+        step, width = self.step, self.step + 8
+        if len(data) < width + step:
             return data
-        window, at = int.from_bytes(data[:kept], "little"), kept
-        while at + step <= len(data):
+        window, offset = int.from_bytes(data[:width], "little"), width
+        while offset + step <= len(data):
             first = window & self._mask
-            window = window >> 8 * step | int.from_bytes(data[at : at + step], "little") << 64
+            window = window >> 8 * step | int.from_bytes(data[offset : offset + step], "little") << 64
             for shift in self._shifts:
                 window ^= first << shift
-            at += step
-        return window.to_bytes(kept, "little") + data[at:]
+            offset += step
+        return window.to_bytes(width, "little") + data[offset:]
 
 
-_FOLDS: Final = (_Fold(8440), _Fold(256))
+_FOLDING_STAGES: Final = (_FoldingStage(8440), _FoldingStage(256))
 
 
 def crc64nvme(data: bytes, crc: int = 0) -> int:
     """Return the CRC-64/NVME of ``data``, continuing from ``crc``. Pure Python; about 50 MB/s."""
-    state = crc ^ _ONES
-    if len(data) > 2 * _FOLDS[-1].step:
+    state = crc ^ _ALL_ONES
+    if len(data) > 2 * _FOLDING_STAGES[-1].step:
         data = (int.from_bytes(data[:8], "little") ^ state).to_bytes(8, "little") + data[8:]
         state = 0
-        for fold in _FOLDS:
-            data = fold.run(data)
+        for fold in _FOLDING_STAGES:
+            data = fold.shorten(data)
     for byte in data:
-        state = _TABLE[(state ^ byte) & 0xFF] ^ state >> 8
-    return state ^ _ONES
+        state = _LOOKUP_TABLE[(state ^ byte) & 0xFF] ^ state >> 8
+    return state ^ _ALL_ONES

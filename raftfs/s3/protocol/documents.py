@@ -6,18 +6,18 @@ from collections.abc import Mapping
 from typing import Final
 
 from raftfs.s3.protocol import checksums
-from raftfs.s3.protocol.xml import TEXT, UNSUPPORTED, Elements
+from raftfs.s3.protocol.xml import TEXT, UNSUPPORTED, Schema
 
-_TAGS: Final[Elements] = {"Tag*": {"Key": TEXT, "Value": TEXT}}
-_PERSON: Final[Elements] = {"ID": TEXT, "DisplayName": TEXT}
-_NOTIFIED: Final[Elements] = {
+_TAG_SET_SCHEMA: Final[Schema] = {"Tag*": {"Key": TEXT, "Value": TEXT}}
+_USER_SCHEMA: Final[Schema] = {"ID": TEXT, "DisplayName": TEXT}
+_NOTIFICATION_SCHEMA: Final[Schema] = {
     "Id": TEXT, "Event*": TEXT, "Filter": {"S3Key": {"FilterRule*": {"Name": TEXT, "Value": TEXT}}},
 }  # fmt: skip
-DOCUMENTS: Final[Mapping[str, Elements]] = {
+SCHEMAS: Final[Mapping[str, Schema]] = {
     "AccelerateConfiguration": {"Status": TEXT},
     "AccessControlPolicy": {
-        "Owner": _PERSON, "AccessControlList": {"Grant*": {
-            "Grantee": {**_PERSON, "EmailAddress": TEXT, "URI": TEXT}, "Permission": TEXT,
+        "Owner": _USER_SCHEMA, "AccessControlList": {"Grant*": {
+            "Grantee": {**_USER_SCHEMA, "EmailAddress": TEXT, "URI": TEXT}, "Permission": TEXT,
         }},
     },
     "BucketLoggingStatus": {"LoggingEnabled": UNSUPPORTED},
@@ -26,23 +26,23 @@ DOCUMENTS: Final[Mapping[str, Elements]] = {
         "MaxAgeSeconds": TEXT,
     }},
     "CompleteMultipartUpload": {"Part*": {
-        "ETag": TEXT, "PartNumber": TEXT, **{checksums.element(name): TEXT for name in checksums.ALGORITHMS},
+        "ETag": TEXT, "PartNumber": TEXT, **{checksums.element_name(name): TEXT for name in checksums.ALGORITHMS},
         "ChecksumXXHASH3": UNSUPPORTED, "ChecksumXXHASH64": UNSUPPORTED, "ChecksumXXHASH128": UNSUPPORTED,
     }},
     "CreateBucketConfiguration": {
-        "LocationConstraint": TEXT, "Tags": _TAGS, "Bucket": UNSUPPORTED, "Location": UNSUPPORTED,
+        "LocationConstraint": TEXT, "Tags": _TAG_SET_SCHEMA, "Bucket": UNSUPPORTED, "Location": UNSUPPORTED,
     },
     "Delete": {"Quiet": TEXT, "Object*": {
         "ETag": TEXT, "Key": TEXT, "LastModifiedTime": TEXT, "Size": TEXT, "VersionId": TEXT,
     }},
     "NotificationConfiguration": {
-        "QueueConfiguration*": {**_NOTIFIED, "Queue": TEXT}, "TopicConfiguration*": {**_NOTIFIED, "Topic": TEXT},
+        "QueueConfiguration*": {**_NOTIFICATION_SCHEMA, "Queue": TEXT}, "TopicConfiguration*": {**_NOTIFICATION_SCHEMA, "Topic": TEXT},
         "CloudFunctionConfiguration": UNSUPPORTED, "LambdaFunctionConfiguration": UNSUPPORTED,
         "EventBridgeConfiguration": UNSUPPORTED,
     },
     "OwnershipControls": {"Rule": {"ObjectOwnership": TEXT}},
     "RequestPaymentConfiguration": {"Payer": TEXT},
-    "Tagging": {"TagSet": _TAGS},
+    "Tagging": {"TagSet": _TAG_SET_SCHEMA},
     "VersioningConfiguration": {"MfaDelete": TEXT, "Status": TEXT},
 }  # fmt: skip
 """Root element → its child elements in the S3 API model. Unlisted elements are ignored."""

@@ -8,7 +8,7 @@ from typing import Final
 from raftfs import errors
 from raftfs.errors import RaftfsError
 
-_CODES: Final[Mapping[str, tuple[int, str]]] = {
+_ERROR_CODES: Final[Mapping[str, tuple[int, str]]] = {
     "AccessControlListNotSupported": (400, "The bucket does not allow ACLs"),
     "AccessDenied": (403, "Access Denied"),
     "AccessForbidden": (403, "Access Forbidden"),
@@ -89,7 +89,7 @@ _CODES: Final[Mapping[str, tuple[int, str]]] = {
 }
 """Error code → HTTP status and default message."""
 
-_OF_STORE: Final[tuple[tuple[type[RaftfsError], str], ...]] = (
+_STORE_ERROR_CODES: Final[tuple[tuple[type[RaftfsError], str], ...]] = (
     (errors.Forbidden, "AccessDenied"),
     (errors.Unauthorized, "InvalidAccessKeyId"),
     (errors.UploadNotFound, "NoSuchUpload"),
@@ -120,22 +120,22 @@ class S3Error(Exception):
     """An S3 error response. ``fields`` are additional XML elements such as ``Key``; ``headers`` are extra headers."""
 
     def __init__(self, code: str, message: str = "", **fields: str) -> None:
-        self.status, usual = _CODES[code]
-        self.code, self.message, self.fields = code, message or usual, fields
+        self.status, default = _ERROR_CODES[code]
+        self.code, self.message, self.fields = code, message or default, fields
         self.headers: dict[str, str] = {}
         super().__init__(f"{code}: {self.message}")
 
 
-def from_store(error: RaftfsError) -> S3Error:
+def to_s3_error(error: RaftfsError) -> S3Error:
     if error.outcome == "unknown":
         return S3Error("InternalError", error.detail)
-    code = next((code for kind, code in _OF_STORE if isinstance(error, kind)), "InternalError")
+    code = next((code for kind, code in _STORE_ERROR_CODES if isinstance(error, kind)), "InternalError")
     return S3Error(code, error.detail)
 
 
-def range_error(size: int, asked: str = "") -> S3Error:
+def range_error(size: int, requested: str = "") -> S3Error:
     """Return the error for a range that starts beyond the end of an object of ``size`` bytes."""
-    error = S3Error("InvalidRange", ActualObjectSize=str(size), RangeRequested=asked)
+    error = S3Error("InvalidRange", ActualObjectSize=str(size), RangeRequested=requested)
     error.headers["Content-Range"] = f"bytes */{size}"
     return error
 

@@ -10,15 +10,15 @@ from raftfs.limits import S3_IGNORED_NAMES_MAX
 
 log = logging.getLogger(__name__)
 
-Kind = Literal["header", "query parameter", "form field", "XML element"]
+NameKind = Literal["header", "query parameter", "form field", "XML element"]
 
 _NAME_LENGTH_MAX: Final = 100
-_logged: Final = defaultdict[Kind, set[str]](set)
+_logged_names: Final = defaultdict[NameKind, set[str]](set)
 
 
-def log_ignored(kind: Kind, name: str, where: str) -> None:
+def log_ignored(kind: NameKind, name: str, where: str) -> None:
     """Log an ignored name once per process. ``where`` is the operation or the parent element."""
-    logged, name = _logged[kind], name[:_NAME_LENGTH_MAX]
+    logged, name = _logged_names[kind], name[:_NAME_LENGTH_MAX]
     if name in logged or len(logged) >= S3_IGNORED_NAMES_MAX:
         return
     logged.add(name)

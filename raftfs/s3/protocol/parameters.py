@@ -15,93 +15,91 @@ from multidict import CIMultiDict
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error, not_implemented
 from raftfs.s3.protocol.ignored_names import log_ignored
-from raftfs.s3.protocol.request import SIGNING, Request
+from raftfs.s3.protocol.request import SIGV4_PARAMETERS, S3Request
 
 Verdict = Literal["accept", "ignore", "reject"]
 
-_COMMON: Final = frozenset({
+_COMMON_HEADERS: Final = frozenset({
     "x-amz-content-sha256", "x-amz-date", "x-amz-decoded-content-length", "x-amz-expected-bucket-owner",
     "x-amz-sdk-checksum-algorithm", "x-amz-trailer",
 })  # fmt: skip
-_DEFAULTS: Final = ("", "false", "off")
+_DEFAULT_VALUES: Final = ("", "false", "off")
 """Header values that are equivalent to omitting the header."""
-CONDITIONS: Final = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
-_OLD_SIGNATURE: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
+CONDITION_HEADERS: Final = ("if-match", "if-none-match", "if-modified-since", "if-unmodified-since")
+_SIGV2_PARAMETERS: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
 
-_ACL: Final = "x-amz-acl x-amz-grant-full-control"
-_BODY: Final = "x-amz-checksum"
-_NEW: Final = (
-    f"{_ACL} x-amz-meta- x-amz-storage-class x-amz-tagging x-amz-website-redirect-location if-match if-none-match"
-)
-_PAGE: Final = "?delimiter ?encoding-type ?prefix"
-_READ: Final = (
+_ACL_HEADERS: Final = "x-amz-acl x-amz-grant-full-control"
+_CHECKSUMS: Final = "x-amz-checksum"
+_NEW_OBJECT: Final = f"{_ACL_HEADERS} x-amz-meta- x-amz-storage-class x-amz-tagging x-amz-website-redirect-location if-match if-none-match"
+_LISTING: Final = "?delimiter ?encoding-type ?prefix"
+_OBJECT_READ: Final = (
     "?versionId ?partNumber ?response-cache-control ?response-content-disposition ?response-content-encoding "
     "?response-content-language ?response-content-type ?response-expires x-amz-checksum-mode"
 )
-_SOURCE: Final = (
+_COPY_SOURCE: Final = (
     "x-amz-copy-source x-amz-copy-source-if-match x-amz-copy-source-if-modified-since x-amz-copy-source-if-none-match "
     "x-amz-copy-source-if-unmodified-since x-amz-source-expected-bucket-owner"
 )
-OPERATIONS: Final[Mapping[str, str]] = {
+SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "AbortMultipartUpload": "x-amz-if-match-initiated-time",
-    "CompleteMultipartUpload": f"{_BODY} x-amz-checksum-type x-amz-mp-object-size if-match if-none-match",
-    "CopyObject": f"{_NEW} {_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive x-amz-tagging-directive",
-    "CreateBucket": f"{_ACL} {_BODY} x-amz-object-ownership",
-    "CreateMultipartUpload": f"{_NEW} x-amz-checksum-algorithm x-amz-checksum-type",
+    "CompleteMultipartUpload": f"{_CHECKSUMS} x-amz-checksum-type x-amz-mp-object-size if-match if-none-match",
+    "CopyObject": f"{_NEW_OBJECT} {_COPY_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive x-amz-tagging-directive",
+    "CreateBucket": f"{_ACL_HEADERS} {_CHECKSUMS} x-amz-object-ownership",
+    "CreateMultipartUpload": f"{_NEW_OBJECT} x-amz-checksum-algorithm x-amz-checksum-type",
     "DeleteObject": "?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size",
     "DeleteObjectTagging": "?versionId",
-    "DeleteObjects": _BODY,
-    "GetObject": _READ,
+    "DeleteObjects": _CHECKSUMS,
+    "GetObject": _OBJECT_READ,
     "GetObjectAcl": "?versionId",
     "GetObjectAttributes": "?versionId x-amz-max-parts x-amz-object-attributes x-amz-part-number-marker",
     "GetObjectTagging": "?versionId",
-    "HeadObject": _READ,
+    "HeadObject": _OBJECT_READ,
     "ListBuckets": "?bucket-region ?continuation-token ?max-buckets ?prefix",
-    "ListMultipartUploads": f"{_PAGE} ?key-marker ?max-uploads ?upload-id-marker",
-    "ListObjectVersions": f"{_PAGE} ?key-marker ?max-keys ?version-id-marker",
-    "ListObjects": f"{_PAGE} ?marker ?max-keys",
-    "ListObjectsV2": f"{_PAGE} ?continuation-token ?fetch-owner ?max-keys ?start-after",
+    "ListMultipartUploads": f"{_LISTING} ?key-marker ?max-uploads ?upload-id-marker",
+    "ListObjectVersions": f"{_LISTING} ?key-marker ?max-keys ?version-id-marker",
+    "ListObjects": f"{_LISTING} ?marker ?max-keys",
+    "ListObjectsV2": f"{_LISTING} ?continuation-token ?fetch-owner ?max-keys ?start-after",
     "ListParts": "?encoding-type ?max-parts ?part-number-marker",
-    "PostObject": f"{_NEW} {_BODY} x-amz-checksum-algorithm x-amz-algorithm x-amz-credential x-amz-signature",
-    "PutBucketAccelerateConfiguration": _BODY,
-    "PutBucketAcl": f"{_ACL} {_BODY}",
-    "PutBucketCors": _BODY,
-    "PutBucketLogging": _BODY,
-    "PutBucketNotificationConfiguration": _BODY,
-    "PutBucketOwnershipControls": _BODY,
-    "PutBucketRequestPayment": _BODY,
-    "PutBucketTagging": _BODY,
-    "PutBucketVersioning": _BODY,
-    "PutObject": f"{_NEW} {_BODY} x-amz-checksum-algorithm x-amz-checksum-type",
-    "PutObjectAcl": f"?versionId {_ACL} {_BODY}",
-    "PutObjectTagging": f"?versionId {_BODY}",
-    "UploadPart": f"?partNumber {_BODY} x-amz-checksum-algorithm",
-    "UploadPartCopy": f"?partNumber {_SOURCE} x-amz-copy-source-range",
+    "PostObject": f"{_NEW_OBJECT} {_CHECKSUMS} x-amz-checksum-algorithm x-amz-algorithm x-amz-credential x-amz-signature",
+    "PutBucketAccelerateConfiguration": _CHECKSUMS,
+    "PutBucketAcl": f"{_ACL_HEADERS} {_CHECKSUMS}",
+    "PutBucketCors": _CHECKSUMS,
+    "PutBucketLogging": _CHECKSUMS,
+    "PutBucketNotificationConfiguration": _CHECKSUMS,
+    "PutBucketOwnershipControls": _CHECKSUMS,
+    "PutBucketRequestPayment": _CHECKSUMS,
+    "PutBucketTagging": _CHECKSUMS,
+    "PutBucketVersioning": _CHECKSUMS,
+    "PutObject": f"{_NEW_OBJECT} {_CHECKSUMS} x-amz-checksum-algorithm x-amz-checksum-type",
+    "PutObjectAcl": f"?versionId {_ACL_HEADERS} {_CHECKSUMS}",
+    "PutObjectTagging": f"?versionId {_CHECKSUMS}",
+    "UploadPart": f"?partNumber {_CHECKSUMS} x-amz-checksum-algorithm",
+    "UploadPartCopy": f"?partNumber {_COPY_SOURCE} x-amz-copy-source-range",
 }
 """Operation → its supported headers and query parameters (prefixed with ``?``). Unlisted operations have none.
 ``x-amz-checksum`` stands for all checksum headers, and ``x-amz-meta-`` for all headers with that prefix."""
 
-_ENCRYPTION: Final = "x-amz-server-side-encryption"
-_CUSTOMER_KEY: Final = f"{_ENCRYPTION}-customer-"
-_SOURCE_GUARANTEES: Final = "x-amz-copy-source-"
-_GRANTS: Final = "x-amz-grant-"
-_PROTECTION: Final = f"{_ENCRYPTION} {_GRANTS} x-amz-object-lock-"
-_OTHER_WRITES: Final = "content-range x-amz-write-offset-bytes x-amz-rename-source"
-_UNSUPPORTED: Final[Mapping[str, str]] = {
-    "CompleteMultipartUpload": _ENCRYPTION,
-    "CopyObject": f"{_PROTECTION} {_OTHER_WRITES} {_SOURCE_GUARANTEES}",
-    "CreateBucket": f"{_GRANTS} x-amz-bucket-object-lock-enabled x-amz-bucket-namespace",
-    "CreateMultipartUpload": _PROTECTION,
-    "GetObject": _CUSTOMER_KEY,
-    "GetObjectAttributes": _CUSTOMER_KEY,
-    "HeadObject": _CUSTOMER_KEY,
-    "ListParts": _CUSTOMER_KEY,
-    "PostObject": f"{_PROTECTION} {_OTHER_WRITES}",
-    "PutBucketAcl": _GRANTS,
-    "PutObject": f"{_PROTECTION} {_OTHER_WRITES}",
-    "PutObjectAcl": _GRANTS,
-    "UploadPart": f"{_ENCRYPTION} content-range",
-    "UploadPartCopy": f"{_ENCRYPTION} {_SOURCE_GUARANTEES}",
+_SSE_HEADER: Final = "x-amz-server-side-encryption"
+_SSE_C_PREFIX: Final = f"{_SSE_HEADER}-customer-"
+_COPY_SOURCE_PREFIX: Final = "x-amz-copy-source-"
+_GRANT_PREFIX: Final = "x-amz-grant-"
+_PROTECTION_PREFIXES: Final = f"{_SSE_HEADER} {_GRANT_PREFIX} x-amz-object-lock-"
+_SPECIAL_WRITE_HEADERS: Final = "content-range x-amz-write-offset-bytes x-amz-rename-source"
+_REJECTED_PREFIXES: Final[Mapping[str, str]] = {
+    "CompleteMultipartUpload": _SSE_HEADER,
+    "CopyObject": f"{_PROTECTION_PREFIXES} {_SPECIAL_WRITE_HEADERS} {_COPY_SOURCE_PREFIX}",
+    "CreateBucket": f"{_GRANT_PREFIX} x-amz-bucket-object-lock-enabled x-amz-bucket-namespace",
+    "CreateMultipartUpload": _PROTECTION_PREFIXES,
+    "GetObject": _SSE_C_PREFIX,
+    "GetObjectAttributes": _SSE_C_PREFIX,
+    "HeadObject": _SSE_C_PREFIX,
+    "ListParts": _SSE_C_PREFIX,
+    "PostObject": f"{_PROTECTION_PREFIXES} {_SPECIAL_WRITE_HEADERS}",
+    "PutBucketAcl": _GRANT_PREFIX,
+    "PutObject": f"{_PROTECTION_PREFIXES} {_SPECIAL_WRITE_HEADERS}",
+    "PutObjectAcl": _GRANT_PREFIX,
+    "UploadPart": f"{_SSE_HEADER} content-range",
+    "UploadPartCopy": f"{_SSE_HEADER} {_COPY_SOURCE_PREFIX}",
 }
 """Operation → prefixes of the headers that it rejects unless ``SUPPORTED_NAMES`` lists them. Prefixes also cover
 headers that AWS may add later. Every write also rejects conditions and checksums that it cannot verify."""
@@ -115,56 +113,63 @@ SUBRESOURCES: Final = frozenset({
     "tagging", "torrent", "uploadId", "uploads", "versioning", "versions", "website",
 })  # fmt: skip
 """Query parameters that select an operation."""
-_SELECTORS: Final = frozenset({*map(str.lower, SUBRESOURCES), "annotationname", "partnumber", "versionid"})
+_TARGET_PARAMETERS: Final = frozenset({*map(str.lower, SUBRESOURCES), "annotationname", "partnumber", "versionid"})
 """Lower-case query parameters that address something other than the current object or the bucket itself."""
-_ORDINARY: Final = frozenset(name[1:] for names in OPERATIONS.values() for name in names.split() if name[0] == "?")
+_NON_SUBRESOURCES: Final = frozenset(
+    name[1:] for names in SUPPORTED_NAMES.values() for name in names.split() if name[0] == "?"
+)
 
 
 @cache
-def _supported(operation: str) -> frozenset[str]:
-    return _COMMON.union(OPERATIONS.get(operation, "").split())
+def _supported_by(operation: str) -> frozenset[str]:
+    return _COMMON_HEADERS.union(SUPPORTED_NAMES.get(operation, "").split())
 
 
 @lru_cache(4096)
-def judge_header(operation: str, header: str, reads: bool) -> Verdict:
+def classify_header(operation: str, header: str, is_read: bool) -> Verdict:
     """Return whether an operation accepts, ignores or rejects a header. ``is_read`` is True for GET and HEAD."""
-    supported, name = _supported(operation), header.lower()
+    supported, name = _supported_by(operation), header.lower()
     if name in supported or (name.startswith("x-amz-meta-") and "x-amz-meta-" in supported):
         return "accept"
-    if name.startswith(tuple(_UNSUPPORTED.get(operation, "").split())):
+    if name.startswith(tuple(_REJECTED_PREFIXES.get(operation, "").split())):
         return "reject"
-    if not reads and (name in CONDITIONS or name.startswith("x-amz-if-")):
+    if not is_read and (name in CONDITION_HEADERS or name.startswith("x-amz-if-")):
         return "reject"
-    if _BODY in supported and checksums.is_checksum(name):
-        return "accept" if name.removeprefix(checksums.HEADER) in checksums.ALGORITHMS else "reject"
+    if _CHECKSUMS in supported and checksums.is_checksum_header(name):
+        return "accept" if name.removeprefix(checksums.HEADER_PREFIX) in checksums.ALGORITHMS else "reject"
     return "ignore" if name.startswith(("x-amz-", "x-minio-")) else "accept"
 
 
 @lru_cache(4096)
-def _judge_parameter(operation: str, name: str, subresource: str, reads: bool, has_value: bool) -> Verdict:
+def _classify_parameter(operation: str, name: str, subresource: str, is_read: bool, has_value: bool) -> Verdict:
     lower = name.lower()
-    if name == subresource or f"?{name}" in _supported(operation) or name in _OLD_SIGNATURE or lower in SIGNING:
+    if (
+        name == subresource
+        or f"?{name}" in _supported_by(operation)
+        or name in _SIGV2_PARAMETERS
+        or lower in SIGV4_PARAMETERS
+    ):
         return "accept"
     if lower.startswith(("x-amz-", "content-")):  # ``S3Request.restore_headers`` has made the relevant ones headers
         return "accept"
     if name in SUBRESOURCES:
         return "reject"
-    if reads:
+    if is_read:
         return "ignore"
-    if lower in CONDITIONS or (lower == "versionid" and "?versionId" in _supported(operation)):
+    if lower in CONDITION_HEADERS or (lower == "versionid" and "?versionId" in _supported_by(operation)):
         return "reject"
     # Without a subresource, the request replaces or deletes the object or bucket itself. Subresources have no value,
     # so an unknown name without one may be a subresource that is newer than this code.
-    may_be_subresource = not has_value and name not in _ORDINARY and not lower.startswith("x-")
-    return "reject" if not subresource and (lower in _SELECTORS or may_be_subresource) else "ignore"
+    may_be_subresource = not has_value and name not in _NON_SUBRESOURCES and not lower.startswith("x-")
+    return "reject" if not subresource and (lower in _TARGET_PARAMETERS or may_be_subresource) else "ignore"
 
 
-def check(request: Request, operation: str, subresource: str = "") -> None:
+def check_request(request: S3Request, operation: str, subresource: str = "") -> None:
     """Raise S3Error if the request needs something that the operation does not provide. Log ignored names and remove
     ignored headers from the request. ``subresource`` is the query parameter that selected the operation."""
-    reads = request.method in ("GET", "HEAD")
+    is_read = request.method in ("GET", "HEAD")
     for name, value in request.query.pairs:
-        verdict = _judge_parameter(operation, name, subresource, reads, bool(value))
+        verdict = _classify_parameter(operation, name, subresource, is_read, bool(value))
         if verdict == "reject":
             raise not_implemented(f"{operation} with the subresource or parameter ?{name}")
         if verdict == "ignore":
@@ -173,8 +178,8 @@ def check(request: Request, operation: str, subresource: str = "") -> None:
             raise S3Error("InvalidArgument", f"The query has conflicting values for {name}", ArgumentName=name)
     ignored = set[str]()
     for name, value in request.headers.items():
-        verdict = judge_header(operation, name, reads)
-        if verdict == "reject" and not _is_default(name.lower(), value.strip().lower()):
+        verdict = classify_header(operation, name, is_read)
+        if verdict == "reject" and not _is_default_value(name.lower(), value.strip().lower()):
             raise not_implemented(f"the header {name} with {operation}")
         if verdict != "accept":
             ignored.add(name)
@@ -183,5 +188,5 @@ def check(request: Request, operation: str, subresource: str = "") -> None:
         request.headers = CIMultiDict((name, value) for name, value in request.headers.items() if name not in ignored)
 
 
-def _is_default(name: str, value: str) -> bool:
-    return value in _DEFAULTS or (name, value) == ("x-amz-bucket-namespace", "global")
+def _is_default_value(name: str, value: str) -> bool:
+    return value in _DEFAULT_VALUES or (name, value) == ("x-amz-bucket-namespace", "global")

@@ -16,37 +16,37 @@ from urllib.parse import unquote_to_bytes
 from multidict import CIMultiDict
 
 from raftfs import http
-from raftfs.client.http.pending_read import BegunRead
+from raftfs.client.http.pending_read import PendingRead
 from raftfs.limits import QUERY_PARAMETERS_MAX
 from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
 
-SIGNING: Final = frozenset({
+SIGV4_PARAMETERS: Final = frozenset({
     "x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-expires", "x-amz-signedheaders", "x-amz-signature",
     "x-amz-content-sha256", "x-amz-security-token",
 })  # fmt: skip
-_KEPT_BYTES_MAX: Final = 1024
+_CACHED_QUERY_BYTES_MAX: Final = 1024
 """Longer queries are not cached, because even unauthenticated clients can send them."""
-_ABSOLUTE: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
+_URL_ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
 
 
-class Query:
+class S3Query:
     """A decoded URL query, in which names may have no value. ``pairs`` holds the names and values in order."""
 
     def __init__(self, text: str) -> None:
         if text.count("&") >= QUERY_PARAMETERS_MAX:
             raise S3Error("InvalidRequest", f"Too many query parameters; the limit is {QUERY_PARAMETERS_MAX}")
         self._text = text
-        part = _decode_again if len(text) <= _KEPT_BYTES_MAX else _decode
+        part = _cached_decode if len(text) <= _CACHED_QUERY_BYTES_MAX else _url_decode
         decode = part if "+" not in text else lambda raw: part(raw.replace("+", " "))
         split = [piece.partition("=") for piece in text.split("&") if piece]
         self.pairs = [(decode(name), decode(value)) for name, _, value in split]
         self._values = dict(reversed(self.pairs))  # the first value of a repeated name wins
 
     @property
-    def valued(self) -> set[str]:
+    def names_with_value(self) -> set[str]:
         """The names that are followed by ``=``, even if the value is empty."""
-        return {_decode(piece.partition("=")[0]) for piece in self._text.split("&") if "=" in piece}
+        return {_url_decode(piece.partition("=")[0]) for piece in self._text.split("&") if "=" in piece}
 
     def __contains__(self, name: object) -> bool:
         return name in self._values
@@ -57,39 +57,39 @@ class Query:
     def get(self, name: str) -> str | None:
         return self._values.get(name)
 
-    def text(self, name: str) -> str:
+    def get_text(self, name: str) -> str:
         """Return a parameter's value, or "" if it is missing."""
         return self._values.get(name, "")
 
-    def number(self, name: str, default: int, most: int) -> int:
+    def get_int(self, name: str, default: int, maximum: int) -> int:
         """Return a parameter as a non-negative integer, capped at ``maximum``. Raise S3Error if it is malformed."""
         text = self._values.get(name)
         if text is None or text == "":
             return default
         if not (text.isascii() and text.isdigit() and len(text) < 20) or int(text) > 2**31 - 1:
             raise S3Error("InvalidArgument", f"Provided {name} not an integer or within integer range")
-        return min(int(text), most)
+        return min(int(text), maximum)
 
 
-class Request:
+class S3Request:
     """A parsed S3 request. ``path`` is the whole decoded path; ``bucket`` and ``key`` are empty if it names none. A
     host ``BUCKET.DOMAIN`` with one of ``domains`` names the bucket; otherwise the request ``is_path_style``.
     ``pending_read`` is the object read that the fast path has already started, if any."""
 
-    def __init__(self, call: http.Request, domains: Sequence[str], begun: BegunRead | None = None) -> None:
-        self.begun = begun
-        self.method, self.headers, self.body = call.method, call.headers, call.body
-        self.takes_sockets = call.peer.takes_sockets
-        target = call.target
-        if not target.startswith("/") and (absolute := _ABSOLUTE.match(target)):
+    def __init__(self, raw: http.Request, domains: Sequence[str], pending_read: PendingRead | None = None) -> None:
+        self.pending_read = pending_read
+        self.method, self.headers, self.body = raw.method, raw.headers, raw.body
+        self.takes_sockets = raw.peer.supports_zero_copy
+        target = raw.target
+        if not target.startswith("/") and (absolute := _URL_ORIGIN_PATTERN.match(target)):
             target = target[absolute.end() :] or "/"
         self.raw_path, _, query = target.partition("?")
         self.query_text = query
-        self.query = _read_again(query) if len(query) <= _KEPT_BYTES_MAX else Query(query)
-        self.path = _decode(self.raw_path)
+        self.query = _cached_query(query) if len(query) <= _CACHED_QUERY_BYTES_MAX else S3Query(query)
+        self.path = _url_decode(self.raw_path)
         self.host = self.headers.get("Host", "")
         self.bucket = _bucket_of_host(self.host, domains)
-        self.in_path = not self.bucket
+        self.is_path_style = not self.bucket
         if self.bucket:
             self.key = self.path[1:]
         else:
@@ -100,7 +100,7 @@ class Request:
         empty body, which SDKs add when they sign a URL before the body is known."""
         found = [
             (name, value) for name, value in self.query.pairs
-            if _is_header(name) and not checksums.is_of_empty_body(name, value)
+            if _is_hoisted_header(name) and not checksums.is_empty_body_checksum(name, value)
         ]  # fmt: skip
         if found:
             headers = CIMultiDict(self.headers)
@@ -112,32 +112,32 @@ class Request:
         """Return a header's value, or "" if it is missing."""
         return self.headers.get(name, "")
 
-    def without(self, beginning: str) -> Request:
+    def without_headers(self, prefix: str) -> S3Request:
         """Return a copy without the headers whose names start with ``prefix``."""
         other = copy(self)
-        kept = ((name, value) for name, value in self.headers.items() if not name.lower().startswith(beginning))
-        other.headers = CIMultiDict(kept)
+        remaining = ((name, value) for name, value in self.headers.items() if not name.lower().startswith(prefix))
+        other.headers = CIMultiDict(remaining)
         return other
 
-    def text(self, name: str) -> str:
+    def joined_header(self, name: str) -> str:
         """Return all values of a header, decoded and joined with commas, or "" if it is missing."""
-        return as_text(", ".join(self.headers.getall(name, ())))
+        return decode_text(", ".join(self.headers.getall(name, ())))
 
 
 @lru_cache(1024)
-def _is_header(parameter: str) -> bool:
+def _is_hoisted_header(parameter: str) -> bool:
     """Return True if a presigned URL's query parameter stands for a header that is not part of the signature itself."""
     lower = parameter.lower()
-    if lower in SIGNING or lower.startswith("x-amz-sdk-"):
+    if lower in SIGV4_PARAMETERS or lower.startswith("x-amz-sdk-"):
         return False
     return lower.startswith("x-amz-") or lower in ("content-type", "content-md5")
 
 
-def new_id() -> str:
+def new_request_id() -> str:
     return f"{random.getrandbits(64):016X}"
 
 
-def as_text(value: str) -> str:
+def decode_text(value: str) -> str:
     """Decode a header or form field value as UTF-8, falling back to Latin-1."""
     data = value.encode("utf-8", "surrogateescape")
     try:
@@ -154,7 +154,7 @@ def _bucket_of_host(host: str, domains: Sequence[str]) -> str:
     return ""
 
 
-def _decode(raw: str) -> str:
+def _url_decode(raw: str) -> str:
     """Percent-decode a URL component. Raise InvalidURI if it is not UTF-8."""
     if "%" not in raw and raw.isascii():
         return raw
@@ -164,5 +164,5 @@ def _decode(raw: str) -> str:
         raise S3Error("InvalidURI") from None
 
 
-_decode_again: Final = lru_cache(1024)(_decode)  # names and credentials recur in most queries
-_read_again: Final = lru_cache(1024)(Query)  # presigned URLs are reused, and other queries vary little
+_cached_decode: Final = lru_cache(1024)(_url_decode)  # names and credentials recur in most queries
+_cached_query: Final = lru_cache(1024)(S3Query)  # presigned URLs are reused, and other queries vary little

@@ -15,18 +15,18 @@ from msgspec.structs import replace
 
 from raftfs import limits
 from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
-from raftfs.http.connection import write_whole
-from raftfs.http.fast_path import Call, Resume, outcome
-from raftfs.http.interned_headers import SentHeaders
-from raftfs.http.request import Query
+from raftfs.http.connection import encode_response
+from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
+from raftfs.http.interned_headers import InternedHeaders
+from raftfs.http.request import QueryParameters
 from raftfs.http.response import Response
 from raftfs.server.api.files.reading import file_response
-from raftfs.server.api.files.writing import WriteRoutes, entry_response, file_command, revision_headers
-from raftfs.server.api.protocol.entry_fields import parse_key
-from raftfs.server.api.write_response import write_entry
+from raftfs.server.api.files.writing import WriteRoutes, entry_response, put_file_command, revision_headers
+from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
+from raftfs.server.api.write_response import encode_entry_response
 from raftfs.server.service.authorization import Caller
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
-from raftfs.server.service.proposals import check
+from raftfs.server.service.proposals import raise_if_rejected
 
 if TYPE_CHECKING:
     from raftfs.http import Request
@@ -34,119 +34,121 @@ if TYPE_CHECKING:
     from raftfs.server.service.service import Service
     from raftfs.server.state import CommitFile, Result
 
-_READ: Final = ReadOptions(timeout_s=limits.SLOW_S)
-_GETS_AT_ONCE_MAX: Final = 64  # served before yielding to the event loop
+_READ_OPTIONS: Final = ReadOptions(timeout_s=limits.SLOW_S)
+_GETS_PER_BATCH_MAX: Final = 64  # served before yielding to the event loop
 
 
 @lru_cache(256)
-def _read_put(headers: SentHeaders, parents: bool) -> tuple[CommitFile, str | None]:
+def _parse_put_headers(headers: InternedHeaders, parents: bool) -> tuple[CommitFile, str | None]:
     """Return the command (without path and data) and the idempotency key that the headers of a PUT specify."""
-    return file_command(headers, parents), parse_key(headers)
+    return put_file_command(headers, parents), parse_idempotency_key(headers)
 
 
-class NodeLane:
+class NodeFastPath:
     """Serves small-file GETs on any node and PUTs on the leader, if this node already knows the caller's token."""
 
     def __init__(self, app: NodeApp, service: Service) -> None:
         self._app, self._service = app, service
-        self._parents = Query("", WriteRoutes(service).handlers()["files", "PUT"].query).get("parents")
-        self._trusts = lru_cache(256)(app.trusts)
-        self._gets: list[tuple[Call, Caller | None]] = []  # waiting for the next read barrier
-        self._reads = False
+        self._default_parents = QueryParameters("", WriteRoutes(service).handlers()["files", "PUT"].query_schemas).get(
+            "parents"
+        )
+        self._allows_anonymous = lru_cache(256)(app.allows_anonymous)
+        self._queued_gets: list[tuple[FastPathCall, Caller | None]] = []  # waiting for the next read barrier
+        self._is_serving_gets = False
 
     def __repr__(self) -> str:
-        return f"<NodeLane, {len(self._gets)} gets waiting>"
+        return f"<NodeFastPath, {len(self._queued_gets)} gets waiting>"
 
-    def take(self, call: Call) -> Resume | None:
+    def take(self, call: FastPathCall) -> Continuation | None:
         request, auth, caller = call.request, self._app.authenticator, None
         if request.write and not self._service.cluster.is_leader:
             return None
         if auth is not None:
-            if (caller := auth.recognize(request)) is None:
+            if (caller := auth.known_authorized_caller(request)) is None:
                 return None
-        elif not self._trusts(request.headers):
+        elif not self._allows_anonymous(request.headers):
             return None
-        go_on: Resume = partial(self._app.go_on, request, caller)
+        resume: Continuation = partial(self._app.resume_on_slow_path, request, caller)
         try:
             if auth is None or caller is None:
-                begun = self._put(request) if request.write else None
+                proposal = self._propose_put(request) if request.write else None
             else:
-                auth.admit(request, caller)
-                with self._service.access.acting(caller):
-                    begun = self._put(request) if request.write else None
+                auth.admit_known_caller(request, caller)
+                with self._service.access.acting_as(caller):
+                    proposal = self._propose_put(request) if request.write else None
         except RaftfsError as error:
             if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
-                go_on = partial(outcome, error)
-            asyncio.get_running_loop().call_soon(call.leave)  # nothing was proposed
-            return go_on
-        if begun is not None:
-            begun.add_done_callback(partial(self._written, call))
-            return partial(self._app.go_on, request, caller, partial(_written_response, begun))
-        self._gets.append((call, caller))
-        if not self._reads:
-            self._reads = True
-            self._service.context.background.spawn(self._read(), "gets in the lane")
-        return go_on
+                resume = partial(return_or_raise, error)
+            asyncio.get_running_loop().call_soon(call.fall_back)  # nothing was proposed
+            return resume
+        if proposal is not None:
+            proposal.add_done_callback(partial(self._on_put_done, call))
+            return partial(self._app.resume_on_slow_path, request, caller, partial(_await_put_response, proposal))
+        self._queued_gets.append((call, caller))
+        if not self._is_serving_gets:
+            self._is_serving_gets = True
+            self._service.context.background.spawn(self._serve_queued_gets(), "gets in the lane")
+        return resume
 
-    def _put(self, request: Request) -> asyncio.Future[Result]:
-        data = request.body.content()
+    def _propose_put(self, request: Request) -> asyncio.Future[Result]:
+        data = request.body.bytes_or_stream()
         assert isinstance(data, bytes), "the lane takes complete bodies"
-        assert isinstance(request.headers, SentHeaders), "the lane takes no others"
-        command, key = _read_put(request.headers, self._parents)
+        assert isinstance(request.headers, InternedHeaders), "the lane takes no others"
+        command, key = _parse_put_headers(request.headers, self._default_parents)
         command = replace(command, path=request.path, size=len(data), data=data)
-        return self._service.proposer.begin(command, WriteOptions(key or request.spare_key, request.timeout_s))
+        return self._service.proposer.submit_nowait(command, WriteOptions(key or request.spare_key, request.timeout_s))
 
-    def _written(self, call: Call, begun: asyncio.Future[Result]) -> None:
+    def _on_put_done(self, call: FastPathCall, proposal: asyncio.Future[Result]) -> None:
         try:
-            result = check(begun.result())
-            status, data = write_entry(result)
-            if self._app.audited:  # the audit log needs only the status and revision
-                call.answer(Response(status=status, headers=revision_headers(result)), data)
+            result = raise_if_rejected(proposal.result())
+            status, data = encode_entry_response(result)
+            if self._app.has_audit_log:  # the audit log needs only the status and revision
+                call.respond(Response(status=status, headers=revision_headers(result)), data)
             else:
                 call.relay(status, data)
         except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
-            call.leave()
+            call.fall_back()
 
-    async def _read(self) -> None:
+    async def _serve_queued_gets(self) -> None:
         try:
-            while self._gets:
-                gets, self._gets = self._gets, []
+            while self._queued_gets:
+                gets, self._queued_gets = self._queued_gets, []
                 try:
-                    await self._service.freshness.authorize_and_sync(None, _READ)
-                    for start in range(0, len(gets), _GETS_AT_ONCE_MAX):
-                        self._answer(gets[start : start + _GETS_AT_ONCE_MAX])
+                    await self._service.read_gate.authorize_and_wait(None, _READ_OPTIONS)
+                    for start in range(0, len(gets), _GETS_PER_BATCH_MAX):
+                        self._respond_to_gets(gets[start : start + _GETS_PER_BATCH_MAX])
                         await asyncio.sleep(0)
                 except Exception:  # the slow path will hit the same error
                     for call, _ in gets:
-                        call.leave()  # does nothing if the call already has its response
+                        call.fall_back()  # does nothing if the call already has its response
         finally:
-            self._reads = False
+            self._is_serving_gets = False
 
-    def _answer(self, gets: list[tuple[Call, Caller | None]]) -> None:
+    def _respond_to_gets(self, gets: list[tuple[FastPathCall, Caller | None]]) -> None:
         """Serve GETs from the current state. A read barrier must have completed."""
         infos: dict[int, ReadInfo] = {}  # by the caller's token
-        answers: dict[str, tuple[Response, bytes]] = {}  # by path; no fast-path header affects the response
-        with self._service.reader.snapshot():
+        responses: dict[str, tuple[Response, bytes]] = {}  # by path; no fast-path header affects the response
+        with self._service.reader.transaction():
             for call, caller in gets:
                 token, path = 0 if caller is None else caller.token, call.request.path
                 try:
                     if (info := infos.get(token)) is None:
-                        info = infos[token] = self._look(caller)
-                    if path not in answers:
-                        found = file_response(self._service.files.open_now(path, info), call.request)
-                        if not isinstance(found.body, bytes):
-                            call.leave(partial(outcome, found))
+                        info = infos[token] = self._read_info_for(caller)
+                    if path not in responses:
+                        response = file_response(self._service.files.open_unchecked(path, info), call.request)
+                        if not isinstance(response.body, bytes):
+                            call.fall_back(partial(return_or_raise, response))
                             continue
-                        answers[path] = found, write_whole(found)
-                    call.answer(*answers[path])
+                        responses[path] = response, encode_response(response)
+                    call.respond(*responses[path])
                 except Exception as error:
-                    call.leave(partial(outcome, error))
+                    call.fall_back(partial(return_or_raise, error))
 
-    def _look(self, caller: Caller | None) -> ReadInfo:
+    def _read_info_for(self, caller: Caller | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
-        with nullcontext() if caller is None else self._service.access.acting(caller, counted=False):
-            return self._service.freshness.info(self._service.reader, _READ, None)
+        with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
+            return self._service.read_gate.read_info(self._service.reader, _READ_OPTIONS, None)
 
 
-async def _written_response(begun: asyncio.Future[Result]) -> Response:
-    return entry_response(check(await begun))
+async def _await_put_response(proposal: asyncio.Future[Result]) -> Response:
+    return entry_response(raise_if_rejected(await proposal))

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftfs.server.api.access.share_links import LinkRoutes
+from raftfs.server.api.access.share_links import ShareLinkRoutes
 from raftfs.server.api.access.shares import ShareRoutes
 from raftfs.server.api.access.tokens import TokenRoutes
 from raftfs.server.api.cluster.members import MemberRoutes
 from raftfs.server.api.cluster.placement import PlacementRoutes
-from raftfs.server.api.cluster.standby import FollowRoutes
+from raftfs.server.api.cluster.standby import StandbyRoutes
 from raftfs.server.api.files.archive import ArchiveRoute
 from raftfs.server.api.files.history import HistoryRoutes
 from raftfs.server.api.files.leases import LeaseRoutes
@@ -17,9 +17,9 @@ from raftfs.server.api.files.locks import LockRoutes
 from raftfs.server.api.files.quotas import QuotaRoutes
 from raftfs.server.api.files.thumbnails import ThumbnailRoute
 from raftfs.server.api.files.transactions import TransactionRoutes
-from raftfs.server.api.openapi import DocumentRoute
+from raftfs.server.api.openapi import OpenApiRoute
 
 LATER: Final = (
     TransactionRoutes, HistoryRoutes, QuotaRoutes, TokenRoutes, LeaseRoutes, LockRoutes, MemberRoutes,
-    DocumentRoute, ArchiveRoute, ShareRoutes, LinkRoutes, ThumbnailRoute, PlacementRoutes, FollowRoutes,
+    OpenApiRoute, ArchiveRoute, ShareRoutes, ShareLinkRoutes, ThumbnailRoute, PlacementRoutes, StandbyRoutes,
 )  # fmt: skip

@@ -8,31 +8,33 @@ from typing import Final
 
 import msgspec
 
-from raftfs.http.connection import write_head, write_whole
+from raftfs.http.connection import encode_response, encode_response_head
 from raftfs.server.api.files.writing import entry_response
-from raftfs.server.api.protocol.entry_fields import entry
+from raftfs.server.api.protocol.entry_fields import entry_json
 from raftfs.server.state import Code, Result, Stat
 
-_REVISION: Final = 2**62  # values that no real response contains
-_LENGTH: Final = 2**61
-_encode: Final = msgspec.json.Encoder().encode
+_REVISION_PLACEHOLDER: Final = 2**62  # values that no real response contains
+_LENGTH_PLACEHOLDER: Final = 2**61
+_encode_json: Final = msgspec.json.Encoder().encode
 
 
-def write_entry(result: Result) -> tuple[int, bytes]:
+def encode_entry_response(result: Result) -> tuple[int, bytes]:
     """Return the status and the serialized bytes of ``entry_response(result)``."""
     stat = result.stat
     if stat is None or result.replayed or stat.revision != result.revision:
-        found = entry_response(result)
-        return found.status, write_whole(found)
-    status, head = _model(result.code, int(time.time()))
-    body = _encode(entry(stat))
+        response = entry_response(result)
+        return response.status, encode_response(response)
+    status, head = _head_template(result.code, int(time.time()))
+    body = _encode_json(entry_json(stat))
     return status, head % {b"revision": result.revision, b"length": len(body)} + body
 
 
 @lru_cache(16)
-def _model(code: Code, _second: int) -> tuple[int, bytes]:
+def _head_template(code: Code, _second: int) -> tuple[int, bytes]:
     """Return the status and a %-template of the response head. ``_second`` expires the cached Date header."""
-    found = entry_response(Result(code, _REVISION, Stat("/", False, 0, 0, _REVISION, 0, 0)))
-    head = write_head(found, length=_LENGTH).replace(b"%", b"%%")
-    head = head.replace(b"%d" % _REVISION, b"%(revision)d").replace(b"%d" % _LENGTH, b"%(length)d")
-    return found.status, head
+    response = entry_response(Result(code, _REVISION_PLACEHOLDER, Stat("/", False, 0, 0, _REVISION_PLACEHOLDER, 0, 0)))
+    head = encode_response_head(response, length=_LENGTH_PLACEHOLDER).replace(b"%", b"%%")
+    head = head.replace(b"%d" % _REVISION_PLACEHOLDER, b"%(revision)d").replace(
+        b"%d" % _LENGTH_PLACEHOLDER, b"%(length)d"
+    )
+    return response.status, head

@@ -13,66 +13,66 @@ from pathlib import Path
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.disk.space import Space, no_room
+from raftfs.disk.space import Space, is_out_of_space
 
 
-def move(path: Path, folder: Path) -> None:
+def move_into(path: Path, directory: Path) -> None:
     """Move a file into a directory, even if a crash left it linked in both, which makes a rename a no-op."""
-    os.replace(path, folder / path.name)
+    os.replace(path, directory / path.name)
     path.unlink(missing_ok=True)
 
 
-class TrimmedCopies:
+class EvictedReplicas:
     """The directory of evicted replicas. ``space``: the disk on which they must leave free space for new chunks."""
 
-    def __init__(self, folder: Path, space: Space | None) -> None:
-        self.folder, self._space = folder, space
+    def __init__(self, directory: Path, space: Space | None) -> None:
+        self.directory, self._space = directory, space
 
     def __repr__(self) -> str:
-        return f"<TrimmedCopies {self.folder}>"
+        return f"<EvictedReplicas {self.directory}>"
 
-    def take(self, path: Path) -> None:
+    def add(self, path: Path) -> None:
         """Move a chunk file here, or delete it if the disk is too full for that. Not durable until ``sync``."""
         try:
             os.utime(path)
-            move(path, self.folder)
+            move_into(path, self.directory)
         except OSError as error:
-            if not no_room(error):
+            if not is_out_of_space(error):
                 raise
             path.unlink()
 
     def sync(self) -> None:
-        fsync.sync_directory(self.folder)
+        fsync.sync_directory(self.directory)
 
     @property
-    def lacks_room(self) -> bool:
+    def is_low_on_space(self) -> bool:
         """True if the disk is full, or has less free space than must be left for new chunks."""
-        return self._space is not None and (self._space.full or self._lacked_bytes(limits.TRIMMED_FREE_PERCENTS) > 0)
+        return self._space is not None and (self._space.full or self._shortfall_bytes(limits.TRIMMED_FREE_PERCENTS) > 0)
 
-    def _lacked_bytes(self, free_percents: int) -> int:
+    def _shortfall_bytes(self, free_percents: int) -> int:
         """Return how many bytes must be freed for ``free_percents`` of the disk to be free on top of the reserve."""
         if self._space is None:
             return 0
-        wanted = self._space.reserve_bytes + self._space.total_bytes * free_percents // 100
-        lacked_bytes = wanted - self._space.free_bytes
+        needed_bytes = self._space.reserve_bytes + self._space.total_bytes * free_percents // 100
+        shortfall_bytes = needed_bytes - self._space.free_bytes
         # Even with that much free, a disk can be full: if it is small, has a quota, or is out of inodes.
-        return max(lacked_bytes, limits.TRIM_PAGE_BYTES) if self._space.full else lacked_bytes
+        return max(shortfall_bytes, limits.TRIM_PAGE_BYTES) if self._space.full else shortfall_bytes
 
     def expire(self) -> int:
         """Delete replicas older than a day, and more if space is low (oldest first, with headroom); return the
         count."""
         now_s, deleted = time.time(), 0
-        lacked_bytes = self._lacked_bytes(limits.TRIMMED_FREED_PERCENTS) if self.lacks_room else 0
+        shortfall_bytes = self._shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
         files = []
-        for file in self.folder.iterdir():
+        for file in self.directory.iterdir():
             with suppress(FileNotFoundError):  # another thread has deleted or restored it
                 files.append((file, file.stat()))
         for file, found in sorted(files, key=lambda one: one[1].st_mtime):
             if found.st_mtime > now_s:
                 os.utime(file)  # the clock was wrong at the time of the eviction
-            if now_s - found.st_mtime >= limits.TRIMMED_S or lacked_bytes > 0:
+            if now_s - found.st_mtime >= limits.TRIMMED_S or shortfall_bytes > 0:
                 file.unlink(missing_ok=True)
-                deleted, lacked_bytes = deleted + 1, lacked_bytes - found.st_size
+                deleted, shortfall_bytes = deleted + 1, shortfall_bytes - found.st_size
         if deleted and self._space is not None:
-            self._space.note_freed()
+            self._space.note_space_freed()
         return deleted

@@ -6,10 +6,10 @@ entry that matches the leader's, report an unknown outcome as known, or unpickle
 Start reading at ``member``, then ``core.raft``.
 """
 
-from raftfs.server.consensus.cluster_time import Clocks, wall_ms
+from raftfs.server.consensus.cluster_time import ClusterClock, wall_ms
 from raftfs.server.consensus.interfaces import ConsensusStatus, LogSizes, PeerStatus
-from raftfs.server.consensus.log.entries import NO_OP, Entry, decode_entry
-from raftfs.server.consensus.log.journal import BEGUN, Journal
+from raftfs.server.consensus.log.entries import NO_OP, CommittedEntry, decode_entry
+from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal
 from raftfs.server.consensus.log.membership import (
     Configuration,
     MemberRecord,
@@ -20,20 +20,20 @@ from raftfs.server.consensus.log.segments import verify_segment
 from raftfs.server.consensus.log.term_file import TermFile
 from raftfs.server.consensus.member import Consensus
 from raftfs.server.consensus.recovery.position_file import PositionFile
-from raftfs.server.consensus.recovery.rejoin import Stage
+from raftfs.server.consensus.recovery.rejoin import RejoinStage
 from raftfs.server.consensus.recovery.rejoin_file import RejoinFile
-from raftfs.server.consensus.transport.compatibility import our_versions
+from raftfs.server.consensus.transport.compatibility import local_versions
 from raftfs.server.consensus.transport.peer_port import PeerTransport
 from raftfs.server.consensus.transport.roster import Roster
 
 __all__ = [
-    "BEGUN",
+    "BEGUN_FILE_NAME",
     "NO_OP",
-    "Clocks",
+    "ClusterClock",
+    "CommittedEntry",
     "Configuration",
     "Consensus",
     "ConsensusStatus",
-    "Entry",
     "Journal",
     "LogSizes",
     "MemberRecord",
@@ -41,13 +41,13 @@ __all__ = [
     "PeerTransport",
     "PositionFile",
     "RejoinFile",
+    "RejoinStage",
     "Roster",
-    "Stage",
     "TermFile",
     "decode_configuration",
     "decode_entry",
     "encode_configuration",
-    "our_versions",
+    "local_versions",
     "verify_segment",
     "wall_ms",
 ]

@@ -19,7 +19,7 @@ from raftfs.limits import CLOCK_PROVED_S, CLOCK_WRONG_MS, CLOCKS_APART_MS_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.raft_state import RaftState
 
-_FRESH_S: Final = 0.01  # how long a leader extrapolates before it compares all clocks again
+_COMPARE_INTERVAL_S: Final = 0.01  # how long a leader extrapolates before it compares all clocks again
 
 
 def wall_ms() -> int:
@@ -27,7 +27,7 @@ def wall_ms() -> int:
     return time.time_ns() // 1_000_000
 
 
-class Bounds(NamedTuple):
+class TimeBounds(NamedTuple):
     """Bounds on the current time in Unix milliseconds: a majority of clocks shows at least ``earliest``, and a majority
     at most ``latest``. Infinite while fewer than a majority of the clocks are known."""
 
@@ -35,7 +35,7 @@ class Bounds(NamedTuple):
     latest: float
 
 
-class Clocks:
+class ClusterClock:
     """Tracks the members' wall clocks and derives the cluster time from them. ``clock`` returns monotonic seconds.
     ``time_ms`` is the timestamp of the newest applied command at startup, or 0 if nothing was written yet."""
 
@@ -43,42 +43,42 @@ class Clocks:
         self, state: RaftState, clock: Callable[[], float], wall_ms: Callable[[], int], time_ms: int = 0
     ) -> None:
         self._state, self._clock, self._wall_ms = state, clock, wall_ms
-        self._others: dict[str, float] = {}
+        self._peer_offsets_ms: dict[str, float] = {}
         """member → its wall clock minus this node's monotonic clock, in ms"""
-        self._without_clock: set[str] = set()  # members that run an older release, which sends no clock
-        self._time_ms, self._at_s = float(time_ms), clock()  # cluster time, and when it was set (monotonic)
+        self._peers_without_clock: set[str] = set()  # members that run an older release, which sends no clock
+        self._time_ms, self._time_set_at_s = float(time_ms), clock()  # cluster time, and when it was set (monotonic)
         self._compared_s = -math.inf  # when this node last compared the clocks as leader
         self._has_leader_time = False  # whether a leader has sent the cluster's time since this node started
-        self._jumped_at_s, self._proved_at_s = clock(), -math.inf  # last clock step; end of the distrust after it
-        self.leap: tuple[int, int] | None = None
+        self._stepped_at_s, self._trusted_from_s = clock(), -math.inf  # last clock step; end of the distrust after it
+        self.pending_step: tuple[int, int] | None = None
         """(time before the step, size of the step) in ms, if the cluster time stepped while this node was the leader
         and the state machine has not recorded that yet."""
 
     def __repr__(self) -> str:
-        return f"<Clocks of {sorted(self._others)}, time {self._time_ms:.0f} ms>"
+        return f"<ClusterClock of {sorted(self._peer_offsets_ms)}, time {self._time_ms:.0f} ms>"
 
     # --- messages ------------------------------------------------------------------------------------------------
 
-    def stamped(self, message: m.Message) -> m.Message:
+    def add_timestamp(self, message: m.Message) -> m.Message:
         """Return the message with the cluster time added to an append, or this node's wall clock added to an
         acknowledgement or vote. Other messages are returned unchanged."""
         match message:
             case m.Append():
-                return msgspec.structs.replace(message, time_ms=max(0, self.recent_ms()))
+                return msgspec.structs.replace(message, time_ms=max(0, self.cached_time_ms()))
             case m.AppendAck() | m.VoteGrant():
                 return msgspec.structs.replace(message, clock_ms=max(0, self._wall_ms()))
         return message
 
-    def hear(self, peer: str, message: m.Message) -> None:
+    def record_timestamp(self, peer: str, message: m.Message) -> None:
         """Record the timestamp in a message from ``peer``. Call this before ``Raft.step`` for an acknowledgement or
         vote (the peer's clock), and after ``Raft.step`` for an append (the cluster time)."""
         match message:
             case m.AppendAck() | m.VoteGrant():
                 if message.clock_ms is None:
-                    self._without_clock.add(peer)
+                    self._peers_without_clock.add(peer)
                 else:
-                    self._without_clock.discard(peer)
-                    self._others[peer] = message.clock_ms - self._clock() * 1000
+                    self._peers_without_clock.discard(peer)
+                    self._peer_offsets_ms[peer] = message.clock_ms - self._clock() * 1000
             case m.Append() if peer == self._state.leader_id and message.term == self._state.term:
                 self._has_leader_time = True
                 self._set_time(self._wall_ms() if message.time_ms is None else message.time_ms)
@@ -88,73 +88,75 @@ class Clocks:
     def time_ms(self) -> int:
         """Return the cluster time in Unix milliseconds."""
         if self._state.peers and not self._state.is_leader:
-            passed_ms = self._passed_ms()
+            passed_ms = self._extrapolated_ms()
             return int(passed_ms if self._has_leader_time else max(passed_ms, self._wall_ms()))
         own_ms, bounds = self._wall_ms(), self.bounds()
         if math.isinf(bounds.earliest):
-            return int(self._passed_ms())
+            return int(self._extrapolated_ms())
         # Prefer the leader's own clock if it is close to the others: it advances more evenly than a median.
-        told_ms = max(own_ms, bounds.earliest) if own_ms <= bounds.earliest + CLOCKS_APART_MS_MAX else bounds.earliest
-        self._set_time(max(told_ms, min(self._passed_ms(), bounds.latest)))
-        self._compared_s = self._at_s
+        candidate_ms = (
+            max(own_ms, bounds.earliest) if own_ms <= bounds.earliest + CLOCKS_APART_MS_MAX else bounds.earliest
+        )
+        self._set_time(max(candidate_ms, min(self._extrapolated_ms(), bounds.latest)))
+        self._compared_s = self._time_set_at_s
         return int(self._time_ms)
 
-    def recent_ms(self) -> int:
+    def cached_time_ms(self) -> int:
         """Return the cluster time without comparing all clocks on every call, for thousands of commands a second."""
         now_s = self._clock()
-        if now_s - self._compared_s < _FRESH_S:
-            return int(self._time_ms + (now_s - self._at_s) * 1000)
+        if now_s - self._compared_s < _COMPARE_INTERVAL_S:
+            return int(self._time_ms + (now_s - self._time_set_at_s) * 1000)
         return self.time_ms()
 
-    def bounds(self) -> Bounds:
+    def bounds(self) -> TimeBounds:
         """Return the bounds that a majority of the voters' clocks agrees on, ignoring members that send no clock."""
-        now_ms, telling = self._clock() * 1000, self._state.peers - self._without_clock
-        clocks = [self._others[peer] + now_ms for peer in telling if peer in self._others]
+        now_ms, reporting = self._clock() * 1000, self._state.peers - self._peers_without_clock
+        clocks = [self._peer_offsets_ms[peer] + now_ms for peer in reporting if peer in self._peer_offsets_ms]
         clocks = sorted([*clocks, self._wall_ms()])
-        majority = (len(telling) + 1) // 2 + 1
+        majority = (len(reporting) + 1) // 2 + 1
         if len(clocks) < majority:
-            return Bounds(-math.inf, math.inf)
-        return Bounds(clocks[-majority], clocks[majority - 1])
+            return TimeBounds(-math.inf, math.inf)
+        return TimeBounds(clocks[-majority], clocks[majority - 1])
 
     def ahead_ms(self) -> int:
         """Return how far this node's wall clock is ahead of the cluster time; negative if it is behind."""
         return self._wall_ms() - self.time_ms()
 
-    def right(self) -> set[str]:
+    def peers_with_good_clock(self) -> set[str]:
         """Return the other voters whose wall clock is known and within ``CLOCK_WRONG_MS`` of the cluster time."""
         time_ms = self.time_ms() - self._clock() * 1000
-        return {peer for peer in self._state.peers - self._without_clock if self._is_right(peer, time_ms)}
+        return {peer for peer in self._state.peers - self._peers_without_clock if self._has_good_clock(peer, time_ms)}
 
-    def _is_right(self, peer: str, time_ms: float) -> bool:
-        return abs(self._others.get(peer, math.inf) - time_ms) <= CLOCK_WRONG_MS
+    def _has_good_clock(self, peer: str, time_ms: float) -> bool:
+        return abs(self._peer_offsets_ms.get(peer, math.inf) - time_ms) <= CLOCK_WRONG_MS
 
     @property
-    def is_proved(self) -> bool:
+    def is_trusted(self) -> bool:
         """Whether the cluster time may be used to delete data by age. False for a while after a clock step: clocks that
         are wrong after a power failure are usually corrected soon, but data deleted meanwhile would be lost."""
-        return self._clock() >= self._proved_at_s
+        return self._clock() >= self._trusted_from_s
 
     @property
-    def steady_s(self) -> float:
+    def since_last_step_s(self) -> float:
         """Seconds since the last step of the cluster time, or since this node started."""
-        return self._clock() - self._jumped_at_s
+        return self._clock() - self._stepped_at_s
 
-    def _passed_ms(self) -> float:
+    def _extrapolated_ms(self) -> float:
         """Return the last known cluster time, advanced by the monotonic clock."""
-        return self._time_ms + (self._clock() - self._at_s) * 1000
+        return self._time_ms + (self._clock() - self._time_set_at_s) * 1000
 
     def _set_time(self, time_ms: float) -> None:
         now_s = self._clock()
-        jump_ms = time_ms - self._passed_ms()
+        jump_ms = time_ms - self._extrapolated_ms()
         if abs(jump_ms) > CLOCK_WRONG_MS and self._time_ms > 0:
-            self._jumped_at_s = now_s
-            self._proved_at_s = max(self._proved_at_s, now_s + min(abs(jump_ms) / 1000, CLOCK_PROVED_S))
+            self._stepped_at_s = now_s
+            self._trusted_from_s = max(self._trusted_from_s, now_s + min(abs(jump_ms) / 1000, CLOCK_PROVED_S))
             if self._state.is_leader or not self._state.peers:
-                self._note_leap(jump_ms)
-        self._time_ms, self._at_s = time_ms, now_s
+                self._record_step(jump_ms)
+        self._time_ms, self._time_set_at_s = time_ms, now_s
 
-    def _note_leap(self, jump_ms: float) -> None:
+    def _record_step(self, jump_ms: float) -> None:
         """Add a step to ``pending_step``. A correction cancels a step that the state machine has not recorded yet."""
-        begun_ms, before_ms = self.leap or (math.ceil(self._passed_ms()), 0)
+        from_ms, before_ms = self.pending_step or (math.ceil(self._extrapolated_ms()), 0)
         length_ms = before_ms + int(jump_ms)
-        self.leap = (begun_ms, length_ms) if length_ms > CLOCK_WRONG_MS else None
+        self.pending_step = (from_ms, length_ms) if length_ms > CLOCK_WRONG_MS else None

@@ -10,12 +10,12 @@ from typing import Any, Protocol, TypeVar
 import msgspec
 
 from raftfs.limits import JOURNAL_SEGMENT_BYTES, JOURNAL_SEGMENTS_KEPT
-from raftfs.server.consensus.cluster_time import Clocks, wall_ms
-from raftfs.server.consensus.core.proposals import Proposals
+from raftfs.server.consensus.cluster_time import ClusterClock, wall_ms
+from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.core.raft import Raft
-from raftfs.server.consensus.log.entries import Entry
+from raftfs.server.consensus.log.entries import CommittedEntry
 from raftfs.server.consensus.log.journal import Journal
-from raftfs.server.consensus.log.worker_thread import Worker
+from raftfs.server.consensus.log.worker_thread import WorkerThread
 
 T = TypeVar("T")
 
@@ -31,16 +31,16 @@ class Applier(Protocol):
     def time_ms(self) -> int:
         """Timestamp of the newest applied command."""
 
-    def apply(self, entries: Sequence[Entry]) -> list[list[Any]]:
+    def apply(self, entries: Sequence[CommittedEntry]) -> list[list[Any]]:
         """Apply all entries or a prefix of them, and return the command results of each applied entry. Raises
         StorageFull if there is no space for the first entry; the call is retried later. Any other exception stops the
         node, because its state could have diverged from the other members'."""
 
     @property
-    def is_untidy(self) -> bool:
+    def needs_maintenance(self) -> bool:
         """Whether ``run_maintenance`` has work to do."""
 
-    def tidy(self) -> None:
+    def run_maintenance(self) -> None:
         """Do the maintenance that ``apply`` deferred until its results were delivered. Called in the apply thread."""
 
     def run_local(self, work: Callable[[Any], T]) -> T:
@@ -50,13 +50,13 @@ class Applier(Protocol):
         """Make all applied entries durable, so that the log can be compacted. Called in the apply thread."""
 
 
-class Environment(msgspec.Struct, frozen=True):
+class MemberEnvironment(msgspec.Struct, frozen=True):
     """A member's monotonic clock (seconds), wall clock (milliseconds), random numbers and worker threads."""
 
     clock: Callable[[], float] = time.monotonic
     wall_ms: Callable[[], int] = wall_ms
     rng: Random = msgspec.field(default_factory=Random)
-    worker: Callable[[str], Worker] = Worker
+    worker: Callable[[str], WorkerThread] = WorkerThread
 
 
 class LogSizes(msgspec.Struct, frozen=True):
@@ -66,13 +66,13 @@ class LogSizes(msgspec.Struct, frozen=True):
     segments_kept: int = JOURNAL_SEGMENTS_KEPT
 
 
-class Components(msgspec.Struct, frozen=True):
+class MemberComponents(msgspec.Struct, frozen=True):
     """The classes that make up a member. The simulator substitutes faulty ones to prove that its checks catch them."""
 
     journal: Callable[..., Journal] = Journal
     raft: Callable[..., Raft] = Raft
-    proposals: Callable[..., Proposals] = Proposals
-    clocks: Callable[..., Clocks] = Clocks
+    proposals: Callable[..., ProposalQueue] = ProposalQueue
+    clocks: Callable[..., ClusterClock] = ClusterClock
 
 
 class PeerStatus(msgspec.Struct, frozen=True):

@@ -38,7 +38,7 @@ class WireEntry(msgspec.Struct, frozen=True, array_like=True):
     data: bytes
 
 
-class Position(msgspec.Struct, frozen=True, array_like=True):
+class LogPosition(msgspec.Struct, frozen=True, array_like=True):
     """The progress that the data directory with the UUID ``directory`` has durably stored: the term ``term``, that
     term's entry ``index`` (0 if none is known), and all committed entries up to ``committed``."""
 
@@ -58,7 +58,7 @@ class Append(_Message, frozen=True, tag="Append"):
     commit_index: Count
     entries: list[WireEntry]
     time_ms: Count | None = None
-    positions: list[Position] | None = None
+    positions: list[LogPosition] | None = None
 
 
 class SnapshotRequired(_Message, frozen=True, tag="Behind"):
@@ -165,7 +165,7 @@ class RejoinAnswer(_Message, frozen=True, tag="RejoinAnswer"):
     is also None until the leader has committed an entry of its own term, because it may be out of date until then."""
 
     number: Count
-    sure: bool
+    term_is_certain: bool
     last_index: Count | None
     commit_index: Count | None
     log: LogSummary | None = None
@@ -176,7 +176,7 @@ Message = (
     | Probe | ProbeAck | ReadIndexRequest | ReadIndexAnswer | RejoinQuestion | RejoinAnswer
 )  # fmt: skip
 
-READS: Final = (Probe, ProbeAck, ReadIndexRequest, ReadIndexAnswer)
+READ_INDEX_MESSAGES: Final = (Probe, ProbeAck, ReadIndexRequest, ReadIndexAnswer)
 """These messages change neither terms nor logs."""
 
 _encoder = msgspec.msgpack.Encoder()

@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from raftfs.net.overload import Lateness
+from raftfs.net.overload import AdaptiveTimeout
 from raftfs.server.consensus.messages import Message
 from raftfs.settings import RaftTimes
 
-_PATIENCE_HEARTBEATS: Final = 4
+_RETRY_AFTER_HEARTBEATS: Final = 4
 
 
 class RaftState(msgspec.Struct):
@@ -51,7 +51,7 @@ class RaftState(msgspec.Struct):
         return (len(self.peers) + 1) // 2 + 1
 
 
-class Context(NamedTuple):
+class RaftContext(NamedTuple):
     """The dependencies shared by all sans-IO components of a member. ``emit(peer, message)`` sends a message without
     blocking, or drops it if there is no connection. ``clock`` returns monotonic seconds. ``adaptive_timeout`` tracks
     how late the leader's messages arrive."""
@@ -61,15 +61,15 @@ class Context(NamedTuple):
     emit: Callable[[str, Message], None]
     clock: Callable[[], float]
     rng: Random
-    lateness: Lateness
+    adaptive_timeout: AdaptiveTimeout
 
     @property
-    def longest_s(self) -> float:
+    def contact_timeout_s(self) -> float:
         """Seconds of silence after which a leader has lost its quorum, or a follower its leader: the maximum election
         timeout, extended under load."""
-        return self.lateness.allow(self.times.election_timeout_ms_max / 1000)
+        return self.adaptive_timeout.adjusted_s(self.times.election_timeout_ms_max / 1000)
 
     @property
-    def patience_s(self) -> float:
+    def retry_interval_s(self) -> float:
         """Seconds after which a request to another member is repeated if there is no response."""
-        return _PATIENCE_HEARTBEATS * self.times.heartbeat_ms / 1000
+        return _RETRY_AFTER_HEARTBEATS * self.times.heartbeat_ms / 1000

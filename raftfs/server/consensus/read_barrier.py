@@ -9,62 +9,66 @@ from collections.abc import Callable
 
 from raftfs.errors import DeadlineExceeded, Unavailable
 from raftfs.server.consensus.core.read_index import ReadIndex
-from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderWatch
+from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderTracker
 
 
-class Reads:
+class ReadBarrier:
     """Holds linearizable reads until this node has applied their read index."""
 
     def __init__(
-        self, read_index: ReadIndex, watch: LeaderWatch, *, ask_turn: Callable[[], None],
-        applied_index: Callable[[], int], in_touch: Callable[[], bool],
+        self, read_index: ReadIndex, leader_tracker: LeaderTracker, *, request_tick: Callable[[], None],
+        applied_index: Callable[[], int], has_leader_contact: Callable[[], bool],
     ) -> None:  # fmt: skip
-        self._index, self._watch = read_index, watch
-        self._ask_turn, self._applied_index, self._in_touch = ask_turn, applied_index, in_touch
+        self._protocol, self._leader_tracker = read_index, leader_tracker
+        self._request_tick, self._applied_index, self._has_leader_contact = (
+            request_tick,
+            applied_index,
+            has_leader_contact,
+        )
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # heap of (read index, number, waiter)
-        self._numbers = itertools.count()  # orders reads with equal read indexes in the heap
+        self._tiebreaker = itertools.count()  # orders reads with equal read indexes in the heap
 
     def __repr__(self) -> str:
-        return f"<Reads, {len(self._waiting)} waiting>"
+        return f"<ReadBarrier, {len(self._waiting)} waiting>"
 
-    def applied(self, index: int) -> None:
+    def on_applied(self, index: int) -> None:
         """Wake the reads whose read index is at most ``index``; reads with equal indexes wake in arrival order."""
         while self._waiting and self._waiting[0][0] <= index:
             waiter = heapq.heappop(self._waiting)[2]
             if not waiter.done():
                 waiter.set_result(None)
 
-    async def barrier(self, *, timeout_s: float) -> int:
+    async def wait(self, *, timeout_s: float) -> int:
         """Wait until every change acknowledged before the call is applied here, and return the read index. Raises
         Unavailable (no leader with a quorum) or DeadlineExceeded."""
         try:
             async with asyncio.timeout(timeout_s):
-                index = await self._read_index()
+                index = await self._obtain_read_index()
                 if self._applied_index() < index:
                     waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-                    heapq.heappush(self._waiting, (index, next(self._numbers), waiter))
+                    heapq.heappush(self._waiting, (index, next(self._tiebreaker), waiter))
                     await waiter
                 return index
         except TimeoutError:
-            if self._watch.leaderless_s() > 0 or not self._in_touch():
-                raise _no_quorum() from None
+            if self._leader_tracker.leaderless_s() > 0 or not self._has_leader_contact():
+                raise _no_quorum_error() from None
             raise DeadlineExceeded(f"this node did not catch up with the leader within {timeout_s:g} s") from None
 
-    async def _read_index(self) -> int:
+    async def _obtain_read_index(self) -> int:
         """Request a read index, retrying until a leader provides one."""
         while True:
-            if self._watch.leaderless_s() > LEADERLESS_S_MAX:
-                raise _no_quorum()
+            if self._leader_tracker.leaderless_s() > LEADERLESS_S_MAX:
+                raise _no_quorum_error()
             answer: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
-            self._index.ask(lambda index, answer=answer: None if answer.done() else answer.set_result(index))  # type: ignore[misc]
-            self._ask_turn()
+            self._protocol.request(lambda index, answer=answer: None if answer.done() else answer.set_result(index))  # type: ignore[misc]
+            self._request_tick()
             index = await answer
             if index is not None:
                 return index
-            await self._watch.wait()
+            await self._leader_tracker.wait_before_retry()
 
 
-def _no_quorum() -> Unavailable:
+def _no_quorum_error() -> Unavailable:
     return Unavailable(
         "no leader with a quorum can be reached; use consistency=stale to read this node's local state, which may be "
         "out of date",

@@ -15,27 +15,27 @@ class TickScheduler:
     ``on_late`` receives the seconds by which a timer fired late."""
 
     def __init__(
-        self, turn: Callable[[], None], clock: Callable[[], float], work: Callable[[], None] = lambda: None,
+        self, tick: Callable[[], None], clock: Callable[[], float], work: Callable[[], None] = lambda: None,
         on_late: Callable[[float], None] = lambda _late_s: None,
     ) -> None:  # fmt: skip
-        self._turn, self._work, self._clock, self._on_late = turn, work, clock, on_late
-        self.is_asked = False
+        self._tick, self._work, self._clock, self._on_late = tick, work, clock, on_late
+        self.is_scheduled = False
         """whether ``tick`` or ``work`` will be called at the end of this iteration"""
-        self._needs_turn = False  # that call will be ``tick``
+        self._needs_tick = False  # that call will be ``tick``
         self._stopped = False
         # Fires at ``_timer_due_s`` on ``clock``.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = float("inf")
 
-    def request_turn(self) -> None:
+    def request_tick(self) -> None:
         """Request a tick at the end of this iteration."""
-        self._needs_turn = True
+        self._needs_tick = True
         self.request_work()
 
     def request_work(self) -> None:
         """Request ``work`` at the end of this iteration, unless a tick runs anyway."""
-        if not self.is_asked:
-            self.is_asked = True
+        if not self.is_scheduled:
+            self.is_scheduled = True
             asyncio.get_running_loop().call_soon(self._run)
 
     def schedule(self, due_s: float) -> None:
@@ -56,11 +56,11 @@ class TickScheduler:
             self._timer.cancel()
 
     def _timer_fired(self) -> None:
-        self._timer, self._needs_turn = None, True
+        self._timer, self._needs_tick = None, True
         self._on_late(self._clock() - self._timer_due_s)
         self._run()
 
     def _run(self) -> None:
-        whole, self.is_asked, self._needs_turn = self._needs_turn, False, False
+        needs_tick, self.is_scheduled, self._needs_tick = self._needs_tick, False, False
         if not self._stopped:
-            (self._turn if whole else self._work)()
+            (self._tick if needs_tick else self._work)()

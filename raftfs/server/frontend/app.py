@@ -11,14 +11,14 @@ from msgspec.structs import replace
 
 from raftfs.dashboard.routes import page_response
 from raftfs.errors import Unavailable
-from raftfs.http import HttpMetrics, HttpServer, Proxies, Request, Response
-from raftfs.http.host_names import HostNames
+from raftfs.http import HttpMetrics, HttpServer, Request, Response, ReverseProxies
+from raftfs.http.host_names import AllowedHosts
 from raftfs.http.rate_limits import AddressRateLimiter
-from raftfs.http.request import FLAG
+from raftfs.http.request import FLAG_SCHEMA
 from raftfs.http.response import health_response
-from raftfs.http.routes import Need
-from raftfs.net.tls import Credentials, dialing_credentials, frontend_credentials, watching
-from raftfs.server.frontend.fast_path import FrontendLane
+from raftfs.http.routes import RequiredAccess
+from raftfs.net.tls import Credentials, dialing_credentials, frontend_credentials, watch_certificate_files
+from raftfs.server.frontend.fast_path import FrontendFastPath
 from raftfs.server.frontend.forward import Forwarder
 from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
@@ -26,9 +26,14 @@ from raftfs.server.frontend.upstream import Upstream
 if TYPE_CHECKING:
     from raftfs.settings import FrontendSettings
 
-_ASK_S_MAX: Final = 2.0
-_CALLERS_KEPT: Final = 100
-_OWN: Final = {"livez": {"verbose": FLAG}, "readyz": {"verbose": FLAG}, "metrics": {}, "page": {}}
+_AUTH_CHECK_S_MAX: Final = 2.0
+_CACHED_CALLERS_MAX: Final = 100
+_LOCAL_ROUTES: Final = {
+    "livez": {"verbose": FLAG_SCHEMA},
+    "readyz": {"verbose": FLAG_SCHEMA},
+    "metrics": {},
+    "page": {},
+}
 """The routes that the frontend serves itself, with their query parameters."""
 
 
@@ -36,71 +41,73 @@ class FrontendApp:
     """The HTTP application of a frontend. Requests for a host not in ``hosts`` need a token; None allows any host."""
 
     def __init__(
-        self, forwarder: Forwarder, *, deadline_s: float, requests_per_s: int = 0, hosts: HostNames | None = None
+        self, forwarder: Forwarder, *, deadline_s: float, requests_per_s: int = 0, hosts: AllowedHosts | None = None
     ) -> None:
         self.metrics = HttpMetrics()
         self.deadline_s = deadline_s
         # The audit log records requests that the frontend rejected or could not forward. Nodes log the rest.
-        self.audited = forwarder.guarded
+        self.has_audit_log = forwarder.requires_auth
         self._forwarder = forwarder
-        self._addresses = AddressRateLimiter(requests_per_s)
+        self._rate_limiter = AddressRateLimiter(requests_per_s)
         self._hosts = hosts
-        self.lane = FrontendLane(forwarder, self._addresses, hosts)
+        self.fast_path = FrontendFastPath(forwarder, self._rate_limiter, hosts)
         # (Authorization header, certificate) of the callers that nodes accepted most recently.
-        self._let_in: deque[tuple[str | None, str | None]] = deque(maxlen=_CALLERS_KEPT)
+        self._accepted_callers: deque[tuple[str | None, str | None]] = deque(maxlen=_CACHED_CALLERS_MAX)
 
     async def respond(self, request: Request) -> Response:
-        if request.need is not Need.NOTHING:
-            self._addresses.count(request.client.address)
+        if request.required_access is not RequiredAccess.NOTHING:
+            self._rate_limiter.count(request.client.address)
         if self._hosts is not None and not await self._hosts.accepts(request):
             request.client.unknown_host = request.headers["Host"].encode("ascii", "backslashreplace").decode()
         if request.write:
             return await self._forwarder.write(request)
-        if request.route not in _OWN:  # cluster queries prefer the leader, which knows the most
-            return await self._forwarder.read(request, leader_first=request.need not in (Need.PATHS, Need.LINK))
-        request.read_query(_OWN[request.route])
-        if request.need is not Need.NOTHING or request.client.unknown_host:
-            refusal = await self._ask_nodes(request)
-            if refusal is not None:
-                return refusal
+        if request.route not in _LOCAL_ROUTES:  # cluster queries prefer the leader, which knows the most
+            return await self._forwarder.read(
+                request, leader_first=request.required_access not in (RequiredAccess.PATHS, RequiredAccess.LINK)
+            )
+        request.parse_query(_LOCAL_ROUTES[request.route])
+        if request.required_access is not RequiredAccess.NOTHING or request.client.unknown_host:
+            rejection = await self._authenticate_via_node(request)
+            if rejection is not None:
+                return rejection
         match request.route:
             case "livez":
                 return health_response(
                     [("process", True, "the process is running")], verbose=request.query.get("verbose")
                 )
             case "readyz":
-                leader = await self._forwarder.directory.find()  # the cached leader may be gone
-                found = "no node reports a leader" if leader is None else f"{leader} is the leader"
+                leader = await self._forwarder.directory.find_leader()  # the cached leader may be gone
+                detail = "no node reports a leader" if leader is None else f"{leader} is the leader"
                 return health_response(
-                    [("leader", leader is not None, found)], verbose=request.query.get("verbose"),
+                    [("leader", leader is not None, detail)], verbose=request.query.get("verbose"),
                     transferring=self._forwarder.upstream.liveness.is_transferring,
                 )  # fmt: skip
             case "metrics":
-                return self.metrics.response(request.headers.get("Accept", ""))
+                return self.metrics.scrape_response(request.headers.get("Accept", ""))
             case _:
                 return page_response(request)
 
-    async def _ask_nodes(self, request: Request) -> Response | None:
+    async def _authenticate_via_node(self, request: Request) -> Response | None:
         """Have a node authenticate the caller, and return its rejection or None. While no node responds, recently
         accepted callers are still accepted, and others get Unavailable."""
-        shown = request.headers.get("Authorization"), request.client.certificate
-        asked = replace(
+        credentials = request.headers.get("Authorization"), request.client.certificate
+        whoami = replace(
             request, method="GET", target="/v1/whoami", route="whoami",
-            deadline=min(request.deadline, asyncio.get_running_loop().time() + _ASK_S_MAX),
+            deadline=min(request.deadline, asyncio.get_running_loop().time() + _AUTH_CHECK_S_MAX),
         )  # fmt: skip
         try:
-            answer = await self._forwarder.read(asked)
+            response = await self._forwarder.read(whoami)
         except Unavailable:
-            if shown in self._let_in:
+            if credentials in self._accepted_callers:
                 return None
             raise
-        if answer.status == 401 and request.route == "page":
+        if response.status == 401 and request.route == "page":
             return None  # the dashboard prompts for a token itself
         with suppress(ValueError):
-            self._let_in.remove(shown)
-        if answer.status != 200:
-            return answer
-        self._let_in.append(shown)
+            self._accepted_callers.remove(credentials)
+        if response.status != 200:
+            return response
+        self._accepted_callers.append(credentials)
         return None
 
 
@@ -110,9 +117,9 @@ def load_certificates(config: FrontendSettings) -> tuple[Credentials | None, Cre
     return tls, None if config.nodes_tls is None else dialing_credentials(config.nodes_tls)
 
 
-def _host_names(config: FrontendSettings) -> HostNames:
+def _allowed_host_names(config: FrontendSettings) -> AllowedHosts:
     given = [config.public_url, config.listen, *config.host_names, *config.nodes]
-    return HostNames(given, "host_names in the configuration of this frontend, or its --host-name")
+    return AllowedHosts(given, "host_names in the configuration of this frontend, or its --host-name")
 
 
 class Frontend:
@@ -142,16 +149,16 @@ class Frontend:
             directory = self._directory = NodeDirectory(upstream, config.nodes, secure=not config.insecure)
             stack.push_async_callback(directory.close)
             # Nodes on loopback may skip authentication, which must not extend to the clients of this frontend.
-            forwarder = Forwarder(directory, upstream, guarded=config.guarded)
-            hosts = None if tls is not None else _host_names(config)
+            forwarder = Forwarder(directory, upstream, requires_auth=config.guarded)
+            hosts = None if tls is not None else _allowed_host_names(config)
             app = FrontendApp(
                 forwarder, deadline_s=config.request_deadline_s, requests_per_s=config.requests_per_s, hosts=hosts
             )
             app.metrics.certificates = self._credentials
-            await stack.enter_async_context(watching(self._credentials))
-            proxies = Proxies(config.public_url, config.trusted_proxies)
+            await stack.enter_async_context(watch_certificate_files(self._credentials))
+            proxies = ReverseProxies(config.public_url, config.trusted_proxies)
             server = await stack.enter_async_context(
-                HttpServer(app, config.listen, tls=tls, proxies=proxies, lane=app.lane)
+                HttpServer(app, config.listen, tls=tls, proxies=proxies, fast_path=app.fast_path)
             )
             self.url = server.url
             self._stack = stack.pop_all()
@@ -162,7 +169,7 @@ class Frontend:
 
     def describe(self) -> str:
         """Return the address and the known leader as one line for logs."""
-        return f"frontend {self.url}: leader {self._directory.leader() or 'unknown'}"
+        return f"frontend {self.url}: leader {self._directory.known_leader() or 'unknown'}"
 
     def reload(self) -> None:
         """Reload the certificate files for new connections. Unusable files are ignored."""

@@ -12,14 +12,14 @@ from raftfs.http import Response, header_names
 from raftfs.net.decoding import UNDECODABLE
 
 
-class _Problem(msgspec.Struct):
+class _ProblemDetails(msgspec.Struct):
     detail: str = ""
 
 
-def explanation(headers: Mapping[str, str], body: object = None) -> str:
+def error_detail(headers: Mapping[str, str], body: object = None) -> str:
     """Return the detail of a node's error response, falling back to its error code."""
     try:
-        detail = msgspec.json.decode(body, type=_Problem).detail if isinstance(body, bytes) else ""
+        detail = msgspec.json.decode(body, type=_ProblemDetails).detail if isinstance(body, bytes) else ""
     except UNDECODABLE:
         detail = ""
     return detail or unquote(headers.get(header_names.DETAIL, "")) or headers.get(header_names.ERROR, "an error")
@@ -31,12 +31,12 @@ def retry_after_s(response: Response) -> float:
     return int(text) / 1000 if text.isascii() and text.isdigit() and len(text) < 10 else 0.0
 
 
-def more_telling(earlier: Response | None, later: Response) -> Response:
+def more_specific_error(earlier: Response | None, later: Response) -> Response:
     """Return the error response that says more about the cause; on a tie, the later one."""
-    return later if earlier is None or _rank(later) >= _rank(earlier) else earlier
+    return later if earlier is None or _error_specificity(later) >= _error_specificity(earlier) else earlier
 
 
-def _rank(response: Response) -> int:
+def _error_specificity(response: Response) -> int:
     code = response.headers.get(header_names.ERROR)
     if code in (errors.DeadlineExceeded.code, errors.NotLeader.code):
         return 0

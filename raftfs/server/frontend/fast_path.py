@@ -14,119 +14,123 @@ import msgspec
 
 from raftfs.errors import TooManyRequests
 from raftfs.http import header_names
-from raftfs.http.fast_path import Call, Resume, outcome
-from raftfs.http.host_names import HostNames
-from raftfs.http.interned_headers import SentHeaders
+from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
+from raftfs.http.host_names import AllowedHosts
+from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.multiplexed_connection import encode_headers
 from raftfs.http.rate_limits import AddressRateLimiter
-from raftfs.http.request import Client, read_hops
-from raftfs.http.slow_call_timer import WaitingCalls
+from raftfs.http.request import ClientInfo, parse_hop_count
+from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.tokens import make_key
-from raftfs.outgoing.multiplexing import settle
+from raftfs.outgoing.multiplexing import resolve_future
 from raftfs.server.frontend.forward import Forwarder
 from raftfs.server.frontend.upstream import hop_headers
-from raftfs.server.frontend.write_forwarding import Begun
+from raftfs.server.frontend.write_forwarding import PendingAttempt
 
 if TYPE_CHECKING:
     from raftfs.http import Response
-    from raftfs.http.multiplexed_connection import FramedAnswer
-    from raftfs.outgoing.multiplexing import Link
+    from raftfs.http.multiplexed_connection import FramedResponse
+    from raftfs.outgoing.multiplexing import MultiplexedConnection
 
-_PASSED_ON = ("Authorization", "Content-Type", header_names.IDEMPOTENCY_KEY)
-_HEADERS_KEPT: Final = 1024
+_FORWARDED_HEADERS = ("Authorization", "Content-Type", header_names.IDEMPOTENCY_KEY)
+_HEADER_CACHE_SIZE: Final = 1024
 
 
-@lru_cache(_HEADERS_KEPT)
-def _headers(sent: SentHeaders, address: str, timeout_s: float, guarded: bool) -> msgspec.Raw:
+@lru_cache(_HEADER_CACHE_SIZE)
+def _encode_node_headers(sent: InternedHeaders, address: str, timeout_s: float, requires_auth: bool) -> msgspec.Raw:
     """Return the headers to send to a node for a request that came directly from the client at ``address``. No client
     header outside ``_FORWARDED_HEADERS`` affects a node's response to a fast-path request."""
-    hop = hop_headers(Client(address), 0, timeout_s=timeout_s, guarded=guarded)
-    return encode_headers([*hop.items(), *((name, sent[name]) for name in _PASSED_ON if name in sent)])
+    hop = hop_headers(ClientInfo(address), 0, timeout_s=timeout_s, requires_auth=requires_auth)
+    return encode_headers([*hop.items(), *((name, sent[name]) for name in _FORWARDED_HEADERS if name in sent)])
 
 
-class FrontendLane:
+class FrontendFastPath:
     """Forwards fast-path requests to nodes with an established multiplexed connection."""
 
-    def __init__(self, forwarder: Forwarder, addresses: AddressRateLimiter, hosts: HostNames | None) -> None:
-        self.forwarder, self._addresses, self._hosts = forwarder, addresses, hosts
-        self.waiting = WaitingCalls(forwarder.directory.lateness)
-        self._accepts = lru_cache(_HEADERS_KEPT)(self._read)
+    def __init__(self, forwarder: Forwarder, rate_limiter: AddressRateLimiter, hosts: AllowedHosts | None) -> None:
+        self.forwarder, self._rate_limiter, self._hosts = forwarder, rate_limiter, hosts
+        self.slow_call_timer = SlowCallTimer(forwarder.directory.adaptive_timeout)
+        self._is_eligible = lru_cache(_HEADER_CACHE_SIZE)(self._is_direct_to_known_host)
 
-    def _read(self, headers: SentHeaders) -> bool:
+    def _is_direct_to_known_host(self, headers: InternedHeaders) -> bool:
         """Return True if the request comes directly from a client and names a known host."""
-        return not read_hops(headers) and (self._hosts is None or self._hosts.knows(headers.get("Host", "")))
+        return not parse_hop_count(headers) and (
+            self._hosts is None or self._hosts.accepts_without_dns(headers.get("Host", ""))
+        )
 
-    def take(self, call: Call) -> Resume | None:
+    def take(self, call: FastPathCall) -> Continuation | None:
         request, forwarder = call.request, self.forwarder
-        if request.client.certificate is not None or not self._accepts(request.headers):
+        if request.client.certificate is not None or not self._is_eligible(request.headers):
             return None
         directory = forwarder.directory
-        node = directory.leader() if request.write else directory.pick(set(), leads=True)
-        link = None if node is None else forwarder.upstream.link(node)
-        if node is None or link is None:
+        node = directory.known_leader() if request.write else directory.pick_read_node(set(), prefer_leader=True)
+        connection = None if node is None else forwarder.upstream.fast_path_connection(node)
+        if node is None or connection is None:
             return None
         try:
-            self._addresses.count(request.client.address)
+            self._rate_limiter.count(request.client.address)
         except TooManyRequests as error:
-            asyncio.get_running_loop().call_soon(call.leave)
-            return partial(outcome, error)
-        return _Attempt(self, call, link).go_on
+            asyncio.get_running_loop().call_soon(call.fall_back)
+            return partial(return_or_raise, error)
+        return _FastPathAttempt(self, call, connection).resume_on_slow_path
 
-    def note_end(self, attempt: _Attempt) -> None:
+    def on_attempt_done(self, attempt: _FastPathAttempt) -> None:
         """Release the timer and permit of an attempt that has completed, failed or been abandoned."""
-        self.waiting.discard(attempt.call)
-        self.forwarder.upstream.end()
+        self.slow_call_timer.discard(attempt.call)
+        self.forwarder.upstream.release_fast_permit()
         if not attempt.call.request.write:
-            self.forwarder.directory.count(attempt.link.node, -1)
+            self.forwarder.directory.add_reads_in_flight(attempt.connection.node, -1)
 
 
-class _Attempt:
+class _FastPathAttempt:
     """The first attempt at a request, sent on the fast path."""
 
-    __slots__ = ("_found", "_lane", "_number", "call", "link", "sent_s")
+    __slots__ = ("_fast_path", "_request_id", "_result", "call", "connection", "sent_s")
 
-    def __init__(self, lane: FrontendLane, call: Call, link: Link) -> None:
-        self._lane, self.call, self.link = lane, call, link
-        self._found: FramedAnswer | Exception | None = None
-        request, forwarder = call.request, lane.forwarder
+    def __init__(self, fast_path: FrontendFastPath, call: FastPathCall, connection: MultiplexedConnection) -> None:
+        self._fast_path, self.call, self.connection = fast_path, call, connection
+        self._result: FramedResponse | Exception | None = None
+        request, forwarder = call.request, fast_path.forwarder
         self.sent_s = request.clock()
-        data = request.body.content()
+        data = request.body.bytes_or_stream()
         assert isinstance(data, bytes), "the lane takes complete bodies"
         if request.write and header_names.IDEMPOTENCY_KEY not in request.headers:
             request.spare_key = make_key()
-        assert isinstance(request.headers, SentHeaders), "the lane takes no others"
-        headers = _headers(request.headers, request.client.address, request.timeout_s, forwarder.guarded)
-        self._number = forwarder.upstream.begin(
-            link, request.method, request.target, headers, data, self._tell, request.spare_key or ""
+        assert isinstance(request.headers, InternedHeaders), "the lane takes no others"
+        headers = _encode_node_headers(
+            request.headers, request.client.address, request.timeout_s, forwarder.requires_auth
+        )
+        self._request_id = forwarder.upstream.start_fast_request(
+            connection, request.method, request.target, headers, data, self._on_response, request.spare_key or ""
         )
         if not request.write:
-            forwarder.directory.count(link.node, 1)
-        lane.waiting.add(call, self.sent_s)
+            forwarder.directory.add_reads_in_flight(connection.node, 1)
+        fast_path.slow_call_timer.add(call, self.sent_s)
 
     def __repr__(self) -> str:
-        return f"<_Attempt {self.call!r} at {self.link.node}>"
+        return f"<_Attempt {self.call!r} at {self.connection.node}>"
 
-    def _tell(self, found: FramedAnswer | Exception) -> None:
-        self._found = found
-        self._lane.note_end(self)
-        if isinstance(found, Exception) or not found.whole:
-            self.call.leave()
+    def _on_response(self, result: FramedResponse | Exception) -> None:
+        self._result = result
+        self._fast_path.on_attempt_done(self)
+        if isinstance(result, Exception) or not result.is_raw:
+            self.call.fall_back()
         else:
-            self._lane.forwarder.directory.worked(self.link.node, self.sent_s)
-            self.call.relay(found.status, found.body)
+            self._fast_path.forwarder.directory.note_success(self.connection.node, self.sent_s)
+            self.call.relay(result.status, result.body)
 
-    def _note_late(self, answer: asyncio.Future[FramedAnswer]) -> None:
-        self._lane.note_end(self)
-        if not answer.cancelled() and answer.exception() is None:
-            self._lane.forwarder.directory.worked(self.link.node, self.sent_s)
+    def _on_late_response(self, future: asyncio.Future[FramedResponse]) -> None:
+        self._fast_path.on_attempt_done(self)
+        if not future.cancelled() and future.exception() is None:
+            self._fast_path.forwarder.directory.note_success(self.connection.node, self.sent_s)
 
-    def go_on(self) -> Awaitable[Response]:
-        request, forwarder = self.call.request, self._lane.forwarder
-        if self._found is None:
-            answer = self.link.wait(self._number, self.sent_s)
-            answer.add_done_callback(self._note_late)
+    def resume_on_slow_path(self) -> Awaitable[Response]:
+        request, forwarder = self.call.request, self._fast_path.forwarder
+        if self._result is None:
+            future = self.connection.response_future(self._request_id, self.sent_s)
+            future.add_done_callback(self._on_late_response)
         else:
-            answer = asyncio.get_running_loop().create_future()
-            settle(answer, self._found)
-        begun = Begun(self.link.node, answer, self.sent_s)
-        return (forwarder.write if request.write else forwarder.read)(request, begun=begun)
+            future = asyncio.get_running_loop().create_future()
+            resolve_future(future, self._result)
+        pending = PendingAttempt(self.connection.node, future, self.sent_s)
+        return (forwarder.write if request.write else forwarder.read)(request, pending=pending)

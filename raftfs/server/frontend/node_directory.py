@@ -20,9 +20,9 @@ from raftfs import limits
 from raftfs.errors import Unavailable
 from raftfs.net.addresses import in_the_clear
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.net.overload import Lateness
+from raftfs.net.overload import AdaptiveTimeout
 from raftfs.net.resolver import RESOLVER
-from raftfs.outgoing.backoff import Rest
+from raftfs.outgoing.backoff import Backoff
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.server.frontend.upstream import Upstream
 
@@ -31,35 +31,35 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-_MEASURED_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
-_RESPONSE_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
+_LEADER_QUERY_S_MAX: Final = 5.0  # lets a distant node respond on a new connection
+_LATENCY_S_MAX: Final = 1.0  # a longer response time is not latency: the node was frozen
 
 
-class _Ref(msgspec.Struct):
+class _MemberRef(msgspec.Struct):
     id: str
     url: str
 
 
-class LeaderAnswer(msgspec.Struct):
+class LeaderResponse(msgspec.Struct):
     """The body of ``/v1/cluster/leader``: the leader, term and members as ``node`` knows them."""
 
-    leader: _Ref | None
+    leader: _MemberRef | None
     term: int
     node: str
-    members: list[_Ref] = []
+    members: list[_MemberRef] = []
 
 
-_decode = msgspec.json.Decoder(LeaderAnswer).decode
+_decode_leader_response = msgspec.json.Decoder(LeaderResponse).decode
 
 
-class _Node:
+class _NodeStats:
     """The recent load and failures of a node, used to balance reads."""
 
     def __init__(self) -> None:
-        self.rest = Rest(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
-        self.asked = 0  # reads still waiting for response headers
-        self.response_s = 0.0  # of the last leader query
-        self.late: asyncio.Task[LeaderAnswer | None] | None = None  # a leader query that outlived its round
+        self.backoff = Backoff(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
+        self.reads_in_flight = 0  # reads still waiting for response headers
+        self.latency_s = 0.0  # of the last leader query
+        self.late_query: asyncio.Task[LeaderResponse | None] | None = None  # a leader query that outlived its round
 
 
 class NodeDirectory:
@@ -74,125 +74,126 @@ class NodeDirectory:
         self, upstream: Upstream, nodes: Iterable[str], *, me: str | None = None,
         local: Callable[[], LeaderRef | None] | None = None, term: Callable[[], int] = lambda: 0, secure: bool = False,
     ) -> None:  # fmt: skip
-        self._upstream, self._local, self._own_term, self._secure = upstream, local, term, secure
-        self._me = me.rstrip("/") if me else None
-        self.lateness = Lateness(time.monotonic)
+        self._upstream, self._local_leader, self._own_term, self._requires_tls = upstream, local, term, secure
+        self._own_url = me.rstrip("/") if me else None
+        self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         """Tracks the recent latency of small requests: a node is slow only if it takes clearly longer."""
-        self._nodes: dict[str, _Node] = {}  # by URL
+        self._nodes: dict[str, _NodeStats] = {}  # by URL
         self._leader: str | None = None  # a key of ``_nodes``
-        self._term = -1
+        self._leader_term = -1
         self._newest_term = 0  # the highest term that any node has reported
-        self._turn = 0
+        self._round_robin = 0
         # The running leader search, shared by all callers of ``find_leader``, and the earliest loop time for the next.
-        self._round: asyncio.Task[str | None] | None = None
-        self._next_round_s = float("-inf")
+        self._search: asyncio.Task[str | None] | None = None
+        self._next_search_s = float("-inf")
         for url in nodes:
-            self._add(url)
+            self._add_node(url)
 
     def __repr__(self) -> str:
-        return f"<NodeDirectory of {list(self._nodes)}, leader {self._leader} in term {self._term}>"
+        return f"<NodeDirectory of {list(self._nodes)}, leader {self._leader} in term {self._leader_term}>"
 
-    def _add(self, url: str) -> str:
+    def _add_node(self, url: str) -> str:
         url = url.rstrip("/")
-        if url != self._me and url not in self._nodes and len(self._nodes) < limits.NODES_KNOWN_MAX:
-            self._nodes[url] = _Node()
+        if url != self._own_url and url not in self._nodes and len(self._nodes) < limits.NODES_KNOWN_MAX:
+            self._nodes[url] = _NodeStats()
             with suppress(ValueError):  # an invalid URL fails when it is used
                 RESOLVER.prefetch(URL(url).host or "")  # a failover must not wait for DNS
         return url
 
-    def _usable(self, url: str) -> bool:
-        return url.startswith(("http://", "https://")) and not (self._secure and in_the_clear(url))
+    def _is_allowed_url(self, url: str) -> bool:
+        return url.startswith(("http://", "https://")) and not (self._requires_tls and in_the_clear(url))
 
-    def leader(self) -> str | None:
+    def known_leader(self) -> str | None:
         """Return the URL of the last known leader, or None if there is none or it is this node."""
-        if self._local is not None and (known := self._local()) is not None:
+        if self._local_leader is not None and (known := self._local_leader()) is not None:
             url = known.url.rstrip("/")
-            if url != self._me and self._usable(url) and not self._resting(url):
-                return self._add(url)
+            if url != self._own_url and self._is_allowed_url(url) and not self._is_in_backoff(url):
+                return self._add_node(url)
         return self._leader
 
-    def hint(self, url: str) -> None:
-        if not self._usable(url) or (url := url.rstrip("/")) == self._me:
+    def note_leader_hint(self, url: str) -> None:
+        if not self._is_allowed_url(url) or (url := url.rstrip("/")) == self._own_url:
             return
-        self._leader = self._add(url)
+        self._leader = self._add_node(url)
 
-    def forget(self, url: str) -> None:
+    def forget_leader(self, url: str) -> None:
         """Stop treating ``url`` as the leader."""
         if self._leader == url:
             self._leader = None
 
-    def failed(self, url: str) -> None:
+    def note_failure(self, url: str) -> None:
         """Record that ``url`` was unreachable. During its backoff, it gets reads only if no other node is left."""
-        self.forget(url)
+        self.forget_leader(url)
         if url in self._nodes:
-            self._nodes[url].rest.begin()
+            self._nodes[url].backoff.start()
 
-    def worked(self, url: str, since_s: float | None = None) -> None:
+    def note_success(self, url: str, since_s: float | None = None) -> None:
         """End the backoff of a node that responded. ``since_s``: when the request was sent, for small requests only."""
         if since_s is not None:
-            self.lateness.note(time.monotonic() - since_s)
+            self.adaptive_timeout.record_delay(time.monotonic() - since_s)
         if url in self._nodes:
-            self._nodes[url].rest.end()
+            self._nodes[url].backoff.reset()
 
-    def _resting(self, url: str) -> bool:
-        return url in self._nodes and self._nodes[url].rest.lasts
+    def _is_in_backoff(self, url: str) -> bool:
+        return url in self._nodes and self._nodes[url].backoff.is_active
 
-    def pick(self, tried: set[str], *, leads: bool = False) -> str | None:
+    def pick_read_node(self, tried: set[str], *, prefer_leader: bool = False) -> str | None:
         """Return the least loaded node not in ``tried``, or None if all were tried. Nodes in backoff come last.
 
         ``prefer_leader``: pick the leader until it has ``READS_AHEAD_MAX`` more reads in flight than the other nodes. A
         follower would have to contact the leader anyway for a linearizable read.
         """
-        leader = self.leader() if leads else None
-        if leader is not None and leader not in tried and not self._resting(leader):
+        leader = self.known_leader() if prefer_leader else None
+        if leader is not None and leader not in tried and not self._is_in_backoff(leader):
             node = self._nodes.get(leader)
-            if node is not None and node.asked < limits.READS_AHEAD_MAX:
+            if node is not None and node.reads_in_flight < limits.READS_AHEAD_MAX:
                 return leader  # regardless of the load on the other nodes
         candidates = [url for url in self._nodes if url not in tried]
         if not candidates:
             return None
-        self._turn += 1
-        rested = [url for url in candidates if not self._resting(url)] or candidates
-        at = self._turn % len(rested)
+        self._round_robin += 1
+        healthy = [url for url in candidates if not self._is_in_backoff(url)] or candidates
+        at = self._round_robin % len(healthy)
         return min(
-            rested[at:] + rested[:at], key=lambda url: self._nodes[url].asked - limits.READS_AHEAD_MAX * (url == leader)
+            healthy[at:] + healthy[:at],
+            key=lambda url: self._nodes[url].reads_in_flight - limits.READS_AHEAD_MAX * (url == leader),
         )
 
     @contextmanager
-    def asking(self, url: str) -> Iterator[None]:
+    def tracking_read(self, url: str) -> Iterator[None]:
         """Count a read as in flight at ``url`` for the duration of the block."""
-        self.count(url, 1)
+        self.add_reads_in_flight(url, 1)
         try:
             yield
         finally:
-            self.count(url, -1)
+            self.add_reads_in_flight(url, -1)
 
-    def count(self, url: str, reads: int) -> None:
-        self._nodes[url].asked += reads
+    def add_reads_in_flight(self, url: str, delta: int) -> None:
+        self._nodes[url].reads_in_flight += delta
 
-    async def find(self, suspect: str | None = None) -> str | None:
+    async def find_leader(self, suspect: str | None = None) -> str | None:
         """Query all nodes once and return the leader's URL, or None. Concurrent callers share one search, and searches
         are at least ROUNDS_S_MIN apart. ``suspect`` has just failed as leader, and is chosen only if no other node
         claims to lead."""
-        if self._round is None or self._round.done():
-            self._round = asyncio.create_task(self._ask_all(suspect))
+        if self._search is None or self._search.done():
+            self._search = asyncio.create_task(self._query_all_nodes(suspect))
         # Other callers share the search, so it must survive the cancellation of this caller.
-        return await asyncio.shield(self._round)
+        return await asyncio.shield(self._search)
 
     async def close(self) -> None:
-        if self._round is not None and not self._round.done():
-            self._round.cancel()
-            await asyncio.gather(self._round, return_exceptions=True)
-        late = [node.late for node in self._nodes.values() if node.late is not None]
+        if self._search is not None and not self._search.done():
+            self._search.cancel()
+            await asyncio.gather(self._search, return_exceptions=True)
+        late = [node.late_query for node in self._nodes.values() if node.late_query is not None]
         for task in late:
             task.cancel()
         await asyncio.gather(*late, return_exceptions=True)
 
-    async def _ask_all(self, suspect: str | None) -> str | None:
+    async def _query_all_nodes(self, suspect: str | None) -> str | None:
         loop = asyncio.get_running_loop()
-        await asyncio.sleep(self._next_round_s - loop.time())
-        self._next_round_s = loop.time() + limits.ROUNDS_S_MIN
-        tasks = {asyncio.create_task(self._ask(url)): url for url in self._nodes}
+        await asyncio.sleep(self._next_search_s - loop.time())
+        self._next_search_s = loop.time() + limits.ROUNDS_S_MIN
+        tasks = {asyncio.create_task(self._query_leader(url)): url for url in self._nodes}
         pending = set(tasks)
         hearsay: dict[str, int] = {}  # URL that other nodes name as the leader → its term
         claims: dict[str, int] = {}  # URL of a node that says it leads → its term
@@ -201,66 +202,68 @@ class NodeDirectory:
             while pending:
                 done, pending = await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
                 for task in done:
-                    answer = task.result()
-                    if answer is None:
+                    response = task.result()
+                    if response is None:
                         silent.add(tasks[task])
                         continue
-                    self._newest_term = max(self._newest_term, answer.term)
-                    if answer.leader is not None and self._usable(answer.leader.url):
-                        url = answer.leader.url.rstrip("/")
-                        into = claims if answer.leader.id == answer.node else hearsay
-                        into[url] = max(answer.term, into.get(url, -1))
-                best = self._best(claims, without={suspect} if pending else set())
-                if best is not None and claims[best] >= self._term:
-                    return self._elect(best, claims[best])
+                    self._newest_term = max(self._newest_term, response.term)
+                    if response.leader is not None and self._is_allowed_url(response.leader.url):
+                        url = response.leader.url.rstrip("/")
+                        into = claims if response.leader.id == response.node else hearsay
+                        into[url] = max(response.term, into.get(url, -1))
+                best = self._highest_term_leader(claims, without={suspect} if pending else set())
+                if best is not None and claims[best] >= self._leader_term:
+                    return self._set_leader(best, claims[best])
                 if len(silent) < len(tasks) - len(pending) and {tasks[task] for task in pending} == {suspect}:
                     break  # the other nodes have responded; do not wait for the suspect
         finally:
             for task in pending:
                 task.cancel()
-        for source, without in ((claims, set[str | None]()), (hearsay, {*silent, self._me})):
-            best = self._best(source, without=without)
+        for source, without in ((claims, set[str | None]()), (hearsay, {*silent, self._own_url})):
+            best = self._highest_term_leader(source, without=without)
             if best is not None:
-                return self._elect(best, source[best])
+                return self._set_leader(best, source[best])
         self._leader = None
         return None
 
-    def _best(self, claims: dict[str, int], without: set[str | None]) -> str | None:
+    def _highest_term_leader(self, claims: dict[str, int], without: set[str | None]) -> str | None:
         """Return the URL with the highest term, or None. Excludes ``without`` and leaders from before a recovery."""
         oldest = max(self._newest_term, self._own_term()) - limits.RECOVERY_TERMS // 2
         usable = {url: term for url, term in claims.items() if url not in without and term > oldest}
         return max(usable, key=lambda url: usable[url]) if usable else None
 
-    def _elect(self, url: str, term: int) -> str:
-        self._leader, self._term = self._add(url), term
+    def _set_leader(self, url: str, term: int) -> str:
+        self._leader, self._leader_term = self._add_node(url), term
         return self._leader
 
-    async def _ask(self, url: str) -> LeaderAnswer | None:
+    async def _query_leader(self, url: str) -> LeaderResponse | None:
         """Query one node for the leader. A slow query continues in the background: it establishes the connection to a
         distant node, and measures how long to wait for that node next time."""
-        node, asking = self._nodes[url], asyncio.create_task(self._request(url))
+        node, query = self._nodes[url], asyncio.create_task(self._fetch_leader_response(url))
         try:
-            await asyncio.wait([asking], timeout=self.lateness.allow(limits.PROBE_S_MAX) + node.response_s)
+            await asyncio.wait([query], timeout=self.adaptive_timeout.adjusted_s(limits.PROBE_S_MAX) + node.latency_s)
         except asyncio.CancelledError:
-            asking.cancel()
+            query.cancel()
             raise
-        if asking.done():
-            return asking.result()
-        if node.late is None or node.late.done():
-            node.late = asking
+        if query.done():
+            return query.result()
+        if node.late_query is None or node.late_query.done():
+            node.late_query = query
         else:
-            asking.cancel()
+            query.cancel()
         return None
 
-    async def _request(self, url: str) -> LeaderAnswer | None:
-        begun_s = time.monotonic()
+    async def _fetch_leader_response(self, url: str) -> LeaderResponse | None:
+        started_s = time.monotonic()
         try:
-            answer = _decode(await self._upstream.ask(url, "/v1/cluster/leader", timeout_s=_MEASURED_S_MAX))
+            response = _decode_leader_response(
+                await self._upstream.get_small_body(url, "/v1/cluster/leader", timeout_s=_LEADER_QUERY_S_MAX)
+            )
         except (*ATTEMPT_ERRORS, Unavailable, *UNDECODABLE) as error:
             log.debug("%s did not report a leader: %s", url, error)
             return None
-        self._nodes[url].response_s = min(time.monotonic() - begun_s, _RESPONSE_S_MAX)
-        for member in answer.members:
-            if self._usable(member.url):
-                self._add(member.url)
-        return answer
+        self._nodes[url].latency_s = min(time.monotonic() - started_s, _LATENCY_S_MAX)
+        for member in response.members:
+            if self._is_allowed_url(member.url):
+                self._add_node(member.url)
+        return response

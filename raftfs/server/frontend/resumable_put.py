@@ -19,7 +19,7 @@ from raftfs.errors import IncompleteBody
 from raftfs.http import Request, Response
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, ConnectFailed
 from raftfs.outgoing.uploads import NamedUpload, durable_bytes
-from raftfs.server.frontend.error_details import explanation
+from raftfs.server.frontend.error_details import error_detail
 from raftfs.server.frontend.upstream import Upstream, forward_headers
 
 
@@ -27,59 +27,66 @@ class ResumablePut(NamedUpload):
     """A PUT that is sent in parts: either of a file, or of a named upload that the client does not resume itself.
     Create it before any of the body is sent, and ``close`` it at the end."""
 
-    kept_by_all: ClassVar[int] = 0
+    total_part_bytes: ClassVar[int] = 0
     """The total size of the current parts of all PUTs in this process. Parts shrink as it nears PARTS_BYTES_MAX."""
 
-    def __init__(self, upstream: Upstream, request: Request, *, guarded: bool) -> None:
-        super().__init__(_find_name(request))
-        self._upstream, self._request, self._guarded = upstream, request, guarded
-        self._kept = bytearray().join(request.body.hand_over())  # the client's bytes from ``offset`` on
-        self._reading = asyncio.Lock()
-        self._came_to = 0  # at the last call of ``has_progressed``
-        self._is_staged = False  # the leader runs an older release, so parts go to /v1/uploads
+    def __init__(self, upstream: Upstream, request: Request, *, requires_auth: bool) -> None:
+        super().__init__(_staged_upload_name(request))
+        self._upstream, self._request, self._requires_auth = upstream, request, requires_auth
+        self._buffer = bytearray().join(request.body.take_buffered())  # the client's bytes from ``offset`` on
+        self._read_lock = asyncio.Lock()
+        self._last_progress = 0  # at the last call of ``has_progressed``
+        self._is_legacy_leader = False  # the leader runs an older release, so parts go to /v1/uploads
         self._part_bytes = 0  # size of the current part, included in ``total_part_bytes``
 
     def __repr__(self) -> str:
-        return f"<ResumablePut {self.name}, {len(self._kept)} bytes from {self.offset} on>"
+        return f"<ResumablePut {self.name}, {len(self._buffer)} bytes from {self.offset} on>"
 
     def close(self) -> None:
-        self._kept.clear()
-        ResumablePut.kept_by_all -= self._part_bytes
+        self._buffer.clear()
+        ResumablePut.total_part_bytes -= self._part_bytes
 
     @staticmethod
-    def fits(request: Request) -> bool:
+    def supports(request: Request) -> bool:
         """Return True if the request can be sent in parts. A client that passes an offset resumes by itself."""
-        if request.method != "PUT" or request.asks("offset"):
+        if request.method != "PUT" or request.has_parameter("offset"):
             return False
-        return (request.route == "files" and not request.asks("upload")) or _find_name(request) is not None
+        return (request.route == "files" and not request.has_parameter("upload")) or _staged_upload_name(
+            request
+        ) is not None
 
-    def has_moved(self) -> bool:
+    def has_progressed(self) -> bool:
         """Return True if bytes were received or became durable since the last call, which extends the deadline."""
-        before, self._came_to = self._came_to, 2 * self.offset + len(self._kept)  # a byte counts again once durable
-        return self._came_to > before
+        before, self._last_progress = (
+            self._last_progress,
+            2 * self.offset + len(self._buffer),
+        )  # a byte counts again once durable
+        return self._last_progress > before
 
     async def send(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
         """Send the bytes from ``offset`` on; return the final or first error response. Raises ATTEMPT_ERRORS."""
-        if self._request.body.given_bytes:
+        if self._request.body.delivered_bytes:
             # The node responds once it has finished processing the bytes of the previous attempt.
-            async with await self._ask(leader, "HEAD") as answer:
-                if answer.status >= 500:
-                    raise ConnectFailed(f"it could not report the offset of the upload: {explanation(answer.headers)}")
-                self._note(answer)
-        while (answer := await self._send_part(leader, headers.copy())).status == 204:
-            self._note(answer)
-            if self._request.route == "uploads" and self._request.body.complete and not self._kept:
+            async with await self._send_upload_request(leader, "HEAD") as response:
+                if response.status >= 500:
+                    raise ConnectFailed(
+                        f"it could not report the offset of the upload: {error_detail(response.headers)}"
+                    )
+                self._discard_durable_bytes(response)
+        while (response := await self._send_part(leader, headers.copy())).status == 204:
+            self._discard_durable_bytes(response)
+            if self._request.route == "uploads" and self._request.body.is_complete and not self._buffer:
                 break  # a staged upload creates no file, so 204 is final
-            answer.release()
-        return answer
+            response.release()
+        return response
 
     async def _send_part(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
         body, target = self._request.body, self._request.target
-        size = self.offset + len(self._kept) if body.complete else body.size
-        ResumablePut.kept_by_all -= self._part_bytes
-        free = (limits.PARTS_BYTES_MAX - ResumablePut.kept_by_all) // 2
-        self._part_bytes = max(limits.PART_BYTES_MIN, min(limits.PART_BYTES_MAX, free), len(self._kept))
-        ResumablePut.kept_by_all += self._part_bytes
+        size = self.offset + len(self._buffer) if body.is_complete else body.size
+        ResumablePut.total_part_bytes -= self._part_bytes
+        free = (limits.PARTS_BYTES_MAX - ResumablePut.total_part_bytes) // 2
+        self._part_bytes = max(limits.PART_BYTES_MIN, min(limits.PART_BYTES_MAX, free), len(self._buffer))
+        ResumablePut.total_part_bytes += self._part_bytes
         end = self.offset + self._part_bytes
         end = size if size is not None and size <= end else end - end % limits.CHUNK_BYTES
         query = self.query
@@ -87,68 +94,70 @@ class ResumablePut(NamedUpload):
             headers["Content-Length"] = str(end - self.offset)
         if self._request.route == "uploads":
             del query["upload"]  # already in the target
-        elif not self._is_staged:
+        elif not self._is_legacy_leader:
             query["size"] = "" if size is None else str(size)
         elif end != size:
-            target = f"/v1/uploads?path={quote(self._request.path)}{'&ack=all' * self._request.has_query('ack=all')}"
+            target = (
+                f"/v1/uploads?path={quote(self._request.path)}{'&ack=all' * self._request.query_contains('ack=all')}"
+            )
             for name in ("If-Match", "If-None-Match"):  # checked with the last part
                 headers.popall(name, None)
         # With Expect, a node that is not the leader rejects the request before the body is sent.
         target += f"{'&' if '?' in target else '?'}{urlencode(query)}"
-        return await self._upstream.send(leader, "PUT", target, headers, self._bytes(end), expect=True)
+        return await self._upstream.send(leader, "PUT", target, headers, self._iter_part(end), expect=True)
 
-    async def _bytes(self, end: int) -> AsyncIterator[bytes]:
+    async def _iter_part(self, end: int) -> AsyncIterator[bytes]:
         """Yield the bytes from ``offset`` to ``end``. Raises IncompleteBody if the client's body is cut off."""
         at, body = self.offset, self._request.body
         while at < end:
-            async with self._reading:  # an attempt that is being cancelled may still be reading
-                if (begin := at - self.offset) < 0:
+            async with self._read_lock:  # an attempt that is being cancelled may still be reading
+                if (start := at - self.offset) < 0:
                     raise IncompleteBody(
                         "cannot forward the upload: "
                         "this attempt was abandoned, and a later attempt has already sent more data"
                     )
-                piece = bytes(self._kept[begin : begin + limits.CLIENT_BLOCK_BYTES])
-                if not piece and not body.complete:
-                    piece = await body.pull()
-                    self._kept += piece
+                piece = bytes(self._buffer[start : start + limits.CLIENT_BLOCK_BYTES])
+                if not piece and not body.is_complete:
+                    piece = await body.read_piece()
+                    self._buffer += piece
             if not piece:
                 return
             piece = piece[: end - at]
             at += len(piece)
-            body.given_bytes += len(piece)
+            body.delivered_bytes += len(piece)
             yield piece
 
-    def _note(self, answer: aiohttp.ClientResponse) -> None:
+    def _discard_durable_bytes(self, response: aiohttp.ClientResponse) -> None:
         """Advance ``offset`` to the durable offset in a response, and free the bytes before it."""
-        offset = max(self.offset, durable_bytes(answer.headers))
-        del self._kept[: offset - self.offset]
+        offset = max(self.offset, durable_bytes(response.headers))
+        del self._buffer[: offset - self.offset]
         self.offset = offset
 
-    def is_refused_by_older(self, response: Response) -> bool:
+    def detect_legacy_leader(self, response: Response) -> bool:
         """Return True if an older release has just rejected a part, and use ``PUT /v1/uploads`` from now on."""
-        said = response.body if response.status == 400 and isinstance(response.body, bytes) else b""
-        refused = not self._is_staged and b"unknown query parameter 'size'" in said
-        self._is_staged |= refused
-        return refused
+        body = response.body if response.status == 400 and isinstance(response.body, bytes) else b""
+        rejected = not self._is_legacy_leader and b"unknown query parameter 'size'" in body
+        self._is_legacy_leader |= rejected
+        return rejected
 
-    async def drop(self, leader: str | None) -> None:
+    async def abort_upload(self, leader: str | None) -> None:
         """Delete the upload after the client has disconnected. If the deletion fails, the upload expires."""
-        if leader is None or not self._request.body.given_bytes:
+        if leader is None or not self._request.body.delivered_bytes:
             return
         try:
             async with asyncio.timeout(limits.PROBE_S_MAX):
-                (await self._ask(leader, "DELETE")).close()
+                (await self._send_upload_request(leader, "DELETE")).close()
         except ATTEMPT_ERRORS:
             pass
 
-    async def _ask(self, leader: str, method: str) -> aiohttp.ClientResponse:
+    async def _send_upload_request(self, leader: str, method: str) -> aiohttp.ClientResponse:
         # Use the client's headers, which authenticate it.
-        headers = forward_headers(self._request, timeout_s=self._request.timeout_s, guarded=self._guarded)
+        headers = forward_headers(self._request, timeout_s=self._request.timeout_s, requires_auth=self._requires_auth)
         return await self._upstream.send(leader, method, self.target, headers, None)
 
 
-def _find_name(request: Request) -> str | None:
+def _staged_upload_name(request: Request) -> str | None:
     """Return the upload name if the request sends a single upload to ``/v1/uploads``, otherwise None."""
-    if request.route != "uploads" or request.asks("sizes"):
+    if request.route != "uploads" or request.has_parameter("sizes"):
         return None
     return dict(parse_qsl(request.target.partition("?")[2])).get("upload")

@@ -19,13 +19,13 @@ from yarl import URL
 from raftfs import limits
 from raftfs.errors import Overloaded, Unavailable
 from raftfs.http import Request, Response, header_names
-from raftfs.http.multiplexed_connection import FramedAnswer
-from raftfs.http.request import Client
-from raftfs.net.overload import Backlog
+from raftfs.http.multiplexed_connection import FramedResponse
+from raftfs.http.request import ClientInfo
+from raftfs.net.overload import LoadShedder
 from raftfs.net.tls import Contexts, explain
-from raftfs.outgoing.liveness import PROBE_TARGET, Liveness
-from raftfs.outgoing.multiplexing import Link, Links, Tell
-from raftfs.outgoing.sessions import Answer, Connector, new_session, read_body
+from raftfs.outgoing.liveness import PROBE_TARGET, LivenessProber
+from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseCallback
+from raftfs.outgoing.sessions import NodeConnector, NodeResponse, new_session, read_body
 
 log = logging.getLogger(__name__)
 
@@ -34,166 +34,181 @@ _NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", 
                                      "forwarded", "x-forwarded-for", "x-forwarded-host"}  # fmt: skip
 
 
-class Places:
+class FifoSemaphore:
     """A semaphore that grants permits in arrival order. ``available``: the number of free permits."""
 
     def __init__(self, count: int) -> None:
-        self.free = count
-        self._waiting: deque[asyncio.Future[None]] = deque()
+        self.available = count
+        self._waiters: deque[asyncio.Future[None]] = deque()
 
-    async def take(self) -> None:
+    async def acquire(self) -> None:
         """Wait for a permit. If one is available, a caller may decrement ``available`` instead."""
-        if self.free:
-            self.free -= 1
+        if self.available:
+            self.available -= 1
             return
-        waiting = asyncio.get_running_loop().create_future()
-        self._waiting.append(waiting)
+        waiter = asyncio.get_running_loop().create_future()
+        self._waiters.append(waiter)
         try:
-            await waiting
+            await waiter
         except asyncio.CancelledError:
-            if not waiting.cancelled():
-                self.give_back()  # the permit was granted just as the task was cancelled
+            if not waiter.cancelled():
+                self.release()  # the permit was granted just as the task was cancelled
             raise
 
-    def give_back(self) -> None:
-        while self._waiting:
-            if not (waiting := self._waiting.popleft()).done():
-                waiting.set_result(None)
+    def release(self) -> None:
+        while self._waiters:
+            if not (waiter := self._waiters.popleft()).done():
+                waiter.set_result(None)
                 return
-        self.free += 1
+        self.available += 1
 
 
 class Upstream:
     """A frontend's connections to nodes. ``tls``: the current credentials for new HTTPS connections; None uses the
     system trust store. ``in_flight_max``: the limit on concurrent exchanges that await a response."""
 
-    def __init__(self, tls: Contexts | None = None, at_once: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
-        self._at_once, self._places, self._backlog = at_once, Places(at_once), Backlog()
+    def __init__(self, tls: Contexts | None = None, in_flight_max: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
+        self._in_flight_max, self._permits, self._load_shedder = (
+            in_flight_max,
+            FifoSemaphore(in_flight_max),
+            LoadShedder(),
+        )
         self._session: aiohttp.ClientSession | None = None
-        self._links, self.liveness = Links(), Liveness(self._probe)
+        self._pool, self.liveness = MultiplexedPool(), LivenessProber(self._probe)
         self._tls = tls
-        self._public: ssl.SSLContext | None = None
-        self._distrusted: dict[str, str] = {}  # node → the last logged reason for rejecting its certificate
+        self._system_tls_context: ssl.SSLContext | None = None
+        self._logged_tls_errors: dict[str, str] = {}  # node → the last logged reason for rejecting its certificate
 
-    def _context(self, node: str) -> ssl.SSLContext | bool:
+    def _tls_context(self, node: str) -> ssl.SSLContext | bool:
         """Return a node's TLS context. Connections are pooled by context, so none is reused after a reload."""
         if self._tls is not None:
             return self._tls.client
         if not node.startswith("https://"):
             return True
-        if self._public is None:
-            self._public = ssl.create_default_context()
-        return self._public
+        if self._system_tls_context is None:
+            self._system_tls_context = ssl.create_default_context()
+        return self._system_tls_context
 
-    def _open(self) -> aiohttp.ClientSession:
+    def _ensure_session(self) -> aiohttp.ClientSession:
         if self._session is None:
             self._session = new_session(
-                Connector(limit=0, keepalive_timeout=limits.UPSTREAM_IDLE_S_MAX),  # no limit on the connection count
+                NodeConnector(
+                    limit=0, keepalive_timeout=limits.UPSTREAM_IDLE_S_MAX
+                ),  # no limit on the connection count
                 limits.UPSTREAM_CONNECT_S_MAX,
                 skip_auto_headers=("User-Agent", "Accept", "Accept-Encoding", "Content-Type"),
                 max_headers=2 * limits.HEADERS_MAX,
                 read_bufsize=limits.ANSWER_HELD_BYTES_MAX // 2,  # aiohttp buffers twice this size
-                trace_configs=[_tracing()],
+                trace_configs=[_connection_trace_config()],
             )
         return self._session
 
     async def close(self) -> None:
         await self.liveness.close()
-        await self._links.close()
+        await self._pool.close()
         if self._session is not None:
             await self._session.close()
 
     @asynccontextmanager
-    async def turn(self, timeout_s: float) -> AsyncIterator[None]:
+    async def permit(self, timeout_s: float) -> AsyncIterator[None]:
         """Hold a permit for an ``exchange`` until the response starts. Raises Overloaded if none is, or would be, free
         in time. The wait for a permit must not count as silence of the node."""
-        if self._places.free:
-            await self._places.take()
+        if self._permits.available:
+            await self._permits.acquire()
         else:
-            await self._wait(timeout_s)
+            await self._acquire_or_shed(timeout_s)
         try:
             yield
         finally:
-            self._places.give_back()
+            self._permits.release()
 
-    async def _wait(self, timeout_s: float) -> None:
+    async def _acquire_or_shed(self, timeout_s: float) -> None:
         loop = asyncio.get_running_loop()
         since_s = loop.time()
-        if not self._backlog.is_too_long(timeout_s, since_s):
+        if not self._load_shedder.should_shed(timeout_s, since_s):
             with suppress(TimeoutError):
                 try:
                     async with asyncio.timeout(timeout_s):
-                        await self._places.take()
+                        await self._permits.acquire()
                         return
                 finally:
-                    self._backlog.note(since_s, loop.time())
+                    self._load_shedder.record_wait(since_s, loop.time())
         raise Overloaded(
-            f"this server is already waiting for {self._at_once} responses from nodes, which is the limit; try again "
+            f"this server is already waiting for {self._in_flight_max} responses from nodes, which is the limit; try again "
             "later",
             outcome="not_applied",
             retry_after_s=limits.BACKLOG_S_MIN,
         )
 
-    def link(self, node: str) -> Link | None:
+    def fast_path_connection(self, node: str) -> MultiplexedConnection | None:
         """Return the node's multiplexed connection if it supports whole responses and a permit is free, else None."""
-        link = self._links.get(node, self._context(node))
-        return link if link is not None and link.takes_whole and self._places.free else None
+        connection = self._pool.get(node, self._tls_context(node))
+        return connection if connection is not None and connection.supports_raw and self._permits.available else None
 
-    def begin(
-        self, link: Link, method: str, target: str, headers: msgspec.Raw, body: bytes, tell: Tell, key: str
+    def start_fast_request(
+        self,
+        connection: MultiplexedConnection,
+        method: str,
+        target: str,
+        headers: msgspec.Raw,
+        body: bytes,
+        on_response: ResponseCallback,
+        key: str,
     ) -> int:
         """Send a request on a connection just returned by ``fast_path_connection``, and take a permit for it."""
-        number = link.begin(method, target, headers, body, tell, key=key)
+        number = connection.start_request(method, target, headers, body, on_response, key=key)
         assert number is not None, "plain requests are small and in ASCII"
-        self._places.free -= 1
+        self._permits.available -= 1
         return number
 
-    def end(self) -> None:
-        self._places.give_back()
+    def release_fast_permit(self) -> None:
+        self._permits.release()
 
     async def exchange(
         self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",
-        on_reached: Callable[[], None] | None = None, begun: asyncio.Future[FramedAnswer] | None = None,
-    ) -> Answer:  # fmt: skip
+        on_connected: Callable[[], None] | None = None, pending: asyncio.Future[FramedResponse] | None = None,
+    ) -> NodeResponse:  # fmt: skip
         """Like ``send``, but use a frame if possible. The caller should hold a ``permit``. ``pending``: the future
         response, if ``start_fast_request`` has already sent the request."""
-        by_http = partial(self.send, node, method, target, headers, body, on_reached=on_reached)
-        return await self._links.send(
-            node, self._context(node), method, target, headers, body, by_http, on_reached, begun
+        by_http = partial(self.send, node, method, target, headers, body, on_connected=on_connected)
+        return await self._pool.send(
+            node, self._tls_context(node), method, target, headers, body, by_http, on_connected, pending
         )
 
     async def send(
         self, node: str, method: str, target: str, headers: CIMultiDict[str],
         body: bytes | AsyncIterable[bytes] | None, *, expect: bool = False,
-        on_reached: Callable[[], None] | None = None,
+        on_connected: Callable[[], None] | None = None,
     ) -> aiohttp.ClientResponse:  # fmt: skip
         """Send a request and return as soon as the response headers arrive. ``on_connected`` is called before the first
         byte is sent. Raises ATTEMPT_ERRORS."""
-        with self._noting_distrust(node):
-            return await self._open().request(
+        with self._logging_tls_errors(node):
+            return await self._ensure_session().request(
                 method, URL(node + target, encoded=True), headers=headers, data=body, expect100=expect,
-                allow_redirects=False, ssl=self._context(node), trace_request_ctx=on_reached,
+                allow_redirects=False, ssl=self._tls_context(node), trace_request_ctx=on_connected,
             )  # fmt: skip
 
     @contextmanager
-    def _noting_distrust(self, node: str) -> Iterator[None]:
+    def _logging_tls_errors(self, node: str) -> Iterator[None]:
         """Log once that a node's certificate was rejected. Unreachable nodes are not logged."""
         try:
             yield
         except aiohttp.ClientConnectionError as error:
             reason = explain(error) if node.startswith("https://") else None
-            is_known = self._distrusted.get(node) == reason or len(self._distrusted) >= limits.NODES_KNOWN_MAX
+            is_known = (
+                self._logged_tls_errors.get(node) == reason or len(self._logged_tls_errors) >= limits.NODES_KNOWN_MAX
+            )
             if reason is not None and not is_known:
-                self._distrusted[node] = reason
+                self._logged_tls_errors[node] = reason
                 log.error("cannot connect to %s: %s", node, reason)
             raise
-        self._distrusted.pop(node, None)
+        self._logged_tls_errors.pop(node, None)
 
-    async def _probe(self, node: str) -> Answer:
+    async def _probe(self, node: str) -> NodeResponse:
         """Send a liveness probe, over the multiplexed connection if there is one, so that the probe tests it too."""
         return await self.exchange(node, "GET", PROBE_TARGET, CIMultiDict())
 
-    async def ask(self, node: str, target: str, *, timeout_s: float) -> bytes:
+    async def get_small_body(self, node: str, target: str, *, timeout_s: float) -> bytes:
         """GET a small body without a ``permit``, because a silent node may hold all of them. Raises ATTEMPT_ERRORS,
         including for any status other than 200."""
         async with asyncio.timeout(timeout_s):
@@ -201,25 +216,25 @@ class Upstream:
             try:
                 if response.status != 200:
                     raise aiohttp.ClientConnectionError(f"{node} responded with status {response.status}")
-                return await read_answer(response)
+                return await read_small_body(response)
             finally:
                 response.close()
 
 
-def _tracing() -> aiohttp.TraceConfig:
+def _connection_trace_config() -> aiohttp.TraceConfig:
     """Make aiohttp call a request's ``trace_request_ctx`` as soon as the request has a connection."""
 
-    async def reached(_session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
+    async def notify(_session: aiohttp.ClientSession, context: SimpleNamespace, _params: object) -> None:
         if context.trace_request_ctx is not None:
             context.trace_request_ctx()
 
     tracing = aiohttp.TraceConfig()
-    tracing.on_connection_create_end.append(reached)
-    tracing.on_connection_reuseconn.append(reached)
+    tracing.on_connection_create_end.append(notify)
+    tracing.on_connection_reuseconn.append(notify)
     return tracing
 
 
-def forward_headers(request: Request, *, timeout_s: float, guarded: bool) -> CIMultiDict[str]:
+def forward_headers(request: Request, *, timeout_s: float, requires_auth: bool) -> CIMultiDict[str]:
     """Return a request's headers for the next node, with hop-by-hop headers replaced by raftfs's own for this hop.
     ``requires_auth``: only a node that authenticates callers may execute the request."""
     headers = request.headers
@@ -228,20 +243,22 @@ def forward_headers(request: Request, *, timeout_s: float, guarded: bool) -> CIM
         # RFC 9110, 7.6.1, forbids listing end-to-end headers in Connection. Dropping one could lose a precondition or
         # the idempotency key.
         dropped = dropped | ({name.strip().lower() for name in connection.split(",")} - header_names.END_TO_END)
-    out = CIMultiDict((name, _utf8(value)) for name, value in headers.items() if name.lower() not in dropped)
-    out.update(hop_headers(request.client, request.hops(), timeout_s=timeout_s, guarded=guarded))
+    out = CIMultiDict(
+        (name, _replace_invalid_utf8(value)) for name, value in headers.items() if name.lower() not in dropped
+    )
+    out.update(hop_headers(request.client, request.hop_count(), timeout_s=timeout_s, requires_auth=requires_auth))
     return out
 
 
-def hop_headers(client: Client, hops: int, *, timeout_s: float, guarded: bool) -> dict[str, str]:
+def hop_headers(client: ClientInfo, hops: int, *, timeout_s: float, requires_auth: bool) -> dict[str, str]:
     """Return raftfs's headers for the next hop of a request that has passed through ``hops`` forwarders."""
     out = {header_names.FORWARDED: str(hops + 1), header_names.CLIENT: client.address}
     if client.folder:
-        out[header_names.FOLDER] = client.folder
+        out[header_names.PATH_PREFIX] = client.folder
     if client.certificate is not None:
         out[header_names.CERTIFICATE] = client.certificate
-    if guarded or client.unknown_host:
-        out[header_names.AUTH] = header_names.REQUIRED
+    if requires_auth or client.unknown_host:
+        out[header_names.AUTH] = header_names.AUTH_REQUIRED
     if client.unknown_host:
         out[header_names.HOST] = client.unknown_host
     # Slightly less than the remaining time, so that the node's own response still arrives before the deadline.
@@ -249,28 +266,28 @@ def hop_headers(client: Client, hops: int, *, timeout_s: float, guarded: bool) -
     return out
 
 
-def _utf8(value: str) -> str:
+def _replace_invalid_utf8(value: str) -> str:
     """Replace invalid bytes with U+FFFD. aiohttp would drop them, which could make an invalid header look valid."""
     return value if value.isascii() else value.encode("utf-8", "surrogateescape").decode("utf-8", "replace")
 
 
-def answer_headers(response: Answer) -> CIMultiDict[str]:
+def end_to_end_headers(response: NodeResponse) -> CIMultiDict[str]:
     dropped = header_names.HOP_BY_HOP
     return CIMultiDict((name, value) for name, value in response.headers.items() if name.lower() not in dropped)
 
 
-async def read_answer(response: Answer) -> bytes:
+async def read_small_body(response: NodeResponse) -> bytes:
     """Return the body of a node's response. Raises ATTEMPT_ERRORS, and Unavailable if the body is too large."""
     return await read_body(response, limits.UPSTREAM_ANSWER_BYTES_MAX, Unavailable)
 
 
-async def read_response(request: Request, answer: Answer) -> Response:
+async def buffer_response(request: Request, response: NodeResponse) -> Response:
     """Read a node's small response completely, and return it for the client. Raises ATTEMPT_ERRORS."""
     try:
-        body = await read_answer(answer)
+        body = await read_small_body(response)
     finally:
-        answer.close()
-    headers = answer_headers(answer)
+        response.close()
+    headers = end_to_end_headers(response)
     if not request.is_head:
         headers.popall("Content-Length", None)  # the request to the node may have been a HEAD
-    return Response(body, status=answer.status, headers=headers)
+    return Response(body, status=response.status, headers=headers)

@@ -16,7 +16,7 @@ from raftfs.net.certificates import read
 from raftfs.net.tls import node_credentials, peer_credentials
 from raftfs.server.consensus import RejoinFile
 from raftfs.server.data_directory import read_identity
-from raftfs.server.state import refuse_newer
+from raftfs.server.state import reject_newer_format
 from raftfs.settings import NodeSettings
 
 _SQLITE_MAGIC: Final = b"SQLite format 3\0"
@@ -36,49 +36,49 @@ def _check_certificates(config: NodeSettings) -> list[str]:
     notes = []
     if config.peer_tls is not None:
         peer_credentials(config.peer_tls)
-        if missing := _missing("peer_tls", config.peer_tls.cert, config.id, exact=True):
+        if missing := _name_mismatches("peer_tls", config.peer_tls.cert, config.id, exact=True):
             raise ConfigError(missing[0])
     if config.client_tls is not None:
         node_credentials(config.client_tls)
-        notes += _missing("client_tls", config.client_tls.cert, urlsplit(config.me.url).hostname or "")
+        notes += _name_mismatches("client_tls", config.client_tls.cert, urlsplit(config.me.url).hostname or "")
     return notes
 
 
-def _missing(table: str, cert: Path, name: str, *, exact: bool = False) -> list[str]:
+def _name_mismatches(section: str, cert: Path, name: str, *, exact: bool = False) -> list[str]:
     names = read(cert)[0].names
-    wild = not exact and any(each.startswith("*.") and each[1:] == name[name.find(".") :] for each in names)
-    if name in names or wild:
+    matches_wildcard = not exact and any(each.startswith("*.") and each[1:] == name[name.find(".") :] for each in names)
+    if name in names or matches_wildcard:
         return []
-    return [f"{table}: the certificate {cert} is not issued for {name}, but for {', '.join(names)}"]
+    return [f"{section}: the certificate {cert} is not issued for {name}, but for {', '.join(names)}"]
 
 
 def _check_data_dir(config: NodeSettings) -> list[str]:
-    folder = config.data_dir.absolute()
+    directory = config.data_dir.absolute()
     try:
-        if not folder.exists():
-            near = next(parent for parent in folder.parents if parent.exists())
+        if not directory.exists():
+            near = next(parent for parent in directory.parents if parent.exists())
             return [
-                f"{folder} does not exist yet; the node creates it at its first start, which requires write access to "
+                f"{directory} does not exist yet; the node creates it at its first start, which requires write access to "
                 f"{near}"
             ]
-        if not folder.is_dir():
-            raise ConfigError(f"data_dir {folder} is not a directory")
-        return _check_data(config, folder)
+        if not directory.is_dir():
+            raise ConfigError(f"data_dir {directory} is not a directory")
+        return _check_existing_data(config, directory)
     except PermissionError as error:
         raise ConfigError(
-            f"cannot read data_dir {folder}: {error.strerror}; run this command as the directory's owner"
+            f"cannot read data_dir {directory}: {error.strerror}; run this command as the directory's owner"
         ) from error
 
 
-def _check_data(config: NodeSettings, folder: Path) -> list[str]:
-    if (identity := read_identity(folder)) is not None:
-        identity.require(config)
-    notes = [] if identity is not None else [f"{folder} contains no data yet"]
-    mark = RejoinFile(folder)
+def _check_existing_data(config: NodeSettings, directory: Path) -> list[str]:
+    if (identity := read_identity(directory)) is not None:
+        identity.check_matches(config)
+    notes = [] if identity is not None else [f"{directory} contains no data yet"]
+    mark = RejoinFile(directory)
     if mark.content is not None:
         notes.append(f"this member lost data and is rejoining the cluster: {'; '.join(mark.content.damaged)}")
-    _check_format(folder / "state.db")
-    space = Space(folder, config.reserve_bytes)
+    _check_format(directory / "state.db")
+    space = Space(directory, config.reserve_bytes)
     if space.full:
         notes.append(space.describe())
     return notes
@@ -96,4 +96,4 @@ def _check_format(path: Path) -> None:
         return  # the first start was interrupted: the tables are still in the write-ahead log
     if not head.startswith(_SQLITE_MAGIC):
         raise CorruptData(f"{path} is corrupt at offset 0: it is not a SQLite database")
-    refuse_newer(path, int.from_bytes(head[_USER_VERSION], "big"))
+    reject_newer_format(path, int.from_bytes(head[_USER_VERSION], "big"))

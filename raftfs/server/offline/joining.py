@@ -20,20 +20,20 @@ from raftfs.server.data_directory import Identity, lock, read_identity
 from raftfs.server.offline.recovery import recovered
 from raftfs.server.offline.survey import newest_configuration
 
-_STAYS: Final = frozenset(("chunks", "lock", "node.json"))
-_ASIDE: Final = "former-"
+_RETAINED_NAMES: Final = frozenset(("chunks", "lock", "node.json"))
+_ASIDE_PREFIX: Final = "former-"
 
 
-class Joiner:
+class JoiningNode:
     def __init__(self, data_dir: Path, identity: Identity) -> None:
         self._data_dir, self.identity = data_dir, identity
 
-    def let_go(self) -> Path:
+    def move_state_aside(self) -> Path:
         """Durably move everything but the chunks to a new subdirectory, and return its path."""
-        aside = self._data_dir / time.strftime(f"{_ASIDE}%Y%m%dT%H%M%SZ", time.gmtime())
+        aside = self._data_dir / time.strftime(f"{_ASIDE_PREFIX}%Y%m%dT%H%M%SZ", time.gmtime())
         fsync.make_directory(aside)
         for path in self._data_dir.iterdir():
-            if path.name not in _STAYS and not path.name.startswith(_ASIDE):
+            if path.name not in _RETAINED_NAMES and not path.name.startswith(_ASIDE_PREFIX):
                 os.replace(path, aside / path.name)
         # Move node.json last, so that a node started midway rejects the directory, and the command can be repeated.
         fsync.sync_directory(aside)
@@ -45,7 +45,7 @@ class Joiner:
 
 
 @contextmanager
-def joiner(data_dir: Path) -> Iterator[Joiner]:
+def open_joining_node(data_dir: Path) -> Iterator[JoiningNode]:
     """Lock a stopped node's data directory and yield it. Raises NotFound (never used, or already prepared), ConfigError
     (the node is running), or Conflict (the node is a single-member cluster)."""
     if not data_dir.is_dir():
@@ -55,16 +55,16 @@ def joiner(data_dir: Path) -> Iterator[Joiner]:
         identity = read_identity(data_dir)
         if identity is None:
             raise NotFound(f"{data_dir} contains no Raft log or state database: the node can join as it is")
-        if _is_alone(data_dir, identity):
+        if _is_only_voter(data_dir, identity):
             raise Conflict(
                 f"{identity.id} is the only member of its cluster and would lose all of its data. Nothing was changed"
             )
-        yield Joiner(data_dir, identity)
+        yield JoiningNode(data_dir, identity)
     finally:
         os.close(fd)
 
 
-def _is_alone(data_dir: Path, identity: Identity) -> bool:
+def _is_only_voter(data_dir: Path, identity: Identity) -> bool:
     """Return True if the node is the only voting member, as far as its own data shows."""
     if not (data_dir / "state.db").exists() or not (data_dir / "journal" / "term").exists():
         return False

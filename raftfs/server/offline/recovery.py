@@ -23,18 +23,18 @@ from raftfs.disk import fsync
 from raftfs.errors import ConfigError, Conflict, CorruptData, NotFound
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import Configuration, Journal, MemberRecord, RejoinFile, encode_configuration
-from raftfs.server.consensus.recovery.rejoin_file import NAME as REJOIN
+from raftfs.server.consensus.recovery.rejoin_file import FILE_NAME as REJOIN
 from raftfs.server.data_directory import Identity, check_identity, lock, read_identity, write_identity
-from raftfs.server.offline.survey import Lost, OpenChange, Survey, SurveyMember, choose, take_survey
-from raftfs.server.service.repair.state_transfer import install
+from raftfs.server.offline.survey import Lost, Survey, SurveyMember, UnappliedChange, choose, take_survey
+from raftfs.server.service.repair.state_transfer import install_state_snapshot
 
 if TYPE_CHECKING:
     from raftfs.settings import NodeSettings
 
-__all__ = ["Lost", "OpenChange", "Recovery", "Survey", "SurveyMember", "Survivor", "choose", "finish", "survivor"]
+__all__ = ["Lost", "Recovery", "Survey", "SurveyMember", "Survivor", "UnappliedChange", "choose", "finish", "survivor"]
 
-_MARK: Final = "recovery.json"
-_RECORD: Final = "recovered.json"
+_PENDING_FILE: Final = "recovery.json"
+_COMPLETED_FILE: Final = "recovered.json"
 
 
 class Recovery(msgspec.Struct, frozen=True):
@@ -55,23 +55,23 @@ class Recovery(msgspec.Struct, frozen=True):
     former: list[SurveyMember]  # the members before the recovery
 
     @property
-    def entry(self) -> bytes:
+    def log_entry(self) -> bytes:
         return encode_configuration(Configuration((MemberRecord(self.id, self.peer, self.url, self.uuid),)))
 
 
-class _Stored(msgspec.Struct, frozen=True):
+class _StoredRecovery(msgspec.Struct, frozen=True):
     """The on-disk form. ``crc``: CRC32C of the recovery's JSON."""
 
     recovery: Recovery
     crc: int
 
     @classmethod
-    def of(cls, recovery: Recovery) -> _Stored:
+    def of(cls, recovery: Recovery) -> _StoredRecovery:
         return cls(recovery, google_crc32c.value(msgspec.json.encode(recovery)))
 
 
 def encode_recovery(recovery: Recovery) -> bytes:
-    return msgspec.json.format(msgspec.json.encode(_Stored.of(recovery)))
+    return msgspec.json.format(msgspec.json.encode(_StoredRecovery.of(recovery)))
 
 
 class Survivor:
@@ -79,8 +79,10 @@ class Survivor:
 
     def __init__(self, data_dir: Path, identity: Identity, config: NodeSettings | None) -> None:
         self._data_dir, self.identity, self._config = data_dir, identity, config
-        self.begun = _read(data_dir / _MARK)  # an interrupted recovery; if set, only ``resume`` may be called
-        self.last = recovered(data_dir)
+        self.pending = _read_recovery(
+            data_dir / _PENDING_FILE
+        )  # an interrupted recovery; if set, only ``resume`` may be called
+        self.last_recovery = recovered(data_dir)
 
     def survey(self, *, read_chunks: bool = False, others: Sequence[Survey] = ()) -> Survey:
         """Examine the node. Chunks that other survivors hold, according to ``others``, do not count as lost."""
@@ -89,10 +91,10 @@ class Survivor:
     def recover(self, survey: Survey) -> Recovery:
         """Durably make this node a single-member cluster; ``survey`` describes its current state. Raises Conflict if it
         already is one, or ConfigError if neither the log nor a configuration has the node's addresses."""
-        if survey.is_alone:
+        if survey.is_only_voter:
             raise Conflict(f"{survey.id} is already the only voting member of its cluster: start it")
-        mine = survey.mine if self._config is None else self._config.me
-        if mine is None:
+        member = survey.own_member if self._config is None else self._config.me
+        if member is None:
             raise ConfigError(
                 f"the Raft log does not contain the addresses of {survey.id}: pass its configuration file"
             )
@@ -100,8 +102,8 @@ class Survivor:
             time_ms=int(time.time() * 1000),
             id=survey.id,
             cluster_id=survey.cluster_id,
-            peer=mine.peer,
-            url=mine.url,
+            peer=member.peer,
+            url=member.url,
             uuid=str(uuid.uuid4()),
             old_uuid=survey.uuid,
             index=survey.last_index + 1,
@@ -109,7 +111,7 @@ class Survivor:
             last_term=survey.last_term,
             former=survey.members,
         )
-        fsync.write_durably(self._data_dir / _MARK, encode_recovery(decided))
+        fsync.write_durably(self._data_dir / _PENDING_FILE, encode_recovery(decided))
         return self.resume()
 
     def resume(self) -> Recovery:
@@ -130,7 +132,7 @@ def survivor(data_dir: Path, config: NodeSettings | None = None) -> Iterator[Sur
         raise NotFound(f"no node has ever been started on {data_dir}")
     fd = lock(data_dir)
     try:
-        yield _open(data_dir, config)
+        yield _open_survivor(data_dir, config)
     except CorruptData as error:
         raise CorruptData(
             f"{error.detail.rstrip('.')}. A cluster cannot be recovered from corrupt data: run `raftfs fsck` to list "
@@ -140,7 +142,7 @@ def survivor(data_dir: Path, config: NodeSettings | None = None) -> Iterator[Sur
         os.close(fd)
 
 
-def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
+def _open_survivor(data_dir: Path, config: NodeSettings | None) -> Survivor:
     if config is not None:
         check_identity(config)
     identity = read_identity(data_dir)
@@ -148,18 +150,18 @@ def _open(data_dir: Path, config: NodeSettings | None) -> Survivor:
         if not (data_dir / name).exists():
             raise CorruptData(f"{data_dir / name} is missing (from offset 0 on)")
     assert identity is not None
-    if _is_damaged(data_dir):
+    if _has_lost_data(data_dir):
         raise Conflict(
             f"{data_dir / REJOIN} shows that this node lost data and has not yet fetched it from the other members, "
             "so it may lack acknowledged writes. Recover from another surviving node; if all are in this state, see "
             "'Corruption on all members' on the Troubleshooting page"
         )
-    if not (data_dir / _MARK).exists():
-        install(data_dir)
+    if not (data_dir / _PENDING_FILE).exists():
+        install_state_snapshot(data_dir)
     return Survivor(data_dir, identity, config)
 
 
-def _is_damaged(data_dir: Path) -> bool:
+def _has_lost_data(data_dir: Path) -> bool:
     """Return True if the node is rejoining after corruption. A rolled-back node is consistent, like a lagging one."""
     try:
         mark = RejoinFile(data_dir)
@@ -171,45 +173,45 @@ def _is_damaged(data_dir: Path) -> bool:
 def finish(data_dir: Path) -> Recovery | None:
     """Complete and return the pending recovery, if any. Call this at startup, before anything in the directory is
     opened. Raises CorruptData if the recovery was decided for a different log."""
-    recovery = _read(data_dir / _MARK)
+    recovery = _read_recovery(data_dir / _PENDING_FILE)
     if recovery is None:
         return None
     with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
-        _append(journal, recovery, data_dir / _MARK)
+        _append_recovery_entry(journal, recovery, data_dir / _PENDING_FILE)
     write_identity(data_dir, Identity(recovery.uuid, recovery.id, recovery.cluster_id))
     if (data_dir / REJOIN).exists():  # after a rollback; this log is the cluster's history now
         RejoinFile(data_dir).set_stage(None)
-    os.replace(data_dir / _MARK, data_dir / _RECORD)
+    os.replace(data_dir / _PENDING_FILE, data_dir / _COMPLETED_FILE)
     fsync.sync_directory(data_dir)
     return recovery
 
 
 def recovered(data_dir: Path) -> Recovery | None:
     """Return the last completed recovery of a data directory, if any. Raises CorruptData."""
-    return _read(data_dir / _RECORD)
+    return _read_recovery(data_dir / _COMPLETED_FILE)
 
 
-def _append(journal: Journal, recovery: Recovery, mark: Path) -> None:
-    if journal.last_index >= recovery.index and journal.data(recovery.index) == recovery.entry:
+def _append_recovery_entry(journal: Journal, recovery: Recovery, pending_file: Path) -> None:
+    if journal.last_index >= recovery.index and journal.data(recovery.index) == recovery.log_entry:
         return
     if (journal.last_index, journal.last_term) != (recovery.index - 1, recovery.last_term):
         raise CorruptData(
-            f"{mark} expects the Raft log to end at index {recovery.index - 1} of term {recovery.last_term}, but it "
+            f"{pending_file} expects the Raft log to end at index {recovery.index - 1} of term {recovery.last_term}, but it "
             f"ends at index {journal.last_index} of term {journal.last_term}"
         )
     # The entry counts as written by this term's leader, which can only be this node, as it has voted for itself.
     journal.setCurrentTerm(recovery.term, recovery.id)
-    journal.add(recovery.entry, recovery.index, recovery.term)
+    journal.add(recovery.log_entry, recovery.index, recovery.term)
     journal.flush()
 
 
-def _read(path: Path) -> Recovery | None:
+def _read_recovery(path: Path) -> Recovery | None:
     try:
-        stored = msgspec.json.decode(path.read_bytes(), type=_Stored)
+        stored = msgspec.json.decode(path.read_bytes(), type=_StoredRecovery)
     except FileNotFoundError:
         return None
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt at offset 0: {error}") from error
-    if stored != _Stored.of(stored.recovery):
+    if stored != _StoredRecovery.of(stored.recovery):
         raise CorruptData(f"{path} is corrupt at offset 0: checksum mismatch")
     return stored.recovery

@@ -18,11 +18,11 @@ import msgspec
 from raftfs import limits
 from raftfs.errors import ConfigError, Conflict
 from raftfs.server.chunks import is_whole
-from raftfs.server.consensus import Configuration, Entry, Journal, decode_configuration, decode_entry
+from raftfs.server.consensus import CommittedEntry, Configuration, Journal, decode_configuration, decode_entry
 from raftfs.server.data_directory import Identity
 from raftfs.server.state import ChunkUse, Code, Reader, Result, StateMachine, commands, copy_database, decode_envelope
 
-_BEGINNING: Final = 6  # of a digest: enough to distinguish millions of chunks
+_PREFIX_BYTES: Final = 6  # of a digest: enough to distinguish millions of chunks
 
 
 class SurveyMember(msgspec.Struct, frozen=True):
@@ -35,7 +35,7 @@ class SurveyMember(msgspec.Struct, frozen=True):
     voter: bool
 
 
-class OpenChange(msgspec.Struct, frozen=True):
+class UnappliedChange(msgspec.Struct, frozen=True):
     """A change in a log entry that is not known to be committed."""
 
     index: int
@@ -78,7 +78,7 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     revision_after: int  # after all entries of the log
     last_entry_ms: int | None  # time of the newest command in state and log; None if there is none
     open_entries: int  # entries after the applied ones, which may not be committed
-    open_changes: list[OpenChange]
+    open_changes: list[UnappliedChange]
     chunks_read: bool  # whether all chunks were verified against their digests
     missing_chunks: int
     missing_bytes: int
@@ -89,11 +89,11 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     """The concatenated digest prefixes of all local chunks; empty unless there is a placement table."""
 
     @property
-    def rank(self) -> tuple[int, int]:
+    def log_rank(self) -> tuple[int, int]:
         """The last term and index, the key by which voters compare logs."""
         return self.last_term, self.last_index
 
-    def has_applied(self, other: Survey) -> bool:
+    def has_commits_of(self, other: Survey) -> bool:
         """Return True if this node has every entry that the other node knows to be committed."""
         index = other.applied_index
         if index <= self.applied_index:
@@ -106,13 +106,13 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
         return [member.id for member in self.members if member.voter]
 
     @property
-    def mine(self) -> SurveyMember | None:
+    def own_member(self) -> SurveyMember | None:
         return next((member for member in self.members if member.id == self.id), None)
 
     @property
-    def is_alone(self) -> bool:
+    def is_only_voter(self) -> bool:
         """True if this node can lead without any other member."""
-        return self.voters == [self.id] and self.mine is not None and self.mine.uuid == self.uuid
+        return self.voters == [self.id] and self.own_member is not None and self.own_member.uuid == self.uuid
 
 
 def take_survey(
@@ -128,21 +128,21 @@ def take_survey(
         applied, applied_term, revision = state.applied_index, state.applied_term, state.revision
     with closing(Journal(data_dir / "journal", commit_floor=applied)) as journal:
         index, configuration = newest_configuration(data_dir, journal)
-        mine, open_entries = configuration.get(identity.id), range(applied + 1, journal.last_index + 1)
+        own_member, open_entries = configuration.get(identity.id), range(applied + 1, journal.last_index + 1)
         with _state_after(data_dir, journal, open_entries) as (reader, changes):
             missing = missing_chunks(reader, data_dir / "chunks", read_chunks)
             for other in others:
-                held = _split(other.held_chunks)
-                missing = {digest: size for digest, size in missing.items() if digest[:_BEGINNING] not in held}
+                held = _split_prefixes(other.held_chunks)
+                missing = {digest: size for digest, size in missing.items() if digest[:_PREFIX_BYTES] not in held}
             is_placed = bool(reader.placement().slots)
-            holders = (reader.chunk_uses(missing.keys()) if missing else []) + _with_damaged_contents(reader)
+            uses = (reader.chunk_uses(missing.keys()) if missing else []) + _uses_of_corrupt_contents(reader)
             revision_after, clock_ms = reader.newest_revision(), reader.clock_ms()
         return Survey(
             id=identity.id,
             cluster_id=identity.cluster_id,
             uuid=identity.uuid,
             data_dir=str(data_dir),
-            role="removed" if mine is None else "voter" if mine.voter else "learner",
+            role="removed" if own_member is None else "voter" if own_member.voter else "learner",
             members=[SurveyMember(m.id, m.peer, m.url, m.uuid, m.voter) for m in configuration.members],
             members_index=index,
             term=journal.getCurrentTerm(),
@@ -160,10 +160,10 @@ def take_survey(
             chunks_read=read_chunks,
             missing_chunks=len(missing),
             missing_bytes=sum(missing.values()),
-            lost_files=_lost(holders, "file"),
-            lost_versions=_lost(holders, "version"),
-            lost_uploads=_lost(holders, "upload"),
-            held_chunks=_beginnings(data_dir / "chunks") if is_placed else b"",
+            lost_files=_lost_of_kind(uses, "file"),
+            lost_versions=_lost_of_kind(uses, "version"),
+            lost_uploads=_lost_of_kind(uses, "upload"),
+            held_chunks=_digest_prefixes(data_dir / "chunks") if is_placed else b"",
         )
 
 
@@ -181,47 +181,53 @@ def newest_configuration(data_dir: Path, journal: Journal) -> tuple[int, Configu
 
 
 @contextmanager
-def _state_after(data_dir: Path, journal: Journal, indices: Sequence[int]) -> Iterator[tuple[Reader, list[OpenChange]]]:
+def _state_after(
+    data_dir: Path, journal: Journal, indices: Sequence[int]
+) -> Iterator[tuple[Reader, list[UnappliedChange]]]:
     """Yield a reader of the state with these entries applied, and their changes. The node's state is not modified."""
     if not indices:
         with closing(Reader(data_dir / "state.db")) as reader:
             yield reader, []
         return
-    folder = data_dir / "survey"
-    shutil.rmtree(folder, ignore_errors=True)
-    folder.mkdir(mode=0o700)
+    directory = data_dir / "survey"
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
     try:
-        copy_database(data_dir / "state.db", folder / "state.db")
-        with closing(StateMachine(folder / "state.db")) as state:
-            changes = [change for index in indices for change in _apply(state, decode_entry(journal, index))]
-            with closing(Reader(folder / "state.db")) as reader:
+        copy_database(data_dir / "state.db", directory / "state.db")
+        with closing(StateMachine(directory / "state.db")) as state:
+            changes = [
+                change for index in indices for change in _apply_and_describe(state, decode_entry(journal, index))
+            ]
+            with closing(Reader(directory / "state.db")) as reader:
                 yield reader, changes
     finally:
-        shutil.rmtree(folder, ignore_errors=True)
+        shutil.rmtree(directory, ignore_errors=True)
 
 
-def _apply(state: StateMachine, entry: Entry) -> list[OpenChange]:
+def _apply_and_describe(state: StateMachine, entry: CommittedEntry) -> list[UnappliedChange]:
     results = state.apply(entry.index, entry.term, entry.commands, entry.configuration)
-    if state.is_untidy:
-        state.tidy()
+    if state.needs_maintenance:
+        state.run_maintenance()
     if entry.configuration is not None:
         names = ", ".join(member.id for member in decode_configuration(entry.configuration).members)
-        return [OpenChange(entry.index, entry.term, "Configuration", [], f"set the members to {names}", None, "ok")]
+        return [
+            UnappliedChange(entry.index, entry.term, "Configuration", [], f"set the members to {names}", None, "ok")
+        ]
     pairs = zip(entry.commands, results, strict=True)
     return [_describe_change(entry, command, result) for command, result in pairs]
 
 
-def _describe_change(entry: Entry, command: bytes, result: Result) -> OpenChange:
+def _describe_change(entry: CommittedEntry, command: bytes, result: Result) -> UnappliedChange:
     outcome = (
         "retry of an earlier write; changes nothing" if result.replayed else result.code.name.lower().replace("_", " ")
     )
     try:
         envelope = decode_envelope(command)
     except (msgspec.MsgspecError, ValueError, RecursionError):
-        return OpenChange(entry.index, entry.term, "", [], "a command that cannot be decoded", None, outcome)
-    paths, text = _describe(envelope.command, result)
+        return UnappliedChange(entry.index, entry.term, "", [], "a command that cannot be decoded", None, outcome)
+    paths, text = _describe_command(envelope.command, result)
     kind = str(type(envelope.command).__struct_config__.tag)
-    return OpenChange(entry.index, entry.term, kind, paths, text, envelope.time_ms, outcome)
+    return UnappliedChange(entry.index, entry.term, kind, paths, text, envelope.time_ms, outcome)
 
 
 _DESCRIPTIONS: Final[dict[type, str]] = {
@@ -236,11 +242,11 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
     commands.UploadAbort: "abort an upload",
     commands.UploadExpire: "delete expired uploads",
     commands.SetClock: "set the cluster's time back",
-    commands.SwitchVersion: "switch to data format {0.version}",
+    commands.SwitchFormat: "switch to data format {0.version}",
 }
 
 
-def _describe(command: commands.Command, result: Result) -> tuple[list[str], str]:
+def _describe_command(command: commands.Command, result: Result) -> tuple[list[str], str]:
     """Return the paths of a command and a human-readable description."""
     if isinstance(command, commands.UploadChunk) and result.upload is not None and result.code is Code.OK:
         path = result.upload.path
@@ -255,35 +261,37 @@ def missing_chunks(reader: Reader, store: Path, read: bool, member: str | None =
     missing: dict[bytes, int] = {}
     table = reader.placement()
     after = b""
-    while page := reader.chunks(after, limits.BACKFILL_PAGE_CHUNKS):
-        wanted = [ref for ref in page if member is None or table.is_due(member, ref.digest[0])]
-        missing |= {ref.digest: ref.length for ref in wanted if not is_whole(store, ref.digest, ref.length, read=read)}
+    while page := reader.chunks_by_digest(after, limits.BACKFILL_PAGE_CHUNKS):
+        placed = [ref for ref in page if member is None or table.owns_slot(member, ref.digest[0])]
+        missing |= {ref.digest: ref.length for ref in placed if not is_whole(store, ref.digest, ref.length, read=read)}
         after = page[-1].digest
     return missing
 
 
-def _beginnings(store: Path) -> bytes:
-    folders = sorted(store.glob("[0-9a-f][0-9a-f]"))
-    return b"".join(bytes.fromhex(name[: 2 * _BEGINNING]) for folder in folders for name in sorted(os.listdir(folder)))
+def _digest_prefixes(store: Path) -> bytes:
+    directories = sorted(store.glob("[0-9a-f][0-9a-f]"))
+    return b"".join(
+        bytes.fromhex(name[: 2 * _PREFIX_BYTES]) for folder in directories for name in sorted(os.listdir(folder))
+    )
 
 
-def _split(beginnings: bytes) -> set[bytes]:
-    return {beginnings[at : at + _BEGINNING] for at in range(0, len(beginnings), _BEGINNING)}
+def _split_prefixes(prefixes: bytes) -> set[bytes]:
+    return {prefixes[at : at + _PREFIX_BYTES] for at in range(0, len(prefixes), _PREFIX_BYTES)}
 
 
-def _with_damaged_contents(reader: Reader) -> list[ChunkUse]:
+def _uses_of_corrupt_contents(reader: Reader) -> list[ChunkUse]:
     """Return the files and old versions whose data in packs is corrupt or missing."""
     lengths = dict[int, int]()
     after: int | None = 0
     while after is not None:
-        after, _, damages = reader.verify_contents(after)
-        lengths.update((damage.content, damage.length) for damage in damages)
+        after, _, corruptions = reader.verify_contents(after)
+        lengths.update((damage.content, damage.length) for damage in corruptions)
     uses = reader.content_uses(lengths) if lengths else {}
     return sorted(use._replace(chunks=0, chunk_bytes=lengths[content]) for content in uses for use in uses[content])
 
 
-def _lost(holders: list[ChunkUse], kind: str) -> list[Lost]:
-    return [Lost(h.path, h.size, h.revision, h.chunks, h.chunk_bytes) for h in holders if h.kind == kind]
+def _lost_of_kind(uses: list[ChunkUse], kind: str) -> list[Lost]:
+    return [Lost(h.path, h.size, h.revision, h.chunks, h.chunk_bytes) for h in uses if h.kind == kind]
 
 
 def choose(surveys: Sequence[Survey]) -> Survey:
@@ -309,13 +317,13 @@ def choose(surveys: Sequence[Survey]) -> Survey:
                 f"two of the surveys being compared have the same {kind}: "
                 "each survey (the output of `raftfs recover --dry-run --json`) must come from a different node"
             )
-    able = [survey for survey in surveys if all(map(survey.has_applied, surveys))]
-    best = max(able, key=lambda survey: (survey.rank, -survey.missing_bytes))
-    bound = {member.uuid for member in best.members if member.voter}
-    here = [survey.id for survey in surveys if survey.uuid in bound]
-    if len(surveys) > 1 and len(here) > len(best.voters) // 2:
+    eligible = [survey for survey in surveys if all(map(survey.has_commits_of, surveys))]
+    best = max(eligible, key=lambda survey: (survey.log_rank, -survey.missing_bytes))
+    voter_uuids = {member.uuid for member in best.members if member.voter}
+    surviving_voters = [survey.id for survey in surveys if survey.uuid in voter_uuids]
+    if len(surveys) > 1 and len(surviving_voters) > len(best.voters) // 2:
         raise Conflict(
-            f"{', '.join(sorted(here))} form a majority of {', '.join(best.voters)}, so no recovery is needed: start "
+            f"{', '.join(sorted(surviving_voters))} form a majority of {', '.join(best.voters)}, so no recovery is needed: start "
             "them, and no data will be lost"
         )
     return best

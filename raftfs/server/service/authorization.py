@@ -20,18 +20,18 @@ from raftfs import limits, paths
 from raftfs.errors import Forbidden, InvalidPath, Pruned, RaftfsError, Unauthorized, Unavailable
 from raftfs.http.rate_limits import RateLimiter
 from raftfs.net.tokens import HOLD_PREFIX
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Lease, Reader, Share, Snapshot, Token, commands
-from raftfs.server.state.access.tokens import allows
+from raftfs.server.state.access.tokens import grants_allow
 from raftfs.server.state.commands import Command, Grant
-from raftfs.server.state.files.standby import FORGET_ADVICE, why_read_only
+from raftfs.server.state.files.standby import FORGET_ADVICE, read_only_reason
 
 T = TypeVar("T")
-_Needed = tuple[str, str] | tuple[str, str, str]
+_Permission = tuple[str, str] | tuple[str, str, str]
 """The arguments of ``Caller.require_role``: a role, a path and, optionally, a label that hides the path in errors."""
-_UPLOAD: Final = "at the upload's destination"
-_TOKENS_KEPT: Final = 1024
-EVERYTHING: Final = (Grant("admin", paths.ROOT),)
+_UPLOAD_PATH_LABEL: Final = "at the upload's destination"
+_TOKENS_CACHED_MAX: Final = 1024
+ALL_PERMISSIONS: Final = (Grant("admin", paths.ROOT),)
 
 
 class Caller(msgspec.Struct):
@@ -47,27 +47,28 @@ class Caller(msgspec.Struct):
     # the paths that the request has accessed so far, in order; at most AUDIT_PATHS_MAX
     touched: dict[str, None] = msgspec.field(default_factory=dict)
 
-    def note(self, path: str) -> None:
+    def record_path(self, path: str) -> None:
         if len(self.touched) < limits.AUDIT_PATHS_MAX:
             self.touched[path] = None
 
-    def may(self, role: str, path: str) -> bool:
+    def has_role(self, role: str, path: str) -> bool:
         """Return True if the caller has ``role`` for the path and everything below it."""
-        return allows(self.grants, role, path)
+        return grants_allow(self.grants, role, path)
 
-    def may_below(self, path: str) -> bool:
+    def has_access_below(self, path: str) -> bool:
         """Return True if the caller can read anything at or below the path."""
         return any(paths.is_inside(grant.prefix, path) for grant in self.grants)
 
-    def require(self, role: str, path: str, where: str = "") -> None:
+    def require_role(self, role: str, path: str, path_label: str = "") -> None:
         """Raise Forbidden unless the caller has ``role`` for the path. ``path_label`` replaces the path in the message
         when the caller did not supply the path and must not learn it."""
-        self.note(path)
-        if not self.may(role, path):
-            has = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
-            needed = f"the role {role} {where}" if where else f"{role}:{path}"
+        self.record_path(path)
+        if not self.has_role(role, path):
+            granted = ", ".join(f"{one.role}:{one.prefix}" for one in self.grants) or "no permissions"
+            needed = f"the role {role} {path_label}" if path_label else f"{role}:{path}"
             raise Forbidden(
-                f"permission denied: this request requires {needed}, but {self.name} has {has}", outcome="not_applied"
+                f"permission denied: this request requires {needed}, but {self.name} has {granted}",
+                outcome="not_applied",
             )
 
 
@@ -79,68 +80,68 @@ def current_caller() -> Caller | None:
     return _caller.get()
 
 
-def require(role: str, path: str) -> None:
+def require_role(role: str, path: str) -> None:
     """Raise Forbidden unless the current caller has ``role`` for the normalized path and everything below it."""
     caller = _caller.get()
     if caller is not None:
-        caller.require(role, path)
+        caller.require_role(role, path)
 
 
-def may(role: str, path: str) -> bool:
+def has_role(role: str, path: str) -> bool:
     """Return True if the current caller has ``role`` for the normalized path and everything below it."""
     caller = _caller.get()
-    return caller is None or caller.may(role, path)
+    return caller is None or caller.has_role(role, path)
 
 
-def require_upload(path: str) -> None:
+def require_upload_access(path: str) -> None:
     """Raise Forbidden unless the current caller can write to an upload's path. The message does not reveal the path."""
     caller = _caller.get()
     if caller is not None:
-        caller.require("writer", path, _UPLOAD)
+        caller.require_role("writer", path, _UPLOAD_PATH_LABEL)
 
 
-def reads_by_share() -> bool:
+def is_share_visitor() -> bool:
     """Return True if the current caller has read access only through a share, which exposes no history."""
     caller = _caller.get()
     return caller is not None and caller.share is not None
 
 
-def refuse_past() -> None:
+def require_history_access() -> None:
     """Raise Forbidden if the current caller has read access only through a share."""
-    if reads_by_share():
+    if is_share_visitor():
         raise Forbidden("a share gives access only to the current state: reading earlier revisions requires a token")
 
 
-def require_present(reader: Reader, path: str, revision: int) -> None:
+def require_revision_access(reader: Reader, path: str, revision: int) -> None:
     """Raise Forbidden if the caller reads through a share and the path had another version at ``revision``. The current
     version is allowed, because a client that resumes a download sends the revision at which it started."""
-    if not reads_by_share():
+    if not is_share_visitor():
         return
     now, then = reader.stat(path), reader.stat(path, revision)
     if now is None or then is None or (now.inode, now.revision) != (then.inode, then.revision):
-        refuse_past()
+        require_history_access()
 
 
-def readable() -> list[str]:
+def readable_roots() -> list[str]:
     """Return the topmost paths that the current caller can read. None of them is inside another."""
     caller = _caller.get()
-    prefixes = {grant.prefix for grant in (EVERYTHING if caller is None else caller.grants)}
+    prefixes = {grant.prefix for grant in (ALL_PERMISSIONS if caller is None else caller.grants)}
     return [one for one in prefixes if not any(one != top and paths.is_inside(one, top) for top in prefixes)]
 
 
-def tops_below(path: str) -> list[str]:
+def readable_subtrees(path: str) -> list[str]:
     """Return the subtrees of a normalized path that the current caller can read, or [] if it can read the whole path.
     Above these subtrees, the caller sees only their ancestor directories. Raise Forbidden if nothing is readable."""
     caller = _caller.get()
     if caller is None:
         return []
-    if caller.may("reader", path):
-        caller.note(path)
+    if caller.has_role("reader", path):
+        caller.record_path(path)
         return []
-    tops = [top for top in readable() if paths.is_inside(top, path)]
+    tops = [top for top in readable_roots() if paths.is_inside(top, path)]
     if not tops:
-        caller.require("reader", path)
-    caller.note(path)
+        caller.require_role("reader", path)
+    caller.record_path(path)
     return tops
 
 
@@ -148,28 +149,28 @@ def visible_snapshots(reader: Reader) -> list[Snapshot]:
     """Return the snapshots that contain anything that the current caller can read. The temporary snapshots of backups
     are visible only to readers of the whole tree."""
     found = reader.snapshots()
-    if may("reader", paths.ROOT):
+    if has_role("reader", paths.ROOT):
         return found
-    tops = readable()
+    tops = readable_roots()
     return [
         one
         for one in found
         if not (one.name.startswith(HOLD_PREFIX) and one.expires_at_ms is not None)
-        and any(_existed(reader, top, one.revision) for top in tops)
+        and any(_may_have_existed(reader, top, one.revision) for top in tops)
     ]
 
 
-def _existed(reader: Reader, path: str, revision: int) -> bool:
+def _may_have_existed(reader: Reader, path: str, revision: int) -> bool:
     try:
         return reader.stat(path, revision) is not None
     except Pruned:
         return True
 
 
-class Access:
+class AccessControl:
     """Authenticates callers against this node's state, and checks their permissions for commands and reads."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: ServiceContext) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._rates = RateLimiter(limits.TOKENS_MAX)
         # cache of tokens by digest, valid for the state at log index ``_tokens_index``
@@ -177,7 +178,7 @@ class Access:
         self._tokens_index = 0
 
     @contextmanager
-    def acting(self, caller: Caller, *, counted: bool = True) -> Iterator[None]:
+    def acting_as(self, caller: Caller, *, counted: bool = True) -> Iterator[None]:
         """Run the ``with`` block as the caller. If ``counted``, apply the caller's rate limit (TooManyRequests)."""
         if counted:
             self._rates.take(caller.token, caller.name, caller.requests_per_s, self._clock.monotonic())
@@ -187,72 +188,74 @@ class Access:
         finally:
             _caller.reset(before)
 
-    async def identify(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
+    async def authenticate(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
         """Return the caller for the SHA-256 digest of a token, or for the name of a certificate. Raise Unauthorized, or
         Unavailable if the token is unknown here and no quorum can confirm that it was not just created."""
-        found = await self._find_new(lambda: self._find(digest, name), timeout_s, "your token or certificate")
+        found = await self._find_with_barrier(
+            lambda: self._find_valid_token(digest, name), timeout_s, "your token or certificate"
+        )
         if found is None:
             what = "the token" if digest is not None else f"a certificate for {name!r}"
             raise Unauthorized(f"{what} is unknown, was revoked, or has expired")
-        return _caller_of(found)
+        return _caller_from_token(found)
 
-    def known(self, digest: bytes) -> Caller | None:
+    def find_caller(self, digest: bytes) -> Caller | None:
         """Return the caller for the SHA-256 digest of a token; None if this node does not know the token."""
-        found = self._find(digest, None)
-        return None if found is None else _caller_of(found)
+        found = self._find_valid_token(digest, None)
+        return None if found is None else _caller_from_token(found)
 
-    async def find_link(self, digest: bytes, timeout_s: float) -> Share | None:
+    async def find_share_link(self, digest: bytes, timeout_s: float) -> Share | None:
         """Return the valid share whose link secret has this SHA-256 digest, or None. Raise Unavailable if the share is
         unknown here and no quorum can confirm that it was not just created."""
-        return await self._find_new(
-            lambda: self._holding(self._reader.share(digest=digest)), timeout_s, "this share link"
+        return await self._find_with_barrier(
+            lambda: self._share_if_valid(self._reader.share(digest=digest)), timeout_s, "this share link"
         )
 
-    async def admit_to_open(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
+    async def grant_public_read(self, path: str, caller: Caller | None, timeout_s: float) -> Caller | None:
         """Return the caller (None: anonymous), with read access to the path added if a public share covers the path."""
         try:
             path = paths.normalize(path)
         except InvalidPath:
             return caller
-        if caller is not None and caller.may("reader", path):
+        if caller is not None and caller.has_role("reader", path):
             return caller
-        share = self._reader.open_share(path, self._consensus.clocks.time_ms())
-        if share is None and (caller is None or not caller.may_below(path)):
+        share = self._reader.public_share(path, self._consensus.clocks.time_ms())
+        if share is None and (caller is None or not caller.has_access_below(path)):
             # The share may be new, so catch up before the request is rejected.
             with suppress(RaftfsError):
                 await self._consensus.barrier(timeout_s=min(timeout_s, limits.TOKEN_ASK_S_MAX))
-            share = self._reader.open_share(path, self._consensus.clocks.time_ms())
+            share = self._reader.public_share(path, self._consensus.clocks.time_ms())
         if share is None:
             return caller
-        right = Grant("reader", share.path)
+        grant = Grant("reader", share.path)
         if caller is None:
-            return Caller("everybody", [right], share=share)
-        return msgspec.structs.replace(caller, grants=[*caller.grants, right], share=share)
+            return Caller("everybody", [grant], share=share)
+        return msgspec.structs.replace(caller, grants=[*caller.grants, grant], share=share)
 
-    async def acting_for_all(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
+    async def acting_as_anonymous(self, path: str, timeout_s: float) -> AbstractContextManager[None]:
         """Return a context manager that allows only public reads. Raise Forbidden if the path is not public."""
-        found, asking = await self.admit_to_open(path, None, timeout_s), _caller.get()
+        found, requester = await self.grant_public_read(path, None, timeout_s), _caller.get()
         if found is None:
             raise Forbidden(f"{path} is not publicly readable")
-        if asking is not None:
-            found.touched = asking.touched
-        return self.acting(found)
+        if requester is not None:
+            found.touched = requester.touched
+        return self.acting_as(found)
 
-    def _holding(self, share: Share | None) -> Share | None:
+    def _share_if_valid(self, share: Share | None) -> Share | None:
         now_ms = self._consensus.clocks.time_ms()
         return share if share is not None and self._reader.is_share_valid(share, now_ms) else None
 
     @property
-    def members(self) -> frozenset[str]:
+    def member_ids(self) -> frozenset[str]:
         return self._consensus.configuration.ids
 
     async def require_valid_caller(self, timeout_s: float) -> None:
         """Raise Unauthorized unless the current caller's token or membership is valid after a read barrier. For
         requests that neither pass ``ReadGate`` nor propose a command. Also raises Unavailable and DeadlineExceeded."""
         await self._consensus.barrier(timeout_s=timeout_s)
-        self.confirm(self._reader)
+        self.check_credentials(self._reader)
 
-    async def _find_new(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
+    async def _find_with_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
         """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
         Unavailable, with ``what`` in the message, if the read barrier fails."""
         if (found := find()) is not None:
@@ -268,8 +271,8 @@ class Access:
             ) from None
         return find()
 
-    def _find(self, digest: bytes | None, name: str | None) -> Token | None:
-        found = self._reader.token(name=name) if digest is None else self._token(digest)
+    def _find_valid_token(self, digest: bytes | None, name: str | None) -> Token | None:
+        found = self._reader.token(name=name) if digest is None else self._cached_token(digest)
         # A name identifies only a certificate, never a secret token.
         if found is None or (digest is None and found.digest is not None):
             return None
@@ -277,16 +280,16 @@ class Access:
             return None
         return found
 
-    def _token(self, digest: bytes) -> Token | None:
+    def _cached_token(self, digest: bytes) -> Token | None:
         index = self._consensus.applied_index
-        if index != self._tokens_index or len(self._tokens) >= _TOKENS_KEPT:
+        if index != self._tokens_index or len(self._tokens) >= _TOKENS_CACHED_MAX:
             self._tokens, self._tokens_index = {}, index
         found = self._tokens.get(digest) or self._reader.token(digest=digest)
         if found is not None:
             self._tokens[digest] = found
         return found
 
-    def confirm(self, reader: Reader, caller: Caller | None = None) -> None:
+    def check_credentials(self, reader: Reader, caller: Caller | None = None) -> None:
         """Raise Unauthorized if the caller's token, share or membership is no longer valid in the state of ``reader``.
         ``caller`` defaults to the current caller; a watch passes the caller that opened it."""
         caller = caller or _caller.get()
@@ -294,56 +297,56 @@ class Access:
             return
         if caller.token and not reader.is_token_valid(caller.token, self._consensus.clocks.time_ms()):
             raise Unauthorized("the token or certificate was revoked, or has expired")
-        if caller.member and caller.member not in self.members:
+        if caller.member and caller.member not in self.member_ids:
             raise Unauthorized(f"{caller.member} is no longer a member")
         if (share := caller.share) is not None and not reader.is_share_valid(share, self._consensus.clocks.time_ms()):
             raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
 
-    def allow(self, command: Command) -> int:
+    def authorize(self, command: Command) -> int:
         """Raise Forbidden unless the current caller may execute the command. Return its token id, for the envelope."""
         caller = _caller.get()
         if caller is None:
             return 0
-        for needed in self._needed_rights(command):
-            caller.require(*needed)
+        for needed in self._required_permissions(command):
+            caller.require_role(*needed)
         return caller.token
 
-    def _needed_rights(self, command: Command) -> Iterator[_Needed]:
+    def _required_permissions(self, command: Command) -> Iterator[_Permission]:
         match command:
             case commands.MakeDirectory() | commands.SetMetadata():
                 yield "writer", command.path
             case commands.Forget(as_replicator=False):
                 yield "writer", command.path
-                self._refuse_replicated(command.path, FORGET_ADVICE)
+                self._reject_if_standby(command.path, FORGET_ADVICE)
             case commands.UploadBegin():
                 yield "writer", command.path
-                self._protect_followed(command.path)
+                self._check_standby_upload(command.path)
             case commands.Remove():
-                yield from self._rights_to_remove(command.path)
+                yield from self._permissions_to_remove(command.path)
             case commands.LeaseAcquire() | commands.LeaseRenew() | commands.LeaseRelease():
                 yield "writer", command.name
             case commands.LockSet():
-                yield from self._rights_to_lock(command)
-            case commands.Delegate() | commands.GiveBack():
+                yield from self._permissions_to_lock(command)
+            case commands.Delegate() | commands.ReturnDelegation():
                 yield "writer", command.path
                 yield "writer", command.lease.name
             case commands.CommitFile() | commands.Append():
                 yield "writer", command.path
                 if command.upload is not None:
-                    yield from self._rights_to_upload(command.upload)
+                    yield from self._permissions_to_upload(command.upload)
             case commands.PatchFile():
-                yield from self._needed_rights(command.file)
+                yield from self._required_permissions(command.file)
                 for source in command.file.sources:
                     yield "reader", source.path
             case commands.Rename():
-                yield from self._rights_to_remove(command.source)
-                yield from self._rights_to_remove(command.target)
+                yield from self._permissions_to_remove(command.source)
+                yield from self._permissions_to_remove(command.target)
             case commands.Copy():
                 yield "reader", command.source
-                yield from self._rights_to_remove(command.target)
+                yield from self._permissions_to_remove(command.target)
             case commands.Undelete():
                 yield "reader", command.path
-                yield from self._rights_to_remove(command.target or command.path)
+                yield from self._permissions_to_remove(command.target or command.path)
             case commands.ShareCreate():
                 yield "writer", command.path
             case commands.ShareRevoke():
@@ -352,45 +355,48 @@ class Access:
             case commands.SetQuota():
                 yield "admin", paths.split(command.path)[0]
             case commands.Transaction(conditions=[], operations=[], marker=None):
-                yield "reader", min(readable(), default=paths.ROOT)  # it names no path, but still uses a log entry
+                yield (
+                    "reader",
+                    min(readable_roots(), default=paths.ROOT),
+                )  # it names no path, but still uses a log entry
             case commands.Transaction(marker=None):
                 for condition in command.conditions:
                     yield "reader", condition.path
                 for operation in command.operations:
-                    yield from self._needed_rights(operation)
+                    yield from self._required_permissions(operation)
             case commands.SnapshotCreate() | commands.SnapshotDelete() if self._is_backup_hold(command):
                 yield "reader", paths.ROOT
-            case commands.NoteLag():
+            case commands.ReportLag():
                 yield "reader", paths.ROOT
             case commands.UploadChunk() | commands.UploadCopy() | commands.UploadAbort():
-                yield from self._rights_to_upload(command.upload)
+                yield from self._permissions_to_upload(command.upload)
             case commands.TokenCreate():
-                yield from _rights_to_grant(command.grants)
+                yield from _permissions_to_grant(command.grants)
             case commands.TokenRevoke():
-                yield from self._rights_to_revoke(command)
+                yield from self._permissions_to_revoke(command)
             case _:
                 yield "admin", paths.ROOT
 
-    def _rights_to_lock(self, command: commands.LockSet) -> Iterator[_Needed]:
+    def _permissions_to_lock(self, command: commands.LockSet) -> Iterator[_Permission]:
         """Yield the permissions to set a lock. A read lock or an unlock replaces the owner's write locks, so it needs
         the writer role if any exist. Since format 5, the state machine also protects read locks (``ownership``)."""
         yield ("writer" if command.kind == "write" else "reader"), command.path
         yield "writer", command.lease.name
-        if not may("writer", command.path):
+        if not has_role("writer", command.path):
             locks = self._reader.locks(command.path, self.lease_time_ms())
             if any(one.is_write and one.token == command.lease.token for one in locks):
                 yield "writer", command.path
 
-    def _rights_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Needed]:
+    def _permissions_to_revoke(self, command: commands.TokenRevoke) -> Iterator[_Permission]:
         """Yield the permissions to revoke a token. If only its shares remain, permission to revoke one of them is
         enough, because the state machine revokes only the shares that the caller may revoke."""
         found = self._reader.token(name=command.name)
         if found is None and command.shares:
             for share in self._reader.shares_of_token(command.name):
-                if may("writer", share.path):
+                if has_role("writer", share.path):
                     yield "writer", share.path
                     return
-        for role, path in _rights_to_grant([] if found is None else found.grants):
+        for role, path in _permissions_to_grant([] if found is None else found.grants):
             yield role, path, "at every path that the token has access to"
 
     def _is_backup_hold(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
@@ -401,14 +407,16 @@ class Access:
             return False
         longest_ms = limits.HOLD_S_MAX * 1000
         lasts_ms = command.expires_ms if isinstance(command, commands.SnapshotCreate) else 0
-        there = next((one for one in self._reader.snapshots() if one.name == command.name), None)
-        if there is not None:
-            left_ms = None if there.expires_at_ms is None else there.expires_at_ms - self._consensus.clocks.time_ms()
+        existing = next((one for one in self._reader.snapshots() if one.name == command.name), None)
+        if existing is not None:
+            left_ms = (
+                None if existing.expires_at_ms is None else existing.expires_at_ms - self._consensus.clocks.time_ms()
+            )
             if left_ms is None or left_ms > longest_ms:
                 return False
         return lasts_ms is not None and lasts_ms <= longest_ms
 
-    def _rights_to_remove(self, path: str) -> Iterator[tuple[str, str]]:
+    def _permissions_to_remove(self, path: str) -> Iterator[tuple[str, str]]:
         """Yield the permissions to remove or replace a path. A directory with a quota requires an administrator of its
         parent; otherwise a client could evade the quota by deleting and recreating the directory."""
         yield "writer", path
@@ -416,58 +424,62 @@ class Access:
         if found is not None and (found.files_max, found.bytes_max) != (None, None):
             yield "admin", paths.split(path)[0]
 
-    def _rights_to_upload(self, upload: int) -> Iterator[_Needed]:
+    def _permissions_to_upload(self, upload: int) -> Iterator[_Permission]:
         """Yield write permission for the upload's destination, because another client can guess the upload's id."""
         found = self._reader.upload(upload)
         if found is not None:
-            yield "writer", found.path, _UPLOAD
-            self._protect_followed(found.path)
+            yield "writer", found.path, _UPLOAD_PATH_LABEL
+            self._check_standby_upload(found.path)
 
-    def _protect_followed(self, path: str) -> None:
+    def _check_standby_upload(self, path: str) -> None:
         """Raise Forbidden for an upload to a path that this cluster is a standby for, unless the caller could be the
         replicator. Otherwise another client could inject bytes into a file through the replicator's upload."""
-        if not may("admin", paths.ROOT):
-            self._refuse_replicated(path)
+        if not has_role("admin", paths.ROOT):
+            self._reject_if_standby(path)
 
-    def _refuse_replicated(self, path: str, advice: str = "") -> None:
+    def _reject_if_standby(self, path: str, advice: str = "") -> None:
         """Raise Forbidden if the path is read-only because this cluster is a standby for it."""
         if not self._reader.is_read_only():
             return
-        if (stored := self._reader.marker()) and (refusal := why_read_only(stored.marker, path)):
-            raise Forbidden(refusal + advice, outcome="not_applied")
+        if (stored := self._reader.standby_marker()) and (reason := read_only_reason(stored.marker, path)):
+            raise Forbidden(reason + advice, outcome="not_applied")
 
-    def leases(self) -> list[Lease]:
-        return [one for one in self._reader.leases(self.lease_time_ms()) if may("reader", one.name)]
+    def visible_leases(self) -> list[Lease]:
+        return [one for one in self._reader.leases(self.lease_time_ms()) if has_role("reader", one.name)]
 
     def lease_time_ms(self) -> int:
         """Return the time used for lease expiry: the state's clock, or the cluster time if that is later."""
         return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())
 
-    def shares(self, token: str | None = None) -> list[Share]:
+    def revocable_shares(self, token: str | None = None) -> list[Share]:
         """Return the shares that the current caller may revoke; with ``token``, only those revoked with that token."""
-        with self._reader.snapshot():
+        with self._reader.transaction():
             found = self._reader.shares(self._consensus.clocks.time_ms())
             if token is not None:
                 created = {share.id for share in self._reader.shares_of_token(token)}
                 found = [share for share in found if share.id in created]
-        return [share for share in found if may("writer", share.path)]
+        return [share for share in found if has_role("writer", share.path)]
 
     def s3_secret(self, name: str) -> str | None:
         """Return the secret of the named S3 key; None if the key does not exist or has expired."""
-        with self._reader.snapshot():
+        with self._reader.transaction():
             token = self._reader.token(name=name)
             is_valid = token is not None and self._reader.is_token_valid(token.id, self._consensus.clocks.time_ms())
             return self._reader.s3_secret(name) if is_valid else None
 
-    def tokens(self) -> list[Token]:
-        return [one for one in self._reader.tokens() if all(may(*needed) for needed in _rights_to_grant(one.grants))]
+    def revocable_tokens(self) -> list[Token]:
+        return [
+            one
+            for one in self._reader.tokens()
+            if all(has_role(*needed) for needed in _permissions_to_grant(one.grants))
+        ]
 
 
-def _caller_of(token: Token) -> Caller:
+def _caller_from_token(token: Token) -> Caller:
     return Caller(token.name, token.grants, token.id, requests_per_s=token.requests_per_s)
 
 
-def _rights_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:
+def _permissions_to_grant(grants: Sequence[Grant]) -> Iterator[tuple[str, str]]:
     """Yield the permissions to create or revoke a token: the admin role for every path that the token covers."""
     for grant in grants:
         yield "admin", grant.prefix

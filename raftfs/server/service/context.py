@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 import msgspec
 
 from raftfs.disk.space import Space
-from raftfs.server.consensus import Clocks, Configuration, ConsensusStatus, wall_ms
+from raftfs.server.consensus import ClusterClock, Configuration, ConsensusStatus, wall_ms
 from raftfs.server.consensus.transport.link_state import LinkState
 from raftfs.server.service.revision_holds import RevisionHolds
-from raftfs.server.service.workers import Background, ReaderThread, Workers
+from raftfs.server.service.workers import BackgroundTasks, ReaderThread, WorkerPool
 from raftfs.server.state import Reader, StateMachine
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _BOOTTIME: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # macOS has none
 T = TypeVar("T")
 Buffer = bytes | bytearray | memoryview
-Handler = Callable[[str, memoryview], Awaitable[bytes]]
+PeerRequestHandler = Callable[[str, memoryview], Awaitable[bytes]]
 
 
 class ConsensusPort(Protocol):
@@ -37,13 +37,13 @@ class ConsensusPort(Protocol):
         """Replicate a command and return its result on this node. Raises NotLeader, Unavailable or Overloaded (not
         applied), or UnknownOutcome (maybe applied)."""
 
-    def begin(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Any]:
+    def propose_nowait(self, command: bytes, *, timeout_s: float) -> asyncio.Future[Any]:
         """Like ``propose``, but return a future. If this call itself raises, nothing was proposed."""
 
     async def barrier(self, *, timeout_s: float) -> int:
         """Wait until all writes committed before this call are applied here. Raises Unavailable, DeadlineExceeded."""
 
-    async def between_entries(self, work: Callable[[StateMachine], T]) -> T:
+    async def run_between_entries(self, work: Callable[[StateMachine], T]) -> T:
         """Run ``work`` in the apply thread between two log entries, for changes that are local to this node. It blocks
         the log, so it must be short. Its exceptions propagate to the caller."""
 
@@ -60,41 +60,41 @@ class ConsensusPort(Protocol):
         """The index of the last entry applied to the local state. It advances before the entry's result is returned."""
 
     @property
-    def clocks(self) -> Clocks:
+    def clocks(self) -> ClusterClock:
         """The cluster time, and the offsets of the members' clocks from it."""
 
     @property
-    def rejoining(self) -> str | None: ...
+    def rejoin_reason(self) -> str | None: ...
     @property
     def log_files(self) -> list[tuple[Path, int | None]]:
         """The segment files of the durable log; see ``Journal.durable_files``."""
 
-    def discard_log(self, path: Path) -> None:
+    def discard_log_file(self, path: Path) -> None:
         """Delete a corrupt log segment as soon as all its entries are in the durable state."""
 
     @property
     def log_start(self) -> int:
         """The index below which no log entries remain on disk."""
 
-    def end_segment(self, index: int) -> int | None:
+    def end_log_segment(self, index: int) -> int | None:
         """Close the segment that has entry ``index``. Return the first index of the next segment, if there is one."""
 
     def expire_log(self, below: int) -> None:
         """Delete the segments before the one that has entry ``below``, regardless of the configured retention."""
 
-    def withdraw(self, reason: str) -> None: ...
+    def invalidate_state(self, reason: str) -> None: ...
     def fail(self, error: BaseException) -> None:
         """Stop this node because of an error."""
 
     @property
-    def awaited(self) -> list[str]: ...
+    def awaited_members(self) -> list[str]: ...
     def last_contact_s(self) -> float | None: ...
-    def age_s(self) -> float | None: ...
+    def staleness_s(self) -> float | None: ...
     def status(self) -> ConsensusStatus: ...
     @property
     def configuration(self) -> Configuration: ...
     async def change_members(self, change: Callable[[Configuration], Configuration], *, timeout_s: float) -> None: ...
-    async def transfer(self, *, timeout_s: float, to: str | None = None) -> bool: ...
+    async def transfer_leadership(self, *, timeout_s: float, to: str | None = None) -> bool: ...
     def retain_log(self, index: int | None) -> None: ...
     @property
     def retained_index(self) -> int | None: ...
@@ -104,10 +104,10 @@ class ConsensusPort(Protocol):
 class TransportPort(Protocol):
     """Bulk requests between members, as documented in :class:`raftfs.server.consensus.PeerTransport`."""
 
-    def handle(self, kind: str, handler: Handler) -> None: ...
+    def set_handler(self, kind: str, handler: PeerRequestHandler) -> None: ...
     async def request(self, peer: str, kind: str, payload: bytes | Sequence[Buffer], *, timeout_s: float) -> bytes: ...
     def connected(self, peer: str) -> bool: ...
-    def link(self, peer: str) -> LinkState: ...
+    def link_state(self, peer: str) -> LinkState: ...
 
 
 class Clock(Protocol):
@@ -131,7 +131,7 @@ class SystemClock:
         return wall_ms()
 
 
-class Context(msgspec.Struct, frozen=True, eq=False):
+class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     """The dependencies that all components of a node's service share."""
 
     config: NodeSettings
@@ -141,7 +141,7 @@ class Context(msgspec.Struct, frozen=True, eq=False):
     space: Space
     reader: Reader  # reads the node's database on the event loop
     housekeeping: ReaderThread  # reads the database in a thread, for background work
-    workers: Workers
-    background: Background
+    workers: WorkerPool
+    background: BackgroundTasks
     verify_pages: Callable[[int, int], int]  # see StateMachine.verify_pages
     holds: RevisionHolds = msgspec.field(default_factory=RevisionHolds)

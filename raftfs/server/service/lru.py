@@ -8,15 +8,15 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-def remember(known: dict[K, V], key: K, value: V, most: int) -> None:
+def lru_put(cache: dict[K, V], key: K, value: V, max_entries: int) -> None:
     """Insert a value as the newest entry, and evict the oldest entry if there are more than ``max_entries``."""
-    known.pop(key, None)
-    known[key] = value
-    if len(known) > most:
-        del known[next(iter(known))]
+    cache.pop(key, None)
+    cache[key] = value
+    if len(cache) > max_entries:
+        del cache[next(iter(cache))]
 
 
-class RecentChunks:
+class ChunkCache:
     """An LRU cache, bounded by ``bytes_max``, of chunks that were fetched from peers and are not stored locally."""
 
     def __init__(self, bytes_max: int) -> None:
@@ -25,7 +25,7 @@ class RecentChunks:
         self._bytes = 0
 
     def __repr__(self) -> str:
-        return f"<RecentChunks, {len(self._chunks)} of {self._bytes} bytes>"
+        return f"<ChunkCache, {len(self._chunks)} of {self._bytes} bytes>"
 
     def get(self, digest: bytes) -> bytes | None:
         data = self._chunks.pop(digest, None)

@@ -22,7 +22,7 @@ else:
     models = _Plain()
 
 
-class Damage(Struct, frozen=True):
+class CorruptionRecord(Struct, frozen=True):
     what: str
     repaired_from: str | None
 
@@ -35,6 +35,6 @@ class ScrubReport(Struct, frozen=True):
     bytes: int = 0
     began_ms: int | None = None
     finished_ms: int | None = None
-    damages: list[Damage] = []
+    damages: list[CorruptionRecord] = []
     lost_chunks: int = 0
     lost_contents: int = 0

@@ -14,7 +14,7 @@ from typing import Literal, TypeAlias
 
 from raftfs.limits import HELD_REVISIONS_MAX, LIST_HOLD_S
 
-Kind: TypeAlias = Literal["archive", "file"]
+DownloadKind: TypeAlias = Literal["archive", "file"]
 
 
 class RevisionHolds:
@@ -22,14 +22,14 @@ class RevisionHolds:
     ZIP downloads take priority, then file downloads, then listings, and older holds come before newer ones."""
 
     def __init__(self) -> None:
-        self._downloads: dict[Kind, Counter[int]] = {"archive": Counter(), "file": Counter()}
-        self._lists: dict[int, float] = {}  # revision → expiry of its hold, in event loop time
+        self._downloads: dict[DownloadKind, Counter[int]] = {"archive": Counter(), "file": Counter()}
+        self._listings: dict[int, float] = {}  # revision → expiry of its hold, in event loop time
 
     def __repr__(self) -> str:
-        return f"<RevisionHolds of {self._downloads} and lists of {list(self._lists)}>"
+        return f"<RevisionHolds of {self._downloads} and lists of {list(self._listings)}>"
 
     @contextmanager
-    def download(self, revision: int, kind: Kind) -> Iterator[None]:
+    def hold_for_download(self, revision: int, kind: DownloadKind) -> Iterator[None]:
         counts = self._downloads[kind]
         counts[revision] += 1
         try:
@@ -39,20 +39,20 @@ class RevisionHolds:
             if not counts[revision]:
                 del counts[revision]
 
-    def note_page(self, revision: int, *, is_last: bool) -> None:
+    def on_listing_page(self, revision: int, *, is_last: bool) -> None:
         """Renew the hold of a paginated listing, or release it after the last page."""
-        self._expire()
+        self._expire_listings()
         if is_last:
-            self._lists.pop(revision, None)
-        elif revision in self._lists or len(self._lists) < HELD_REVISIONS_MAX:
-            self._lists[revision] = asyncio.get_running_loop().time() + LIST_HOLD_S
+            self._listings.pop(revision, None)
+        elif revision in self._listings or len(self._listings) < HELD_REVISIONS_MAX:
+            self._listings[revision] = asyncio.get_running_loop().time() + LIST_HOLD_S
 
     def revisions(self) -> tuple[int, ...]:
-        self._expire()
-        held = dict.fromkeys([*self._downloads["archive"], *self._downloads["file"], *self._lists])
+        self._expire_listings()
+        held = dict.fromkeys([*self._downloads["archive"], *self._downloads["file"], *self._listings])
         return tuple(held)[:HELD_REVISIONS_MAX]
 
-    def _expire(self) -> None:
-        if self._lists:
+    def _expire_listings(self) -> None:
+        if self._listings:
             now_s = asyncio.get_running_loop().time()
-            self._lists = {revision: ends_s for revision, ends_s in self._lists.items() if ends_s > now_s}
+            self._listings = {revision: ends_s for revision, ends_s in self._listings.items() if ends_s > now_s}

@@ -14,14 +14,14 @@ from contextlib import asynccontextmanager, suppress
 from typing import Any, ParamSpec, TypeVar
 
 from raftfs.server.state import Reader
-from raftfs.server.state.storage.cancellation import CANCELLED
+from raftfs.server.state.storage.cancellation import CANCEL_EVENT
 
 _log = logging.getLogger(__name__)
 P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Workers:
+class WorkerPool:
     """A thread pool for hashing, writing and reading chunks."""
 
     def __init__(self, threads: int, name: str) -> None:
@@ -49,27 +49,29 @@ class ReaderThread:
         """Call ``function`` with the reader, in the caller's context. If the caller is cancelled, a queued call is
         dropped, and a running call stops at its next ``check_cancelled``."""
         context, cancelled = contextvars.copy_context(), threading.Event()
-        context.run(CANCELLED.set, cancelled)
+        context.run(CANCEL_EVENT.set, cancelled)
         try:
-            return await asyncio.get_running_loop().run_in_executor(self._pool, context.run, self._call, function)
+            return await asyncio.get_running_loop().run_in_executor(
+                self._pool, context.run, self._call_in_thread, function
+            )
         finally:
             cancelled.set()
 
-    def _call(self, function: Callable[[Reader], T]) -> T:
+    def _call_in_thread(self, function: Callable[[Reader], T]) -> T:
         if self._reader is None:
             self._reader = self._open()
         return function(self._reader)
 
-    def _end(self) -> None:
+    def _close_reader(self) -> None:
         if self._reader is not None:
             self._reader.close()
 
     async def close(self) -> None:
-        await asyncio.get_running_loop().run_in_executor(self._pool, self._end)
+        await asyncio.get_running_loop().run_in_executor(self._pool, self._close_reader)
         await asyncio.to_thread(self._pool.shutdown)
 
 
-class Background:
+class BackgroundTasks:
     """Tasks that outlive the call that started them, and end with the service. They run in the context in which this
     object was created, without a caller, so that they can finish regardless of the original caller's permissions."""
 
@@ -80,10 +82,10 @@ class Background:
     def spawn(self, work: Coroutine[Any, Any, T], name: str) -> asyncio.Task[T]:
         task = asyncio.create_task(work, name=name, context=self._context.copy())
         self._tasks.add(task)
-        task.add_done_callback(self._done)
+        task.add_done_callback(self._on_task_done)
         return task
 
-    def _done(self, task: asyncio.Task[Any]) -> None:
+    def _on_task_done(self, task: asyncio.Task[Any]) -> None:
         self._tasks.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
             _log.debug("%s ended: %s", task.get_name(), error)
@@ -104,14 +106,14 @@ class Throttle:
 
     def __init__(self, bytes_per_s: float) -> None:
         self.bytes_per_s = bytes_per_s
-        self._free_s = 0.0
+        self._next_free_s = 0.0
 
-    async def take(self, amount: int) -> None:
+    async def acquire(self, amount: int) -> None:
         """Wait until ``amount`` bytes may be transferred."""
         now_s = asyncio.get_running_loop().time()
-        turn_s = max(self._free_s, now_s)
-        self._free_s = turn_s + amount / self.bytes_per_s
-        await asyncio.sleep(turn_s - now_s)
+        start_s = max(self._next_free_s, now_s)
+        self._next_free_s = start_s + amount / self.bytes_per_s
+        await asyncio.sleep(start_s - now_s)
 
 
 class WeightedSemaphore:
@@ -122,10 +124,10 @@ class WeightedSemaphore:
         self._limit = limit
         self._waiting: deque[tuple[int, asyncio.Future[None]]] = deque()
         self.used = 0
-        self.most = 0
+        self.peak_used = 0
 
     @asynccontextmanager
-    async def take(self, amount: int) -> AsyncIterator[None]:
+    async def hold(self, amount: int) -> AsyncIterator[None]:
         await self.acquire(amount)
         try:
             yield
@@ -135,17 +137,17 @@ class WeightedSemaphore:
     async def acquire(self, amount: int) -> None:
         if self.try_acquire(amount):
             return
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append((amount, turn))
+        waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._waiting.append((amount, waiter))
         try:
-            await turn
+            await waiter
         except asyncio.CancelledError:
-            if turn.done() and not turn.cancelled():
+            if waiter.done() and not waiter.cancelled():
                 self.release(amount)  # it was granted just as the caller was cancelled
             else:
                 with suppress(ValueError):  # a release after the cancellation already removed it
-                    self._waiting.remove((amount, turn))
-                self._wake()
+                    self._waiting.remove((amount, waiter))
+                self._wake_waiters()
             raise
 
     def try_acquire(self, amount: int) -> bool:
@@ -153,24 +155,24 @@ class WeightedSemaphore:
         amount = min(amount, self._limit)
         if self._waiting or self.used + amount > self._limit:
             return False
-        self._add(amount)
+        self._record_acquired(amount)
         return True
 
     def release(self, amount: int) -> None:
         self.used -= min(amount, self._limit)
-        self._wake()
+        self._wake_waiters()
 
-    def _add(self, amount: int) -> None:
+    def _record_acquired(self, amount: int) -> None:
         self.used += amount
-        self.most = max(self.most, self.used)
+        self.peak_used = max(self.peak_used, self.used)
 
-    def _wake(self) -> None:
+    def _wake_waiters(self) -> None:
         while self._waiting:
-            amount, turn = self._waiting[0]
+            amount, waiter = self._waiting[0]
             amount = min(amount, self._limit)
             if self.used + amount > self._limit:
                 return
             self._waiting.popleft()
-            if not turn.done():
-                self._add(amount)
-                turn.set_result(None)
+            if not waiter.done():
+                self._record_acquired(amount)
+                waiter.set_result(None)

@@ -13,12 +13,12 @@ from typing import Final, NamedTuple
 from raftfs.server.state.commands import Code, Result, SetClock
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rejections import check_range
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
-CLOCKS_SINCE: Final = COMMANDS_SINCE[SetClock]
+SET_CLOCK_SINCE: Final = COMMANDS_SINCE[SetClock]
 """The first data format with ``SetClock`` and with clock steps in envelopes."""
 
-_DATED: Final = {  # by table
+_TIMESTAMP_COLUMNS: Final = {  # by table
     "version": ("created_ms", "modified_ms"),
     "version_past": ("created_ms", "modified_ms", "ended_ms"),
     "dirent_past": ("ended_ms",),
@@ -27,41 +27,41 @@ _DATED: Final = {  # by table
     "event": ("time_ms",),
     "lag": ("time_ms",),
 }
-_LASTING: Final = ("snapshot", "token", "share")  # their rows expire a fixed time after their creation
+_EXPIRING_TABLES: Final = ("snapshot", "token", "share")  # their rows expire a fixed time after their creation
 
 
-class Dates(NamedTuple):
+class NearestChanges(NamedTuple):
     """The times in ms of the last file change or deletion up to a given time, and of the first after it; 0 if none."""
 
     last: int
     next: int
 
 
-def dates_around(db: sqlite3.Connection, time_ms: int) -> Dates:
+def find_nearest_changes(db: sqlite3.Connection, time_ms: int) -> NearestChanges:
     """Return the times of the file changes just before and after ``time_ms``. Scans all files."""
     found = db.execute(
         "SELECT max(CASE WHEN date <= :at THEN date END), min(CASE WHEN date > :at THEN date END) FROM"
         " (SELECT modified_ms AS date FROM version UNION ALL SELECT ended_ms FROM dirent_past)",
         {"at": time_ms},
     ).fetchone()
-    return Dates(found[0] or 0, found[1] or 0)
+    return NearestChanges(found[0] or 0, found[1] or 0)
 
 
-class Clock:
+class ClockCorrection:
     """Handles the ``SetClock`` command, which does not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
     def set(self, command: SetClock) -> Result:
         check_range("time_ms", command.time_ms, 0, self._meta.rules.clock_ms_max)
         times = {"now": command.time_ms, "was": self._meta.clock_ms}
         if times["now"] < times["was"]:
-            for table, columns in _DATED.items():
+            for table, columns in _TIMESTAMP_COLUMNS.items():
                 dates = ", ".join(f"{column} = min({column}, :now)" for column in columns)
                 later = " OR ".join(f"{column} > :now" for column in columns)
                 self._db.execute(f"UPDATE {table} SET {dates} WHERE {later}", times)
-            for table in _LASTING:
+            for table in _EXPIRING_TABLES:
                 self._db.execute(
                     f"UPDATE {table} SET expires_at_ms = expires_at_ms - created_ms + :now, created_ms = :now"
                     " WHERE created_ms > :now",
@@ -69,11 +69,11 @@ class Clock:
                 )
             self._db.execute("DELETE FROM minute WHERE start_ms > :now", times)
             self._db.execute("UPDATE upload SET expires_at_ms = min(expires_at_ms, :now + expires_ms)", times)
-            self._set_leases(times)
+            self._adjust_leases(times)
             self._meta.clock_ms = command.time_ms
         return Result(Code.OK, self._meta.revision)
 
-    def _set_leases(self, times: dict[str, int]) -> None:
+    def _adjust_leases(self, times: dict[str, int]) -> None:
         """Delete expired leases, so that they stay expired, and let the others keep their remaining time. A lease that
         may predate the clock error keeps its expiry, which is correct or late, but never early."""
         self._db.execute("DELETE FROM lease WHERE expires_at_ms <= :was", times)

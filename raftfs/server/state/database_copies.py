@@ -9,15 +9,15 @@ from pathlib import Path
 
 from raftfs.errors import CorruptData
 from raftfs.server.state.reader import Reader
-from raftfs.server.state.storage.packs import PACKS_SINCE, ContentDamaged, Packs, without_bytes
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageSums, read_log
+from raftfs.server.state.storage.packs import PACKS_SINCE, CorruptContent, PackReader, missing_location
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, read_wal_state
 from raftfs.server.state.storage.schema import (
     SQLITE_ERRORS,
-    Applied,
-    find_damage,
+    AppliedPosition,
+    find_corruption,
     open_reader,
-    refers_to_lost,
-    translate,
+    translate_error,
+    wal_references_lost_bytes,
 )
 
 
@@ -33,17 +33,17 @@ def copy_database(source: Path, target: Path) -> bool:
             before.execute("BEGIN")
             before.execute("SELECT 1 FROM meta").fetchone()
             db.execute("VACUUM INTO ?", (str(target),))
-            return _fill_in(target, before.packs)
+            return _inline_packed_contents(target, before.packs)
         except SQLITE_ERRORS as error:
-            raise translate(source, error) from error
+            raise translate_error(source, error) from error
 
 
-def copied_bytes(source: Path) -> int:
+def max_copy_bytes(source: Path) -> int:
     """Return an upper bound on the size of a copy of the database."""
-    return source.stat().st_size + sum(path.stat().st_size for path in Packs(source).folder.glob("*.pack"))
+    return source.stat().st_size + sum(path.stat().st_size for path in PackReader(source).directory.glob("*.pack"))
 
 
-def estimate_copy(source: Path) -> int:
+def estimate_copy_bytes(source: Path) -> int:
     """Estimate the size of a copy of the database, which has no free pages or dead pack bytes."""
     with closing(open_reader(source)) as db:
         try:
@@ -52,11 +52,11 @@ def estimate_copy(source: Path) -> int:
             if db.execute("PRAGMA user_version").fetchone()[0] >= PACKS_SINCE:
                 size += db.execute("SELECT COALESCE(sum(live), 0) FROM pack").fetchone()[0]
         except SQLITE_ERRORS as error:
-            raise translate(source, error) from error
+            raise translate_error(source, error) from error
     return size
 
 
-def _fill_in(copy: Path, packs: Packs) -> bool:
+def _inline_packed_contents(copy: Path, packs: PackReader) -> bool:
     """Replace the pack locations in a copied database with the bytes. Return False if some contents are corrupt."""
     is_complete = True
     with closing(sqlite3.connect(copy, isolation_level=None)) as db:
@@ -69,59 +69,59 @@ def _fill_in(copy: Path, packs: Packs) -> bool:
         db.execute("ALTER TABLE content RENAME TO placed")
         db.execute(layout)
 
-        def filled() -> Iterator[tuple[int, bytes | int]]:
+        def inlined_rows() -> Iterator[tuple[int, bytes | int]]:
             nonlocal is_complete
             for content, stored in db.execute("SELECT id, data FROM placed ORDER BY id"):
                 try:
                     yield content, packs.read(content, stored)
-                except ContentDamaged:
+                except CorruptContent:
                     is_complete = False
-                    yield content, without_bytes(stored)
+                    yield content, missing_location(stored)
 
-        db.executemany("INSERT INTO content VALUES (?, ?)", filled())
+        db.executemany("INSERT INTO content VALUES (?, ?)", inlined_rows())
         db.execute("DROP TABLE placed")
         db.execute("DELETE FROM pack")
         db.execute("COMMIT")
     return is_complete
 
 
-def check_copy(path: Path, check: str = "quick_check") -> Applied:
+def check_copy(path: Path, check: str = "quick_check") -> AppliedPosition:
     """Verify a copy with the SQLite pragma named by ``check`` (blocking), and return its applied position. Raises
     CorruptData, DataTooNew or DataTooOld if the copy is unusable."""
     db = open_reader(path)
     try:
-        found = find_damage(db, check)
+        found = find_corruption(db, check)
     except SQLITE_ERRORS as error:
-        raise translate(path, error) from error
+        raise translate_error(path, error) from error
     finally:
         db.close()
     if found is not None:
         raise CorruptData(f"{path}: {found}")
     reader = Reader(path)
     try:
-        return reader.applied()
+        return reader.applied_position()
     finally:
         reader.close()
 
 
-def check_state(path: Path) -> Applied | None:
+def check_state(path: Path) -> AppliedPosition | None:
     """Verify a database that is not in use (blocking, read-only), except its packs, and return its applied position.
 
     Return None if the database file is intact but its WAL is truncated or references lost pack bytes: only the next
     start can repair that and find the position. Raises CorruptData (with file and offset), DataTooNew or DataTooOld.
     """
-    sums = PageSums(path)
+    sums = PageChecksums(path)
     if sums.path.exists() and not sums.is_empty():
         db = open_reader(path)
         try:
             db.execute("BEGIN")
-            seen = read_log(path)
+            wal = read_wal_state(path)
         except SQLITE_ERRORS as error:
-            raise translate(path, error) from error
+            raise translate_error(path, error) from error
         finally:
             db.close()
-        if not sums.check(seen):
+        if not sums.verify_offline(wal):
             return None
-    if refers_to_lost(path):
+    if wal_references_lost_bytes(path):
         return None
     return check_copy(path, "integrity_check")

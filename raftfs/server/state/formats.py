@@ -17,20 +17,20 @@ from raftfs.server.state.commands import (
     Command,
     CommitFile,
     CompactAppends,
+    CompactPatches,
     Delegate,
     Erase,
-    FoldPatches,
     Forget,
-    GiveBack,
     LockSet,
-    NoteLag,
     PatchFile,
-    Place,
     ReplaceChunk,
+    ReportLag,
+    ReturnDelegation,
     SetClock,
+    SetPlacement,
     ShareCreate,
     ShareRevoke,
-    SwitchVersion,
+    SwitchFormat,
     TokenCreate,
     TokenRevoke,
     Transaction,
@@ -41,19 +41,19 @@ from raftfs.server.state.commands import (
 )
 
 COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
-    SwitchVersion: UNDECIDED,
+    SwitchFormat: UNDECIDED,
     UploadCopy: 2,
     Forget: 3,
     LockSet: 3,
     SetClock: 4,
     ShareCreate: 4,
     ShareRevoke: 4,
-    Place: 4,
+    SetPlacement: 4,
     PatchFile: 4,
-    FoldPatches: 4,
+    CompactPatches: 4,
     Delegate: 4,
-    GiveBack: 4,
-    NoteLag: 4,
+    ReturnDelegation: 4,
+    ReportLag: 4,
     TruncateContent: 5,
     ReplaceChunk: 5,
     Erase: 5,
@@ -63,7 +63,7 @@ COMMANDS_SINCE: Final[Mapping[type[Command], int]] = {
 OWNERS_SINCE: Final = 5
 """The first format that records which token created an object (see ``ownership``) and checks token grants."""
 
-FAILURES_SINCE: Final = 5
+FAILED_PATHS_SINCE: Final = 5
 """The first format in which a standby stores the paths that its replicators have skipped."""
 
 FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
@@ -74,13 +74,13 @@ FIELDS_SINCE: Final[Mapping[type[Command], Mapping[str, int]]] = {
     Transaction: {"marker": 4},
     LockSet: {"inode": 5},
     Delegate: {"inode": 5},
-    GiveBack: {"inode": 5},
+    ReturnDelegation: {"inode": 5},
     TokenRevoke: {"shares": OWNERS_SINCE},
     Forget: {"as_replicator": OWNERS_SINCE},
 }
 """For each command, maps the fields that were added later to the format that added them."""
 
-LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
+SCHEMA_MIGRATIONS: Final[Mapping[int, tuple[str, ...]]] = {
     # The secrets with which S3 clients sign requests; a row is deleted with its token.
     2: ("CREATE TABLE s3_key (token INTEGER PRIMARY KEY, secret TEXT NOT NULL)",),
     # Versions and deletions that are hidden from the history of a path; see ``storage.forgotten``.
@@ -171,28 +171,28 @@ LAYOUT_CHANGES: Final[Mapping[int, tuple[str, ...]]] = {
 """Maps each format to the SQL that migrates the previous format to it, run in one transaction at the switch."""
 
 
-def required_version(command: Command) -> int:
+def required_format(command: Command) -> int:
     """Return the oldest format that supports ``command`` and each of its fields that has a non-default value. An older
     release would ignore such a field and act as if it had the default."""
     needed = COMMANDS_SINCE.get(type(command), 1)
-    for name, default, version in _younger_fields(type(command)):
+    for name, default, version in _added_fields(type(command)):
         if getattr(command, name) != default:
             needed = max(needed, version)
     if isinstance(command, Transaction):
-        needed = max([needed, *map(required_version, command.operations)])
+        needed = max([needed, *map(required_format, command.operations)])
         if command.marker is not None and command.marker.failures is not None:
-            needed = max(needed, FAILURES_SINCE)
+            needed = max(needed, FAILED_PATHS_SINCE)
         if any(type(operation) is Undelete for operation in command.operations):
             needed = max(needed, 5)
     return needed
 
 
 @cache
-def _younger_fields(kind: type[Command]) -> list[tuple[str, Any, int]]:
+def _added_fields(kind: type[Command]) -> list[tuple[str, Any, int]]:
     """Return (name, default, first format) for each field that was added to a command later."""
-    younger = FIELDS_SINCE.get(kind, {})
+    added = FIELDS_SINCE.get(kind, {})
     return [
         (field.name, field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory(), since)
         for field in msgspec.structs.fields(kind)
-        if (since := younger.get(field.name)) is not None
+        if (since := added.get(field.name)) is not None
     ]

@@ -18,16 +18,16 @@ from typing import Any, Final
 
 from raftfs import paths
 from raftfs.server.state.access.shares import find_share
-from raftfs.server.state.access.tokens import allows, find_token, grants_of, is_permitted
+from raftfs.server.state.access.tokens import find_token, grants_allow, grants_of, is_permitted
 from raftfs.server.state.commands import (
     Code,
     Delegate,
-    GiveBack,
     LeaseAcquire,
     LeaseRelease,
     LeaseRenew,
     LockSet,
     Result,
+    ReturnDelegation,
     SetQuota,
     ShareCreate,
     SnapshotCreate,
@@ -35,98 +35,103 @@ from raftfs.server.state.commands import (
     TokenCreate,
     TokenRevoke,
 )
-from raftfs.server.state.files.snapshots import HELD
+from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.formats import OWNERS_SINCE
 from raftfs.server.state.locking.leases import Leases, find_lease
 from raftfs.server.state.locking.lock_keys import lock_key, parse_lock_key
-from raftfs.server.state.rejections import Refused, check_range
+from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
-Handler = Callable[[Any], Result]
+CommandHandler = Callable[[Any], Result]
 
-_KEYS: Final = {
+_LIVE_KEYS_SQL: Final = {
     "lease": "SELECT token AS key FROM lease WHERE expires_at_ms > :now",
     "share": "SELECT id AS key FROM share WHERE coalesce(expires_at_ms > :now, 1)"
     " AND (inode IS NULL OR inode IN (SELECT inode FROM version))",
     "token": "SELECT id AS key FROM token WHERE coalesce(expires_at_ms > :now, 1)",
     "quota": "SELECT inode AS key FROM quota",
-    "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{HELD}*'",
+    "snapshot": f"SELECT name AS key FROM snapshot WHERE name NOT GLOB '{READ_HOLD_PREFIX}*'",
 }
 """For each kind of object (also its table name), a query for the keys of the objects that count towards its limit."""
 _KEY_COLUMNS: Final = {"lease": "token", "share": "id", "token": "id", "quota": "inode", "snapshot": "name"}
-_LOCKS: Final = (
+_LIVE_LOCKS_SQL: Final = (
     "SELECT token AS key FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
     " JOIN lease USING (token) WHERE expires_at_ms > :now"
 )
 
 
-class Owners:
+class OwnershipGuard:
     """Checks commands against the owners of the objects that they change, and records the owners of new objects."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta, leases: Leases) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
 
-    def guard(self, handlers: Mapping[type, Handler]) -> dict[type, Handler]:
+    def wrap_handlers(self, handlers: Mapping[type, CommandHandler]) -> dict[type, CommandHandler]:
         """Return the command handlers, wrapped in ownership checks where needed."""
-        guards: dict[type, Callable[[Any, Handler], Result]] = {
+        guards: dict[type, Callable[[Any, CommandHandler], Result]] = {
             LeaseAcquire: self._acquire_lease, LeaseRenew: self._change_lease, LeaseRelease: self._change_lease,
-            LockSet: self._set_lock, Delegate: self._delegate, GiveBack: self._give_back,
+            LockSet: self._set_lock, Delegate: self._delegate, ReturnDelegation: self._return_delegation,
             ShareCreate: self._create_share, TokenCreate: self._create_token, TokenRevoke: self._revoke_token,
             SetQuota: self._set_quota, SnapshotCreate: self._change_snapshot, SnapshotDelete: self._change_snapshot,
         }  # fmt: skip
-        return {**handlers, **{kind: partial(self._run, guard, handlers[kind]) for kind, guard in guards.items()}}
+        return {
+            **handlers,
+            **{kind: partial(self._run_guarded, guard, handlers[kind]) for kind, guard in guards.items()},
+        }
 
-    def _run(self, guard: Callable[[Any, Handler], Result], handler: Handler, command: object) -> Result:
-        return guard(command, handler) if self._meta.version >= OWNERS_SINCE else handler(command)
+    def _run_guarded(
+        self, guard: Callable[[Any, CommandHandler], Result], handler: CommandHandler, command: object
+    ) -> Result:
+        return guard(command, handler) if self._meta.format >= OWNERS_SINCE else handler(command)
 
     # Leases and locks
 
-    def _acquire_lease(self, command: LeaseAcquire, handler: Handler) -> Result:
-        if self._is_limited() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
-            self._require_room("lease", self._meta.rules.leases_max)
+    def _acquire_lease(self, command: LeaseAcquire, handler: CommandHandler) -> Result:
+        if self._is_fair_share_enforced() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
+            self._check_fair_share("lease", self._meta.rules.leases_max)
         result = handler(command)
         assert result.lease is not None, "the handler returns the new lease"
-        self._record("lease", result.lease.token)
+        self._record_owner("lease", result.lease.token)
         return result
 
-    def _change_lease(self, command: LeaseRenew | LeaseRelease, handler: Handler) -> Result:
+    def _change_lease(self, command: LeaseRenew | LeaseRelease, handler: CommandHandler) -> Result:
         """Protect the lease's locks, which end with it. A renewal is checked too, because it can shorten the lease."""
         found = find_lease(self._db, command.name, self._meta.clock_ms)
         if found is not None and command.token in (None, found.token):
-            self._protect_locks(found.token)
+            self._check_lock_access(found.token)
         return handler(command)
 
-    def _set_lock(self, command: LockSet, handler: Handler) -> Result:
-        self._protect_file(command)
+    def _set_lock(self, command: LockSet, handler: CommandHandler) -> Result:
+        self._check_file_lock_access(command)
         for number in (command.owner, command.start, command.stop):
             check_range("owner, start or stop of a lock", number, 0, INTEGER_MAX)
-        if self._is_limited() and (command.kind != "none" or self._splits_a_lock(command)):
-            self._require_room("lock", self._meta.rules.leases_max, command.lease.token)
+        if self._is_fair_share_enforced() and (command.kind != "none" or self._splits_a_lock(command)):
+            self._check_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
-    def _delegate(self, command: Delegate, handler: Handler) -> Result:
-        self._protect_file(command)
-        if self._is_limited():
-            self._require_room("lock", self._meta.rules.leases_max, command.lease.token)
+    def _delegate(self, command: Delegate, handler: CommandHandler) -> Result:
+        self._check_file_lock_access(command)
+        if self._is_fair_share_enforced():
+            self._check_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
-    def _give_back(self, command: GiveBack, handler: Handler) -> Result:
+    def _return_delegation(self, command: ReturnDelegation, handler: CommandHandler) -> Result:
         """The client has already granted these locks, so they may exceed its fair share by a quarter of the limit."""
-        self._protect_file(command)
-        if command.locks and self._is_limited():
-            most = self._meta.rules.leases_max
-            self._require_room("lock", most + most // 2 - len(command.locks), command.lease.token)
+        self._check_file_lock_access(command)
+        if command.locks and self._is_fair_share_enforced():
+            limit = self._meta.rules.leases_max
+            self._check_fair_share("lock", limit + limit // 2 - len(command.locks), command.lease.token)
         return handler(command)
 
-    def _protect_file(self, command: LockSet | Delegate | GiveBack) -> None:
+    def _check_file_lock_access(self, command: LockSet | Delegate | ReturnDelegation) -> None:
         lease = self._leases.check(command.lease)
-        self._protect_locks(lease.token, lock_key(command.path, command.inode))
+        self._check_lock_access(lease.token, lock_key(command.path, command.inode))
 
-    def _protect_locks(self, lease: int, key: str | None = None) -> None:
+    def _check_lock_access(self, lease: int, key: str | None = None) -> None:
         """Reject the command unless the caller owns the lease or may write to all files that the lease has locked. With
         ``key`` (see ``lock_keys``), check only that file."""
-        owner = self._owner("lease", lease)
+        owner = self._find_owner("lease", lease)
         if not self._meta.token or owner == self._meta.token:
             return
         # A lease without an owner may be the caller's, so only its write locks are protected.
@@ -142,8 +147,8 @@ class Owners:
             if owner is not None:
                 needed |= {grant.prefix for grant in grants_of(self._db, owner)} if owner else {paths.ROOT}
         grants = grants_of(self._db, self._meta.token)
-        if not all(allows(grants, "writer", path) for path in needed):
-            raise Refused(
+        if not all(grants_allow(grants, "writer", path) for path in needed):
+            raise Rejected(
                 Code.FORBIDDEN,
                 "another client acquired this lease: changing its locks requires the writer role for all files that "
                 "it may have locked",
@@ -159,65 +164,65 @@ class Owners:
 
     # Shares, tokens, quotas and snapshots
 
-    def _create_share(self, command: ShareCreate, handler: Handler) -> Result:
+    def _create_share(self, command: ShareCreate, handler: CommandHandler) -> Result:
         """The fair share also applies to administrators. A client is unnamed only if access control is off."""
-        if (self._meta.token or command.maker) and find_share(self._db, name=command.name) is None:
-            self._require_room("share", self._meta.rules.shares_max)
+        if (self._meta.token or command.creator) and find_share(self._db, name=command.name) is None:
+            self._check_fair_share("share", self._meta.rules.shares_max)
         result = handler(command)
         if result.code is Code.CREATED and (share := find_share(self._db, name=command.name)) is not None:
-            self._record("share", share.id)
+            self._record_owner("share", share.id)
         return result
 
-    def _create_token(self, command: TokenCreate, handler: Handler) -> Result:
-        is_limited = self._is_limited()
+    def _create_token(self, command: TokenCreate, handler: CommandHandler) -> Result:
+        is_limited = self._is_fair_share_enforced()
         if is_limited and find_token(self._db, name=command.name) is None:
-            self._require_room("token", self._meta.rules.tokens_max)
+            self._check_fair_share("token", self._meta.rules.tokens_max)
         result = handler(command)
         if is_limited and result.code is Code.CREATED and (token := find_token(self._db, name=command.name)):
-            self._record("token", token.id)
+            self._record_owner("token", token.id)
         return result
 
-    def _revoke_token(self, command: TokenRevoke, handler: Handler) -> Result:
+    def _revoke_token(self, command: TokenRevoke, handler: CommandHandler) -> Result:
         """Check permissions again: the name may have passed to another token since the leader checked them."""
         if (found := find_token(self._db, name=command.name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
             if not all(is_permitted(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
-                raise Refused(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
+                raise Rejected(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
         return handler(command)
 
-    def _set_quota(self, command: SetQuota, handler: Handler) -> Result:
+    def _set_quota(self, command: SetQuota, handler: CommandHandler) -> Result:
         found = namespace.find(self._db, command.path)
         if found is None or (command.files, command.bytes) == (None, None):
             return handler(command)
         is_new = self._db.execute("SELECT 1 FROM quota WHERE inode = ?", (found.inode,)).fetchone() is None
-        if is_new and self._is_limited():
-            self._require_room("quota", self._meta.rules.quotas_max)
+        if is_new and self._is_fair_share_enforced():
+            self._check_fair_share("quota", self._meta.rules.quotas_max)
         result = handler(command)
         if is_new:
-            self._record("quota", found.inode)
+            self._record_owner("quota", found.inode)
         return result
 
-    def _change_snapshot(self, command: SnapshotCreate | SnapshotDelete, handler: Handler) -> Result:
+    def _change_snapshot(self, command: SnapshotCreate | SnapshotDelete, handler: CommandHandler) -> Result:
         """The caller is an administrator, or a reader of the whole tree whose snapshot protects a backup."""
-        if self._is_limited():
+        if self._is_fair_share_enforced():
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):
-                    self._require_room("snapshot", self._meta.rules.snapshots_max)
-            elif self._owner("snapshot", command.name) not in (None, self._meta.token):
-                raise Refused(
+                    self._check_fair_share("snapshot", self._meta.rules.snapshots_max)
+            elif self._find_owner("snapshot", command.name) not in (None, self._meta.token):
+                raise Rejected(
                     Code.FORBIDDEN, f"another client created snapshot {command.name!r}: changing it requires admin:/"
                 )
         result = handler(command)
         if result.code is Code.CREATED:
-            self._record("snapshot", command.name)
+            self._record_owner("snapshot", command.name)
         return result
 
     # The owner table
 
-    def _is_limited(self) -> bool:
+    def _is_fair_share_enforced(self) -> bool:
         return not is_permitted(self._db, self._meta.token, "admin", paths.ROOT)
 
-    def _owner(self, kind: str, key: int | str) -> int | None:
+    def _find_owner(self, kind: str, key: int | str) -> int | None:
         row = self._db.execute("SELECT token FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
@@ -225,33 +230,35 @@ class Owners:
         row = self._db.execute("SELECT account FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
-    def _account(self) -> int:
+    def _caller_account(self) -> int:
         return self._account_of("token", self._meta.token) or self._meta.token
 
-    def _record(self, kind: str, key: int | str) -> None:
+    def _record_owner(self, kind: str, key: int | str) -> None:
         """Record that the caller owns a new object, and delete the stale owner rows of this kind."""
-        self._db.execute("REPLACE INTO owner VALUES (?, ?, ?, ?)", (kind, key, self._meta.token, self._account()))
+        self._db.execute(
+            "REPLACE INTO owner VALUES (?, ?, ?, ?)", (kind, key, self._meta.token, self._caller_account())
+        )
         self._db.execute(
             f"DELETE FROM owner WHERE kind = ? AND key NOT IN (SELECT {_KEY_COLUMNS[kind]} FROM {kind})", (kind,)
         )
 
-    def _require_room(self, kind: str, most: int, lease: int | None = None) -> None:
+    def _check_fair_share(self, kind: str, limit: int, lease: int | None = None) -> None:
         """Reject the command unless the caller's account has fewer objects of this kind than remain free under
         ``limit``. Locks and delegations count against the account of their ``lease``."""
-        if 2 * self._count_rows(kind) < most:
+        if 2 * self._count_rows(kind) < limit:
             return
         keys, owned, account = (
-            (_KEYS[kind], kind, self._account())
+            (_LIVE_KEYS_SQL[kind], kind, self._caller_account())
             if lease is None
-            else (_LOCKS, "lease", self._account_of("lease", lease))
+            else (_LIVE_LOCKS_SQL, "lease", self._account_of("lease", lease))
         )
         total, held = self._db.execute(
             f"SELECT count(*), count(*) FILTER (WHERE account IS :account) FROM ({keys}) AS live"
             " LEFT JOIN owner ON kind = :kind AND owner.key = +live.key",
             {"now": self._meta.clock_ms, "kind": owned, "account": account},
         ).fetchone()
-        if held and held >= most - total:
-            raise Refused(
+        if held and held >= limit - total:
+            raise Rejected(
                 Code.INVALID, f"this token has {held} {kind}s, and the rest of the cluster's limit is reserved for "
                 f"other tokens: remove {kind}s that are no longer needed",
             )  # fmt: skip

@@ -10,7 +10,7 @@ from raftfs.server.state.commands import Code, UploadState
 from raftfs.server.state.rules import Rules
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """A command is invalid or one of its preconditions does not hold; nothing was written. ``upload``: the current
     state of the upload that the command refers to."""
 
@@ -23,40 +23,42 @@ class Refused(Exception):
 
 def check_path(path: str, rules: Rules) -> None:
     """Reject a path that is not normalized."""
-    if paths.is_usual(path, min(rules.path_bytes_max, rules.component_bytes_max)):
+    if paths.is_simple(path, min(rules.path_bytes_max, rules.component_bytes_max)):
         return  # fast path
     try:
         normal = paths.normalize(
             path, path_bytes_max=rules.path_bytes_max, component_bytes_max=rules.component_bytes_max
         )
     except InvalidPath as error:
-        raise Refused(Code.INVALID, error.detail) from None
+        raise Rejected(Code.INVALID, error.detail) from None
     if normal != path:
-        raise Refused(Code.INVALID, f"path {path!r} is not normalized; expected {normal!r}")
+        raise Rejected(Code.INVALID, f"path {path!r} is not normalized; expected {normal!r}")
 
 
-def check_range(what: str, value: int, low: int, high: int) -> None:
+def check_range(name: str, value: int, low: int, high: int) -> None:
     if not low <= value <= high:
-        raise Refused(Code.INVALID, f"{what} is {value}, must be from {low} to {high}")
+        raise Rejected(Code.INVALID, f"{name} is {value}, must be from {low} to {high}")
 
 
 def check_metadata(metadata: Mapping[str, str | None], rules: Rules) -> None:
     if not metadata:
         return
     if len(metadata) > rules.metadata_keys_max:
-        raise Refused(Code.INVALID, f"metadata has {len(metadata)} keys, at most {rules.metadata_keys_max} are allowed")
+        raise Rejected(
+            Code.INVALID, f"metadata has {len(metadata)} keys, at most {rules.metadata_keys_max} are allowed"
+        )
     size = sum(len(key.encode()) + len((value or "").encode()) for key, value in metadata.items())
     if size > rules.metadata_bytes_max:
-        raise Refused(Code.INVALID, f"metadata has {size} bytes, at most {rules.metadata_bytes_max} are allowed")
+        raise Rejected(Code.INVALID, f"metadata has {size} bytes, at most {rules.metadata_bytes_max} are allowed")
     if "" in metadata:
-        raise Refused(Code.INVALID, "metadata has an empty key")
+        raise Rejected(Code.INVALID, "metadata has an empty key")
 
 
 def check_content_type(content_type: str, rules: Rules) -> None:
     size = len(content_type.encode())
     if size > rules.content_type_bytes_max:
-        raise Refused(
+        raise Rejected(
             Code.INVALID, f"content type has {size} bytes, at most {rules.content_type_bytes_max} are allowed"
         )
     if rules.control.search(content_type):
-        raise Refused(Code.INVALID, f"content type {content_type!r} contains a control character")
+        raise Rejected(Code.INVALID, f"content type {content_type!r} contains a control character")

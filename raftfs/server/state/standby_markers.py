@@ -5,11 +5,11 @@ from __future__ import annotations
 import msgspec
 
 
-class _Data(msgspec.Struct, frozen=True, array_like=True):
+class _Record(msgspec.Struct, frozen=True, array_like=True):
     """Base class of all encoded records other than commands."""
 
 
-class Marker(_Data, frozen=True):
+class StandbyMarker(_Record, frozen=True):
     """A standby's record of what it has replicated. The fields match the API model in ``raftfs.models.replication``."""
 
     source: str
@@ -24,7 +24,7 @@ class Marker(_Data, frozen=True):
     timeline: str | None = None
 
 
-class Copied(_Data, frozen=True):
+class ReplicatedObjects(_Record, frozen=True):
     """The snapshots and tokens that replicators have created on a standby. The fields match the API model."""
 
     extras: list[str] = []
@@ -32,7 +32,7 @@ class Copied(_Data, frozen=True):
     tokens: list[str] = []
 
 
-class Dated(_Data, frozen=True):
+class EntryTimestamps(_Record, frozen=True):
     """The timestamps to set on the entry written by the transaction's operation with the index ``operation``."""
 
     operation: int
@@ -40,7 +40,7 @@ class Dated(_Data, frozen=True):
     modified_ms: int
 
 
-class FailedPath(_Data, frozen=True):
+class FailedPath(_Record, frozen=True):
     """A path that replicators have skipped. The fields are those of ``raftfs.models.replication.FailedPath``."""
 
     path: str
@@ -48,28 +48,28 @@ class FailedPath(_Data, frozen=True):
     files: int
 
 
-class MarkerChange(_Data, frozen=True):
+class MarkerChange(_Record, frozen=True):
     """An update of the standby marker, applied as part of a transaction. ``expected_version``: the marker's version
     before the update, or 0 if there is no marker. ``is_hidden``: readers keep seeing the previous tree until a
     transaction without this flag. ``copied`` and ``failures`` stay unchanged if None."""
 
-    present: int
-    marker: Marker
+    expected_version: int
+    marker: StandbyMarker
     is_hidden: bool = False
-    copied: Copied | None = None
-    dates: list[Dated] = []
+    copied: ReplicatedObjects | None = None
+    timestamps: list[EntryTimestamps] = []
     failures: list[FailedPath] | None = None
 
 
-class StoredMarker(_Data, frozen=True):
+class StoredMarker(_Record, frozen=True):
     """A standby marker with its version. ``local_revision``: the revision of this cluster that the marker describes."""
 
     version: int
-    marker: Marker
-    shown: int
+    marker: StandbyMarker
+    local_revision: int
 
 
-class Lag(_Data, frozen=True):
+class Lag(_Record, frozen=True):
     """The replication lag of a standby cluster behind its source."""
 
     ms: int
@@ -79,7 +79,7 @@ class Lag(_Data, frozen=True):
     failed_files: int = 0
 
 
-class LagReport(_Data, frozen=True):
+class LagReport(_Record, frozen=True):
     """A replicator's latest lag report, with the state's time at which it arrived."""
 
     source: str

@@ -19,20 +19,20 @@ def wipe_state(machine: StateMachine) -> Iterator[bool]:
         # SQLite may swap an unwiped page with a wiped one, so sweep repeatedly. A sweep skips unchanged pages.
         last, steps = None, 0
         while last != 0:
-            yield from _empty_log(machine)
+            yield from _retry_empty_wal(machine)
             last, steps = machine.wipe_pages(last), steps + 1
             yield True
         if steps == 1:
             break
-    yield from _empty_log(machine)
+    yield from _retry_empty_wal(machine)
     with machine.local_transaction():  # records that the packs are synced to their ends
         pass
     yield from (True for _ in machine.pack_wiper.scan())
-    yield from _empty_log(machine)
+    yield from _retry_empty_wal(machine)
     yield from (True for _ in machine.pack_wiper.wipe())
     machine.checkpoint()
 
 
-def _empty_log(machine: StateMachine) -> Iterator[bool]:
-    while not machine.empty_log():
+def _retry_empty_wal(machine: StateMachine) -> Iterator[bool]:
+    while not machine.empty_wal():
         yield False

@@ -18,7 +18,7 @@ import pytest
 
 from raftfs.testing.processes import raftfs_command
 from tests.cli.conftest import Raftfs
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 
 PROMPT = "ready> "
 WAIT_S_MAX = 60.0
@@ -35,7 +35,7 @@ class Terminal:
     def __init__(self, terminal: int) -> None:
         self._terminal, self.shown = terminal, ""
 
-    def wait(self, pattern: str) -> None:
+    def expect(self, pattern: str) -> None:
         """Wait until ``pattern`` appears in the output that follows the previous match."""
         ends_s = time.monotonic() + WAIT_S_MAX
         while (found := re.search(pattern, self.shown)) is None:
@@ -49,7 +49,7 @@ class Terminal:
 
 
 @contextmanager
-def running(command: list[str], home: Path) -> Iterator[Terminal]:
+def run_in_terminal(command: list[str], home: Path) -> Iterator[Terminal]:
     """Start a program in a pseudo-terminal, and wait for its prompt."""
     environment = os.environ | {
         "HOME": str(home), "TERM": "xterm", "PS1": PROMPT, "COLUMNS": "200",
@@ -61,7 +61,7 @@ def running(command: list[str], home: Path) -> Iterator[Terminal]:
         os.close(theirs)
         try:
             terminal = Terminal(ours)
-            terminal.wait("(ready|raftfs)> ")
+            terminal.expect("(ready|raftfs)> ")
             yield terminal
             terminal.type("exit\r")
             child.wait(WAIT_S_MAX)
@@ -80,29 +80,29 @@ def only(raftfs: Raftfs, home: Path) -> str:
 
 
 @pytest.mark.parametrize("name", SHELLS)
-def test_a_shell_completes_commands_options_and_paths_of_the_store(name: str, only: str, home: Path) -> None:
+def test_shells_complete_commands_options_and_store_paths(name: str, only: str, home: Path) -> None:
     if shutil.which(name) is None:
-        not_shown(f"completion in {name}, which is not installed")
+        skip_unsupported(f"completion in {name}, which is not installed")
     (home / ".bashrc").write_text(f"PS1='{PROMPT}'\n")  # overrides the prompt from Debian's system-wide bashrc
-    with running(SHELLS[name], home) as shell:
+    with run_in_terminal(SHELLS[name], home) as shell:
         shell.type("raftfs --install-completion\r")
-        shell.wait("completion installed in")
-    with running(SHELLS[name], home) as shell:
+        shell.expect("completion installed in")
+    with run_in_terminal(SHELLS[name], home) as shell:
         if name == "zsh":
             shell.type("raftfs \t\x15")  # the first TAB only loads the completion; then clear the line
         shell.type(f"raftfs sta\t --consis\t stale {only}/de\twe\t\r")
-        shell.wait(r"size\W+5\b")
+        shell.expect(r"size\W+5\b")
         shell.type(f"raftfs stat raftfs:{only}/de\twe\t\r")
-        shell.wait(r"size\W+5\b")
+        shell.expect(r"size\W+5\b")
 
 
-def test_the_shell_of_raftfs_completes_too_and_remembers(only: str, home: Path) -> None:
-    with running([*raftfs_command(), "shell"], home) as shell:
+def test_raftfs_shell_completes_paths_and_saves_its_history(only: str, home: Path) -> None:
+    with run_in_terminal([*raftfs_command(), "shell"], home) as shell:
         shell.type(f"sta\t{only}/de\twe\t\r")
-        shell.wait(r"size\W+5\b")
+        shell.expect(r"size\W+5\b")
         shell.type(f"put fi\t{only}/\r")  # a local file
         shell.type(f"ls {only}\r")
-        shell.wait(r"deep/\s+five")
-    with running([*raftfs_command(), "shell"], home) as shell:
+        shell.expect(r"deep/\s+five")
+    with run_in_terminal([*raftfs_command(), "shell"], home) as shell:
         shell.type("\x10\x10\x10\x10\r")  # four lines up
-        shell.wait(r"size\W+5\b")
+        shell.expect(r"size\W+5\b")

@@ -8,7 +8,9 @@ from raftfs.testing import LocalCluster
 from tests.cli.conftest import Raftfs
 
 
-def test_slashes_are_not_dropped(raftfs: Raftfs, cluster: LocalCluster, home: Path) -> None:
+def test_empty_path_components_are_rejected_instead_of_dropped(
+    raftfs: Raftfs, cluster: LocalCluster, home: Path
+) -> None:
     (home / "empty").mkdir()
     with cluster.client() as fs:
         for path in ("/users/1/photo", "/users/list"):

@@ -30,7 +30,7 @@ def then(raftfs: Raftfs, home: Path) -> str:
     return then
 
 
-def test_all_commands_that_read_a_revision(raftfs: Raftfs, home: Path, then: str) -> None:
+def test_at_option_selects_a_past_state_in_every_command(raftfs: Raftfs, home: Path, then: str) -> None:
     top = f"/then{home.name}"
     assert raftfs("ls", top, "--at", then).out == "changed\ngone\n"
     assert raftfs("ls", top, "--at", "now").out == "changed\nmade\n"
@@ -43,8 +43,11 @@ def test_all_commands_that_read_a_revision(raftfs: Raftfs, home: Path, then: str
     )
     assert raftfs("get", "-r", f"{top}", "copy", "--at", then).code == 0
     assert raftfs("sync", "-q", f"raftfs:{top}", "synced", "--at", then).code == 0
-    for folder in ("copy", "synced"):
-        assert {path.name: path.read_text() for path in (home / folder).iterdir()} == {"changed": "old", "gone": "old"}
+    for directory in ("copy", "synced"):
+        assert {path.name: path.read_text() for path in (home / directory).iterdir()} == {
+            "changed": "old",
+            "gone": "old",
+        }
     assert len(raftfs("history", f"{top}/changed", "--at", then).out.splitlines()) == 2
     assert raftfs("snapshot", "create", home.name, "--at", then).code == 0
     assert raftfs("undelete", f"{top}/changed", f"{top}/again", "--at", then).code == 0
@@ -61,13 +64,18 @@ def test_snapshot_names_select_a_revision(raftfs: Raftfs, home: Path, then: str,
     assert raftfs("diff", top, option, name).out == "~ changed\n- gone\n+ made\n"
     assert raftfs("get", "-r", top, "copy", option, name).code == 0
     assert raftfs("sync", "-q", f"raftfs:{top}", "synced", "--at", name).code == 0
-    for folder in ("copy", "synced"):
-        assert {path.name: path.read_text() for path in (home / folder).iterdir()} == {"changed": "old", "gone": "old"}
+    for directory in ("copy", "synced"):
+        assert {path.name: path.read_text() for path in (home / directory).iterdir()} == {
+            "changed": "old",
+            "gone": "old",
+        }
     assert len(raftfs("history", f"{top}/changed", "--at", name).out.splitlines()) == 2
     assert raftfs("snapshot", "create", f"{name}-2", option, name).out.splitlines()[1].split()[1] == str(revision)
     assert raftfs("undelete", f"{top}/changed", f"{top}/again", option, name).code == 0
     assert raftfs("cat", f"{top}/again").out == "old"
-    assert mount._past(*((name, None) if option == "--revision" else (None, name)), {}) == {"revision": revision}
+    assert mount._revision_arguments(*((name, None) if option == "--revision" else (None, name)), {}) == {
+        "revision": revision
+    }
 
 
 def test_numbers_and_times_take_precedence_over_snapshot_names(raftfs: Raftfs, home: Path, then: str) -> None:
@@ -79,14 +87,14 @@ def test_numbers_and_times_take_precedence_over_snapshot_names(raftfs: Raftfs, h
     assert raftfs("ls", top, "--at", current).out == raftfs("ls", top, "--revision", "now").out == "changed\ngone\n"
 
 
-def test_the_root_directory_has_no_times(raftfs: Raftfs, then: str) -> None:
+def test_root_directory_has_no_timestamps(raftfs: Raftfs, then: str) -> None:
     shown = dict(line.split(maxsplit=1) for line in raftfs("stat", "/").out.splitlines())
     assert (shown["created"], shown["modified"]) == ("-", "-")
     assert json.loads(raftfs("stat", "/", "--json").out)["created_ms"] == 0
     assert "1970-" not in raftfs("history", "/").out + raftfs("ls", "-l", "/").out
 
 
-def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
+def test_ls_deleted_lists_deleted_entries_recursively(raftfs: Raftfs, home: Path) -> None:
     top = f"/deleted{home.name}"
     (home / "file").write_text("12345")
     for name in ("a/first", "b/c/second.txt", "b/d/third"):
@@ -109,7 +117,7 @@ def test_what_was_deleted_anywhere_below(raftfs: Raftfs, home: Path) -> None:
     assert raftfs("ls", "--deleted", "/nothing").code == exit_codes.NOT_FOUND
 
 
-def test_times_that_cannot_be_meant(raftfs: Raftfs) -> None:
+def test_invalid_at_and_revision_values_are_usage_errors(raftfs: Raftfs) -> None:
     done = raftfs("ls", "--at", "soon")
     assert done.code == exit_codes.USAGE
     assert done.err.startswith("raftfs: --at 'soon' is neither a time nor a snapshot name (use a time such as 1h30m, ")

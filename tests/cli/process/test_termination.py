@@ -13,10 +13,10 @@ import pytest
 from aiohttp import web
 
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.support.scripted_server import ScriptedServer, silence
+from tests.support.scripted_server import ScriptedServer, never_respond
 
 
-async def half_a_file(request: web.BaseRequest) -> web.StreamResponse:
+async def serve_half_a_file(request: web.BaseRequest) -> web.StreamResponse:
     """Respond to HEAD normally, but stall halfway through a GET, and also on a range request for the rest."""
     headers = {"ETag": '"r5"', "Raftfs-Revision": "9", "Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}
     rest = "Range" in request.headers
@@ -31,8 +31,8 @@ async def half_a_file(request: web.BaseRequest) -> web.StreamResponse:
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGINT])
-async def test_a_download_that_is_ended_leaves_no_part(tmp_path: Path, number: signal.Signals) -> None:
-    async with ScriptedServer([half_a_file]) as server:
+async def test_terminated_download_leaves_no_partial_file(tmp_path: Path, number: signal.Signals) -> None:
+    async with ScriptedServer([serve_half_a_file]) as server:
         words = [*raftfs_command(), "get", "--quiet", "--endpoint", server.url, "/f", f"{tmp_path}/f"]
         running = await asyncio.create_subprocess_exec(*words, env=raftfs_environment(), stderr=subprocess.DEVNULL)
         while not list(tmp_path.iterdir()):  # noqa: ASYNC110  # another process creates it
@@ -43,19 +43,19 @@ async def test_a_download_that_is_ended_leaves_no_part(tmp_path: Path, number: s
     assert list(tmp_path.iterdir()) == []
 
 
-async def takes_all(request: web.BaseRequest) -> web.StreamResponse:
+async def accept_endless_put(request: web.BaseRequest) -> web.StreamResponse:
     """Read a PUT body of any length without responding, and respond to other requests with 404."""
     if request.method == "PUT":
-        return await silence(request)
+        return await never_respond(request)
     return web.Response(status=404, headers={"Raftfs-Error": "not_found"})
 
 
 @pytest.mark.parametrize("source", ["-", "/dev/stdin", "pipe"])
-async def test_while_nothing_more_comes_to_be_sent(tmp_path: Path, source: str) -> None:
+async def test_sigterm_ends_a_put_that_is_waiting_for_input(tmp_path: Path, source: str) -> None:
     """The process must die by the signal: a thread still blocked on input would force an exit with another code."""
     os.mkfifo(tmp_path / "pipe")
     pipe = os.open(tmp_path / "pipe", os.O_RDWR)
-    async with ScriptedServer([takes_all]) as server:
+    async with ScriptedServer([accept_endless_put]) as server:
         words = [*raftfs_command(), "put", "--endpoint", server.url, source, "/f"]
         running = await asyncio.create_subprocess_exec(
             *words, env=raftfs_environment(), cwd=tmp_path, stdin=pipe, stderr=subprocess.DEVNULL
@@ -83,7 +83,7 @@ with termination.in_order():
 """
 
 
-def started(before: str = "") -> subprocess.Popen[str]:
+def start_program(before: str = "") -> subprocess.Popen[str]:
     program = subprocess.Popen(
         [sys.executable, "-c", PROGRAM.format(before=before)], env=raftfs_environment(), text=True,
         stdout=subprocess.PIPE, stderr=subprocess.PIPE,
@@ -93,16 +93,16 @@ def started(before: str = "") -> subprocess.Popen[str]:
     return program
 
 
-def test_what_is_done_without_a_server_cleans_up_too() -> None:
-    with started() as program:
+def test_sigterm_runs_cleanup_outside_the_event_loop() -> None:
+    with start_program() as program:
         program.terminate()
         out, err = program.communicate(timeout=60)
     assert (program.returncode, out, err) == (-signal.SIGTERM, "cleaned up\n", "")
 
 
-def test_a_signal_that_is_ignored_stays_so() -> None:
+def test_ignored_signal_stays_ignored() -> None:
     """nohup ignores SIGHUP in this way."""
-    with started("signal.signal(signal.SIGHUP, signal.SIG_IGN)") as program:
+    with start_program("signal.signal(signal.SIGHUP, signal.SIG_IGN)") as program:
         os.kill(program.pid, signal.SIGHUP)
         program.terminate()
         program.communicate(timeout=60)

@@ -10,7 +10,7 @@ from raftfs.testing import LocalCluster
 from raftfs_cli.terminal import exit_codes, output
 from tests.cli.conftest import Raftfs
 
-MISTAKES = {
+USER_ERRORS = {
     "cat /there": (exit_codes.CONFLICT, "list it with `raftfs ls`, or download it with `raftfs get -r`"),
     "get /there": (exit_codes.CONFLICT, "use -r to copy directories"),
     "rm /there": (exit_codes.CONFLICT, "use -r to delete it and its contents"),
@@ -55,9 +55,9 @@ def there(cluster: LocalCluster) -> None:
         fs.write("/there/f", b"two")
 
 
-@pytest.mark.parametrize("line", MISTAKES)
-def test_a_mistake_is_told_with_the_next_step(raftfs: Raftfs, there: None, line: str) -> None:
-    code, step = MISTAKES[line]
+@pytest.mark.parametrize("line", USER_ERRORS)
+def test_user_error_is_reported_in_one_line_with_a_hint(raftfs: Raftfs, there: None, line: str) -> None:
+    code, step = USER_ERRORS[line]
     done = raftfs(*line.split())
     assert done.out == ""
     assert step in done.err
@@ -70,14 +70,14 @@ def test_a_mistake_is_told_with_the_next_step(raftfs: Raftfs, there: None, line:
 def test_an_uncaught_validation_error_is_translated(capfd: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(ValidationError) as caught:
         Bookmark.model_validate({"revision": "x"})
-    assert output.report(caught.value) == exit_codes.FAILURE
+    assert output.report_error(caught.value) == exit_codes.FAILURE
     assert "invalid Bookmark: revision: must be an integer, but is 'x'; " in capfd.readouterr().err
 
 
 @pytest.mark.parametrize(("value", "lines"), [("1", 2), ("0", 1), ("", 1)])
-def test_a_defect_shows_where_it_is_when_asked(
+def test_raftfs_debug_adds_a_traceback_to_internal_errors(
     value: str, lines: int, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setenv("RAFTFS_DEBUG", value)
-    assert output.report(ZeroDivisionError("oh")) == exit_codes.FAILURE
+    assert output.report_error(ZeroDivisionError("oh")) == exit_codes.FAILURE
     assert len(capfd.readouterr().err.splitlines()) == lines

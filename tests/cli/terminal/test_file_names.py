@@ -20,7 +20,7 @@ from raftfs_cli.terminal.file_names import printable
         "\ue000",
     ],
 )
-def test_a_name_that_is_text_stays_as_it_is(name: str) -> None:
+def test_ordinary_unicode_names_are_not_escaped(name: str) -> None:
     assert printable(name) == name
 
 
@@ -36,10 +36,10 @@ def test_a_name_that_is_text_stays_as_it_is(name: str) -> None:
         ("\udcff", "\\udcff"),
     ],
 )
-def test_what_steers_a_terminal_or_breaks_a_line_is_escaped(name: str, shown: str) -> None:
+def test_control_characters_and_line_separators_are_escaped(name: str, shown: str) -> None:
     assert printable(name) == shown
 
 
-def test_some_may_be_kept() -> None:
+def test_allowed_characters_are_not_escaped() -> None:
     assert printable("a\tb\nc") == "a\tb\nc"
-    assert printable("a\tb\nc", kept="\t") == "a\tb\\nc"
+    assert printable("a\tb\nc", allowed="\t") == "a\tb\\nc"

@@ -23,7 +23,7 @@ def server() -> Iterator[ScriptedServer]:
     thread.stop()
 
 
-def page(*names: str, following: str | None) -> Step:
+def page_response(*names: str, following: str | None) -> Step:
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         entries = [{**ENTRY, "path": f"/{name}", "name": name} for name in names]
         return web.json_response({"entries": entries, "next": following, "revision": 7})
@@ -32,13 +32,16 @@ def page(*names: str, following: str | None) -> Step:
 
 
 @pytest.mark.parametrize("command", [["ls", "-r"], ["tree"]])
-def test_pages_become_one_document(
+def test_listing_pages_are_merged_into_one_json_document(
     server: ScriptedServer, capfd: pytest.CaptureFixture[str], command: list[str]
 ) -> None:
     words = [*command, "--json", "--endpoint", server.url]
     for pages, names in (
-        ([page("a", "ä", following="1"), page(following="2"), page("c", following=None)], ["a", "ä", "c"]),
-        ([page(following=None)], []),
+        (
+            [page_response("a", "ä", following="1"), page_response(following="2"), page_response("c", following=None)],
+            ["a", "ä", "c"],
+        ),
+        ([page_response(following=None)], []),
     ):
         server.play(*pages)
         assert run(words) == 0
@@ -47,8 +50,8 @@ def test_pages_become_one_document(
         assert out == json.dumps({"entries": entries, "next": None, "revision": 7}) + "\n"
 
 
-def test_it_is_printed_as_it_comes(server: ScriptedServer, capfd: pytest.CaptureFixture[str]) -> None:
-    server.play(page("a", following="1"), problem(410, "pruned"))
+def test_json_listing_is_printed_as_pages_arrive(server: ScriptedServer, capfd: pytest.CaptureFixture[str]) -> None:
+    server.play(page_response("a", following="1"), problem(410, "pruned"))
     assert run(["ls", "-r", "--json", "--endpoint", server.url]) == exit_codes.NOT_FOUND
     out, err = capfd.readouterr()
     assert out.startswith('{"entries": [{"path": "/a"')

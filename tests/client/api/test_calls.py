@@ -13,11 +13,11 @@ import pytest
 from raftfs import AsyncClient, errors, limits
 from raftfs.client.progress import Progress
 
-MIXED = [0, 1, 1000, limits.INLINE_BYTES_MAX, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES + 5]
+SIZES = [0, 1, 1000, limits.INLINE_BYTES_MAX, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES + 5]
 
 
-@pytest.mark.parametrize("size", MIXED)
-async def test_what_is_written_is_read(fs: AsyncClient, folder: str, size: int) -> None:
+@pytest.mark.parametrize("size", SIZES)
+async def test_written_data_and_metadata_are_read_back(fs: AsyncClient, folder: str, size: int) -> None:
     data = os.urandom(size)
     written = await fs.write(f"{folder}/f", data, parents=True, content_type="text/x", metadata={"Größe": "ä % b "})
     assert (written.path, written.name, written.type, written.size) == (f"{folder}/f", "f", "file", size)
@@ -43,7 +43,7 @@ async def test_what_is_written_is_read(fs: AsyncClient, folder: str, size: int) 
     ],
     ids=["not ASCII", "blanks", "a key", "many"],
 )
-async def test_metadata_up_to_their_limit(fs: AsyncClient, folder: str, metadata: dict[str, str]) -> None:
+async def test_metadata_up_to_the_size_limit_is_stored(fs: AsyncClient, folder: str, metadata: dict[str, str]) -> None:
     assert (await fs.write(f"{folder}/f", b"x", parents=True, metadata=metadata)).metadata == metadata
     assert (await fs.stat(f"{folder}/f")).metadata == metadata
     assert await fs.read(f"{folder}/f") == b"x"
@@ -59,7 +59,7 @@ async def test_a_stream_of_unknown_length_is_written(fs: AsyncClient, folder: st
     assert await fs.read(f"{folder}/f") == b"".join([piece async for piece in pieces()])
 
 
-async def test_preconditions(fs: AsyncClient, folder: str) -> None:
+async def test_if_absent_and_if_match_are_enforced(fs: AsyncClient, folder: str) -> None:
     path = f"{folder}/f"
     first = await fs.write(path, b"1", parents=True, if_absent=True)
     with pytest.raises(FileExistsError) as exists:
@@ -82,7 +82,7 @@ async def test_a_checksum_is_verified(fs: AsyncClient, folder: str) -> None:
     assert await fs.read(f"{folder}/f") == b"x" * 100_000
 
 
-async def test_metadata_changes_and_stays(fs: AsyncClient, folder: str) -> None:
+async def test_set_metadata_changes_only_the_given_keys(fs: AsyncClient, folder: str) -> None:
     path = f"{folder}/f"
     await fs.write(path, b"x", parents=True, metadata={"a": "1", "b": "2"})
     entry = await fs.set_metadata(path, {"a": None, "c": "3"})
@@ -93,14 +93,14 @@ async def test_metadata_changes_and_stays(fs: AsyncClient, folder: str) -> None:
         await fs.set_metadata(path, {"d": "4"}, if_match=entry.revision - 1)
 
 
-async def test_a_path_may_be_an_object(fs: AsyncClient, folder: str) -> None:
+async def test_paths_may_be_pure_posix_paths(fs: AsyncClient, folder: str) -> None:
     path = PurePosixPath(folder) / "a"
     await fs.write(path, b"x", parents=True)
     assert await fs.read(path.relative_to("/")) == b"x"
     assert (await fs.copy(path, path.with_name("b"))).path == f"{folder}/b"
 
 
-async def test_text_and_kinds(fs: AsyncClient, folder: str) -> None:
+async def test_text_helpers_type_checks_and_timestamps(fs: AsyncClient, folder: str) -> None:
     path, text = f"{folder}/a.txt", "grün\r\nblau\n"
     entry = await fs.write_text(path, text, parents=True, encoding="utf-16")
     assert await fs.read_text(path, encoding="utf-16") == text
@@ -113,15 +113,15 @@ async def test_text_and_kinds(fs: AsyncClient, folder: str) -> None:
     assert entry.created.utcoffset() == timedelta(0)
 
 
-async def test_directories(fs: AsyncClient, folder: str) -> None:
+async def test_directories_are_created_and_removed(fs: AsyncClient, folder: str) -> None:
     with pytest.raises(errors.NotFound):
         await fs.mkdir(f"{folder}/a/b")
-    made = await fs.mkdir(f"{folder}/a/b", parents=True)
-    assert (made.path, made.type) == (f"{folder}/a/b", "directory")
+    created = await fs.mkdir(f"{folder}/a/b", parents=True)
+    assert (created.path, created.type) == (f"{folder}/a/b", "directory")
     with pytest.raises(errors.AlreadyExists):
         await fs.mkdir(f"{folder}/a/b")
-    assert await fs.mkdir(f"{folder}/a/b", exist_ok=True) == made
-    assert await fs.stat(f"{folder}/a/b") == made
+    assert await fs.mkdir(f"{folder}/a/b", exist_ok=True) == created
+    assert await fs.stat(f"{folder}/a/b") == created
     assert (await fs.stat("/")).type == "directory"
     await fs.write(f"{folder}/a/f", b"x")
     with pytest.raises(errors.DirectoryNotEmpty):
@@ -145,7 +145,7 @@ async def test_directories(fs: AsyncClient, folder: str) -> None:
         await fs.stat(f"{folder}/a")
 
 
-async def test_lists_page_by_page_at_one_revision(fs: AsyncClient, folder: str) -> None:
+async def test_paginated_listing_uses_a_single_revision(fs: AsyncClient, folder: str) -> None:
     for number in range(7):
         await fs.write(f"{folder}/d/{number}.txt", b"x", parents=True)
     names = []
@@ -168,7 +168,7 @@ async def test_lists_page_by_page_at_one_revision(fs: AsyncClient, folder: str) 
         await fs.list_page(f"{folder}/d", cursor="nonsense")
 
 
-async def test_walk(fs: AsyncClient, folder: str) -> None:
+async def test_walk_is_top_down_and_can_be_pruned(fs: AsyncClient, folder: str) -> None:
     for path in ("a/x", "a/deep/y", "b/z", "top"):
         await fs.write(f"{folder}/{path}", b"x", parents=True)
     found = [step async for step in fs.walk(folder)]
@@ -186,7 +186,7 @@ async def test_walk(fs: AsyncClient, folder: str) -> None:
     assert pruned == [folder, f"{folder}/b"]
 
 
-async def test_glob(fs: AsyncClient, folder: str) -> None:
+async def test_glob_matches_wildcards_and_literal_paths(fs: AsyncClient, folder: str) -> None:
     for path in ("a/x.csv", "a/deep/y.csv", "b/z.txt", "top.csv", "[1].csv"):
         await fs.write(f"{folder}/{path}", b"x", parents=True)
 
@@ -207,7 +207,7 @@ async def test_glob(fs: AsyncClient, folder: str) -> None:
     assert [entry.name async for entry in fs.iterdir(folder)] == ["[1].csv", "a", "b", "top.csv"]
 
 
-async def test_rename_and_copy(fs: AsyncClient, folder: str) -> None:
+async def test_rename_and_copy_honor_replace_and_if_match(fs: AsyncClient, folder: str) -> None:
     await fs.write(f"{folder}/a/f", b"1", parents=True)
     moved = await fs.rename(f"{folder}/a", f"{folder}/b")
     assert (moved.path, moved.type) == (f"{folder}/b", "directory")
@@ -224,13 +224,13 @@ async def test_rename_and_copy(fs: AsyncClient, folder: str) -> None:
 
 
 @pytest.mark.parametrize("consistency", ["linearizable", "bounded", "stale"])
-async def test_consistencies(fs: AsyncClient, folder: str, consistency: str) -> None:
+async def test_reads_work_at_every_consistency_level(fs: AsyncClient, folder: str, consistency: str) -> None:
     await fs.write(f"{folder}/f", b"x", parents=True)
     assert await fs.read(f"{folder}/f", consistency=consistency) == b"x"
     assert (await fs.stat(f"{folder}/f", consistency=consistency)).size == 1
 
 
-async def test_cluster_status(fs: AsyncClient, server_url: str) -> None:
+async def test_cluster_status_reports_the_leader_and_quorum(fs: AsyncClient, server_url: str) -> None:
     status = await fs.cluster_status()
     assert status.leader is not None
     assert (status.leader.url, status.quorum) == (server_url, True)
@@ -240,17 +240,19 @@ async def test_cluster_status(fs: AsyncClient, server_url: str) -> None:
 
 
 @pytest.mark.parametrize("size", [0, 100, 3_000_000])
-async def test_put_and_get(fs: AsyncClient, folder: str, tmp_path: Path, size: int) -> None:
+async def test_put_and_get_round_trip_and_report_progress(
+    fs: AsyncClient, folder: str, tmp_path: Path, size: int
+) -> None:
     data = os.urandom(size)
     (tmp_path / "local").write_bytes(data)
     sent: list[Progress] = []
     got: list[Progress] = []
     entry = await fs.put(tmp_path / "local", f"{folder}/f", parents=True, progress=sent.append, metadata={"a": "b"})
     assert (entry.size, entry.metadata) == (size, {"a": "b"})
-    assert sent[-1] == got_all(f"{folder}/f", size)
+    assert sent[-1] == final_progress(f"{folder}/f", size)
     assert await fs.get(f"{folder}/f", tmp_path / "back", progress=got.append) == size
     assert (tmp_path / "back").read_bytes() == data
-    assert got[-1] == got_all(f"{folder}/f", size)
+    assert got[-1] == final_progress(f"{folder}/f", size)
     assert [p.done_bytes for p in got] == sorted(p.done_bytes for p in got)
     buffer = io.BytesIO()
     assert await fs.get(f"{folder}/f", buffer) == size
@@ -258,11 +260,13 @@ async def test_put_and_get(fs: AsyncClient, folder: str, tmp_path: Path, size: i
     assert sorted(os.listdir(tmp_path)) == ["back", "local"]
 
 
-def got_all(path: str, size: int) -> Progress:
+def final_progress(path: str, size: int) -> Progress:
     return Progress(path, size, size, 1, 1)
 
 
-async def test_get_into_a_directory_and_over_a_file(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_get_into_a_directory_replaces_the_file_only_on_success(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     await fs.write(f"{folder}/f", b"new", parents=True)
     (tmp_path / "f").write_bytes(b"old and longer")
     await fs.get(f"{folder}/f", tmp_path)
@@ -277,21 +281,21 @@ async def test_get_into_a_directory_and_over_a_file(fs: AsyncClient, folder: str
     assert os.listdir(tmp_path) == ["f"]
 
 
-async def test_a_callback_that_raises_ends_the_transfer(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
-    def refuse(_: Progress) -> None:
+async def test_exception_in_progress_callback_aborts_the_transfer(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+    def failing_callback(_: Progress) -> None:
         raise ZeroDivisionError
 
     await fs.write(f"{folder}/f", b"x" * 3_000_000, parents=True)
     with pytest.raises(ZeroDivisionError):
-        await fs.get(f"{folder}/f", tmp_path / "f", progress=refuse)
+        await fs.get(f"{folder}/f", tmp_path / "f", progress=failing_callback)
     assert os.listdir(tmp_path) == []
     (tmp_path / "l").write_bytes(b"x" * 3_000_000)
     with pytest.raises(ZeroDivisionError):
-        await fs.put(tmp_path / "l", f"{folder}/g", progress=refuse)
+        await fs.put(tmp_path / "l", f"{folder}/g", progress=failing_callback)
     assert not await fs.exists(f"{folder}/g")
 
 
-async def test_trees(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_put_tree_and_get_tree_round_trip(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     source = tmp_path / "source"
     for name, size in (("a", 0), ("b/c", 10), ("b/d e/ü", 40_000), ("b/d e/big", 1_200_000)):
         (source / name).parent.mkdir(parents=True, exist_ok=True)
@@ -305,22 +309,22 @@ async def test_trees(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     assert reports[-1].done_bytes == reports[-1].total_bytes == summary.size
     back = await fs.get_tree(f"{folder}/tree", tmp_path / "back", progress=reports.append)
     assert back == summary
-    assert contents(tmp_path / "back") == contents(source)
+    assert tree_contents(tmp_path / "back") == tree_contents(source)
     with pytest.raises(errors.NotFound):
         await fs.get_tree(f"{folder}/nothing", tmp_path / "back")
     with pytest.raises(errors.NotADirectory):
         await fs.get_tree(f"{folder}/tree/a", tmp_path / "back")
 
 
-def contents(top: Path) -> dict[str, bytes | None]:
+def tree_contents(top: Path) -> dict[str, bytes | None]:
     return {
-        os.path.relpath(os.path.join(folder, name), top): read(os.path.join(folder, name))
+        os.path.relpath(os.path.join(folder, name), top): read_unless_directory(os.path.join(folder, name))
         for folder, directories, files in os.walk(top, followlinks=True)
         for name in directories + files
     }
 
 
-def read(path: str) -> bytes | None:
+def read_unless_directory(path: str) -> bytes | None:
     return None if os.path.isdir(path) else Path(path).read_bytes()
 
 
@@ -331,10 +335,10 @@ async def test_a_tree_is_fetched_at_one_revision(fs: AsyncClient, folder: str, t
     for name in ("a", "b", "c", "d"):
         await fs.write(f"{folder}/{name}", b"new")
     await fs.get_tree(folder, tmp_path / "then", revision=revision)
-    assert contents(tmp_path / "then") == {"a": b"old", "b": b"old", "c": b"old"}
+    assert tree_contents(tmp_path / "then") == {"a": b"old", "b": b"old", "c": b"old"}
 
 
-async def test_a_tree_that_cannot_be_sent_is_refused_first(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_put_tree_rejects_an_invalid_tree_before_uploading(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     (tmp_path / "a").write_bytes(b"x")
     os.mkfifo(tmp_path / "z-pipe")
     with pytest.raises(errors.InvalidRequest, match="neither a file nor a directory"):
@@ -351,7 +355,7 @@ async def test_a_tree_that_cannot_be_sent_is_refused_first(fs: AsyncClient, fold
     assert not await fs.exists(f"{folder}/a")
 
 
-async def test_what_cannot_be_sent_of_a_tree_is_named(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_put_tree_reports_unsendable_files_to_on_error(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     (tmp_path / "a" / "b").mkdir(parents=True)
     (tmp_path / "a" / "b" / "c").write_bytes(b"x")
     (tmp_path / "a" / "log").write_bytes(bytes(3_000_000))
@@ -361,29 +365,29 @@ async def test_what_cannot_be_sent_of_a_tree_is_named(fs: AsyncClient, folder: s
     os.mkfifo(tmp_path / "pipe")
     odd = Path(os.fsdecode(os.fsencode(tmp_path) + b"/\xff"))
     odd.touch()
-    named: dict[Path, Exception] = {}
+    reported: dict[Path, Exception] = {}
 
     def change(now: Progress) -> None:
         os.truncate(tmp_path / "a" / "log", 5)
         (tmp_path / "a" / "zero").unlink(missing_ok=True)
 
-    summary = await fs.put_tree(tmp_path, folder, on_error=named.__setitem__, progress=change, concurrency=1)
+    summary = await fs.put_tree(tmp_path, folder, on_error=reported.__setitem__, progress=change, concurrency=1)
     log, zero = tmp_path / "a" / "log", tmp_path / "a" / "zero"
-    assert named.keys() == {tmp_path / "broken", tmp_path / "circle", tmp_path / "pipe", odd, log, zero}
-    assert isinstance(named[tmp_path / "broken"], FileNotFoundError)
-    assert isinstance(named[odd], errors.InvalidPath)
+    assert reported.keys() == {tmp_path / "broken", tmp_path / "circle", tmp_path / "pipe", odd, log, zero}
+    assert isinstance(reported[tmp_path / "broken"], FileNotFoundError)
+    assert isinstance(reported[odd], errors.InvalidPath)
     assert (summary.files, summary.directories, summary.size) == (1, 3, 1)
     assert [entry.path async for entry in fs.glob(f"{folder}/**/*") if entry.type == "file"] == [f"{folder}/a/b/c"]
 
 
-async def test_what_the_store_refuses_of_a_tree_is_raised(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_put_tree_raises_server_errors_despite_on_error(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     (tmp_path / "7").touch()
     await fs.mkdir(f"{folder}/7", parents=True)
     with pytest.raises(IsADirectoryError):
         await fs.put_tree(tmp_path, folder, on_error=print)
 
 
-async def test_the_first_error_of_a_tree_is_raised(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_put_tree_raises_the_first_error(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     for number in range(20):
         (tmp_path / f"{number}").write_bytes(b"x")
     await fs.mkdir(f"{folder}/7", parents=True)
@@ -394,7 +398,7 @@ async def test_the_first_error_of_a_tree_is_raised(fs: AsyncClient, folder: str,
 # The client itself
 
 
-async def test_a_closed_client_says_so(server_url: str) -> None:
+async def test_calls_on_a_closed_client_raise_runtime_error(server_url: str) -> None:
     fs = AsyncClient(server_url)
     await fs.exists("/x")
     await fs.close()

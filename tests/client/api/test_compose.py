@@ -15,22 +15,22 @@ from raftfs.client import Progress
 LARGE = os.urandom(5_000_000)
 
 
-async def test_paths_slices_and_new_bytes(fs: AsyncClient, folder: str) -> None:
-    a, b, made = (f"{folder}/{name}" for name in ("a", "b", "made"))
+async def test_compose_concatenates_paths_slices_and_new_bytes(fs: AsyncClient, folder: str) -> None:
+    a, b, composed = (f"{folder}/{name}" for name in ("a", "b", "made"))
     await fs.write(a, LARGE, parents=True)
     await fs.write(b, b"0123456789")
     parts = [PurePosixPath(a), raftfs.Slice(b, 2, 3), b"new", raftfs.Slice(a, 4_999_000), LARGE[:100_000], b"", b]
-    entry = await fs.compose(made, parts, content_type="x/y", metadata={"a": "b"})
+    entry = await fs.compose(composed, parts, content_type="x/y", metadata={"a": "b"})
     expected = LARGE + b"234" + b"new" + LARGE[4_999_000:] + LARGE[:100_000] + b"0123456789"
     assert (entry.size, entry.content_type, entry.metadata) == (len(expected), "x/y", {"a": "b"})
-    assert await fs.read(made) == expected
+    assert await fs.read(composed) == expected
     with pytest.raises(errors.AlreadyExists):
-        await fs.compose(made, [b], if_absent=True)
+        await fs.compose(composed, [b], if_absent=True)
     with pytest.raises(errors.PreconditionFailed):
-        await fs.compose(made, [b], if_match=entry.revision - 1)
+        await fs.compose(composed, [b], if_match=entry.revision - 1)
     with pytest.raises(errors.InvalidRequest, match="has 10 bytes"):
-        await fs.compose(made, [raftfs.Slice(b, 11)])
-    assert (await fs.compose(made, [], if_match=entry.revision)).size == 0
+        await fs.compose(composed, [raftfs.Slice(b, 11)])
+    assert (await fs.compose(composed, [], if_match=entry.revision)).size == 0
 
 
 async def test_compose_in_a_transaction(fs: AsyncClient, folder: str) -> None:
@@ -42,7 +42,7 @@ async def test_compose_in_a_transaction(fs: AsyncClient, folder: str) -> None:
     assert not await fs.exists(f"{folder}/a")
 
 
-async def test_an_s3_key_is_a_token_that_its_secret_leads_to(fs: AsyncClient) -> None:
+async def test_s3_secret_can_be_retrieved_until_the_key_is_revoked(fs: AsyncClient) -> None:
     secret = await fs.token_create("an-s3-key", ["reader:/"], s3=True)
     assert await fs.token_s3_secret("an-s3-key") == secret
     await fs.token_revoke("an-s3-key")
@@ -62,10 +62,10 @@ def large(tmp_path: Path) -> Path:
 async def test_put_sends_only_what_changed(fs: AsyncClient, folder: str, large: Path, change: str) -> None:
     await fs.put(large, f"{folder}/large", parents=True)
     data = bytearray(large.read_bytes())
-    most = limits.CHUNK_BYTES
+    sent_max = limits.CHUNK_BYTES
     match change:
         case "nothing":
-            most = 0
+            sent_max = 0
         case "the middle":
             data[20_000_000:20_000_010] = b"0123456789"
         case "the end":
@@ -74,11 +74,11 @@ async def test_put_sends_only_what_changed(fs: AsyncClient, folder: str, large: 
             del data[-500_000:]
         case "everything":
             data.reverse()
-            most = len(data)
+            sent_max = len(data)
     large.write_bytes(data)
-    told: list[Progress] = []
-    entry = await fs.put(large, f"{folder}/large", progress=told.append, metadata={"a": "b"}, content_type="x/y")
+    reports: list[Progress] = []
+    entry = await fs.put(large, f"{folder}/large", progress=reports.append, metadata={"a": "b"}, content_type="x/y")
     assert (entry.size, entry.content_type, entry.metadata) == (len(data), "x/y", {"a": "b"})
     assert await fs.read(f"{folder}/large") == data
-    assert told[-1].done_bytes == len(data)
-    assert len(data) - told[-1].resumed_bytes <= most
+    assert reports[-1].done_bytes == len(data)
+    assert len(data) - reports[-1].resumed_bytes <= sent_max

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient
-from raftfs.client.http.encoding import guess_type
+from raftfs.client.http.encoding import guess_content_type
 
 
 @pytest.mark.parametrize(
@@ -26,16 +26,16 @@ from raftfs.client.http.encoding import guess_type
         ("/.html", None),
     ],
 )
-def test_by_the_name(path: str, expected: str | None) -> None:
-    assert guess_type(path) == expected
+def test_content_type_is_guessed_from_the_extension(path: str, expected: str | None) -> None:
+    assert guess_content_type(path) == expected
 
 
-def test_what_this_machine_calls_it_does_not_matter() -> None:
+def test_local_mime_type_registrations_are_ignored() -> None:
     mimetypes.add_type("text/x-mine", ".mine")
-    assert guess_type("/a.mine") is None
+    assert guess_content_type("/a.mine") is None
 
 
-async def test_files_of_this_machine_get_it(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_put_guesses_the_content_type_but_write_does_not(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     (tmp_path / "a.png").touch()
     (tmp_path / "b").touch()
     assert (await fs.put(tmp_path / "b", f"{folder}/b.html", parents=True)).content_type == "text/html"

@@ -12,7 +12,7 @@ from raftfs.client.api.open_files import AsyncWriter, Opening
 from raftfs.errors import InvalidRequest, LeaseHeld, LeaseLost
 
 
-async def test_a_lease_is_renewed_until_it_is_given_back(fs: AsyncClient, folder: str) -> None:
+async def test_lease_is_renewed_until_it_is_released(fs: AsyncClient, folder: str) -> None:
     async with fs.lease(f"{folder}/job", ttl_s=1.5, holder="first") as lease:
         (taken,) = [one for one in await fs.lease_list() if one.name == f"{folder}/job"]
         assert (taken.holder, taken.token) == ("first", lease.token)
@@ -38,15 +38,15 @@ async def test_a_lease_is_renewed_until_it_is_given_back(fs: AsyncClient, folder
     await second.__aexit__(None, None, None)
 
 
-async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
-    asked = Transaction()
-    asked.mkdir(folder)
+async def test_writes_and_block_exit_raise_after_the_lease_is_lost(fs: AsyncClient, folder: str) -> None:
+    tx = Transaction()
+    tx.mkdir(folder)
 
-    async def leave(opening: Opening[AsyncWriter]) -> None:
+    async def open_and_close(opening: Opening[AsyncWriter]) -> None:
         async with opening:
             pass
 
-    async def lose(error: Exception | None) -> None:
+    async def lose_lease(error: Exception | None) -> None:
         async with fs.lease(f"{folder}/job", ttl_s=3) as lease:
             await fs.lease_release(f"{folder}/job")
             with pytest.raises(LeaseLost, match="nobody holds it now"):  # from the server; the client does not know yet
@@ -59,7 +59,7 @@ async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
                 fs.write(f"{folder}/f", b"", lease=lease), fs.mkdir(folder, lease=lease),
                 fs.remove(folder, lease=lease), fs.rename(folder, "/x", lease=lease),
                 fs.copy(folder, "/x", lease=lease), fs.set_metadata(folder, {}, lease=lease),
-                fs.rmdir(folder, lease=lease), fs.commit(asked, lease=lease), leave(fs.open("/x", "wb", lease=lease)),
+                fs.rmdir(folder, lease=lease), fs.commit(tx, lease=lease), open_and_close(fs.open("/x", "wb", lease=lease)),
             ):  # fmt: skip
                 with pytest.raises(LeaseLost, match="is no longer held"):
                     await change
@@ -67,13 +67,13 @@ async def test_a_lost_lease_is_told(fs: AsyncClient, folder: str) -> None:
                 raise error
 
     with pytest.raises(LeaseLost, match="before it was released"):
-        await lose(None)
+        await lose_lease(None)
     with pytest.raises(ZeroDivisionError):
-        await lose(ZeroDivisionError("is not hidden behind the loss"))
+        await lose_lease(ZeroDivisionError("is not hidden behind the loss"))
     assert not await fs.exists(folder)
 
 
-def test_a_plain_with(blocking: Client, folder: str) -> None:
+def test_blocking_client_holds_a_lease_in_a_with_block(blocking: Client, folder: str) -> None:
     with blocking.lease(f"{folder}/job") as lease:
         assert lease.claim == f"{folder}/job={lease.token}"
         blocking.write(f"{folder}/f", b"1", parents=True, lease=lease)

@@ -43,7 +43,7 @@ STEP = st.one_of(
 )
 
 
-def do(file: io.BufferedIOBase | io.RawIOBase, step: tuple[str, int]) -> object:
+def apply_step(file: io.BufferedIOBase | io.RawIOBase, step: tuple[str, int]) -> object:
     """Apply one operation to a file. An error counts as a result."""
     action, number = step
     try:
@@ -68,10 +68,10 @@ def test_a_file_behaves_like_a_local_one(sample: tuple[Client, str, Path], steps
     fs, path, local = sample
     with local.open("rb") as expected, fs.open(path, "rb") as file:
         for step in steps:
-            assert do(file, step) == do(expected, step)
+            assert apply_step(file, step) == apply_step(expected, step)
 
 
-async def test_windows_of_a_large_file_join_up(scripted: ScriptedServer) -> None:
+async def test_reads_across_readahead_windows_are_contiguous(scripted: ScriptedServer) -> None:
     data = os.urandom(9_000_000)
     scripted.play(content(data))
     async with AsyncClient(scripted.url) as fs, fs.open("/f", "rb") as file:
@@ -88,7 +88,7 @@ async def test_windows_of_a_large_file_join_up(scripted: ScriptedServer) -> None
         await file.read()
 
 
-def test_the_standard_library_takes_our_files(blocking: Client, folder: str) -> None:
+def test_open_files_work_with_zipfile_csv_and_shutil(blocking: Client, folder: str) -> None:
     blocking.mkdir(folder)
     with blocking.open(f"{folder}/z.zip", "wb") as out, zipfile.ZipFile(out, "w") as archive:
         archive.writestr("inner.txt", "hello")
@@ -105,7 +105,7 @@ def test_the_standard_library_takes_our_files(blocking: Client, folder: str) -> 
 
 
 @pytest.mark.parametrize("size", [0, 10, 1024 * 1024, 1024 * 1024 + 1, 9_000_000])
-def test_writing_in_pieces(blocking: Client, folder: str, size: int) -> None:
+def test_data_written_in_pieces_becomes_visible_on_close(blocking: Client, folder: str, size: int) -> None:
     data = os.urandom(size)
     with blocking.open(f"{folder}/f", "wb", parents=True) as file:
         assert isinstance(file, io.BufferedWriter)
@@ -120,7 +120,7 @@ def test_writing_in_pieces(blocking: Client, folder: str, size: int) -> None:
 
 @pytest.mark.parametrize("size", [10, 5_000_000])
 @pytest.mark.parametrize("mode", ["wb", "w"])
-def test_an_exception_discards_what_was_written(blocking: Client, folder: str, size: int, mode: str) -> None:
+def test_exception_in_the_with_block_discards_written_data(blocking: Client, folder: str, size: int, mode: str) -> None:
     blocking.write(f"{folder}/f", b"before", parents=True)
     data = b"x" * size if mode == "wb" else "x" * size
     file = blocking.open(f"{folder}/f", mode)  # type: ignore[call-overload]
@@ -140,19 +140,19 @@ def test_an_exception_discards_what_was_written(blocking: Client, folder: str, s
 
 @pytest.mark.parametrize("size", [10, 5_000_000])
 @pytest.mark.parametrize("mode", ["wb", "w"])
-def test_a_forgotten_file_is_discarded(blocking: Client, folder: str, size: int, mode: str) -> None:
-    def forget() -> None:
+def test_unclosed_file_is_discarded_with_a_warning(blocking: Client, folder: str, size: int, mode: str) -> None:
+    def drop_without_closing() -> None:
         file = blocking.open(f"{folder}/f", mode, parents=True)  # type: ignore[call-overload]
         file.write(b"x" * size if mode == "wb" else "x" * size)
         del file
         gc.collect()
 
     with pytest.warns(ResourceWarning, match="never closed"):
-        forget()
+        drop_without_closing()
     assert not blocking.exists(f"{folder}/f")
 
 
-def test_exclusive_files(blocking: Client, folder: str) -> None:
+def test_exclusive_mode_fails_if_the_file_exists_on_open_or_close(blocking: Client, folder: str) -> None:
     with blocking.open(f"{folder}/f", "xb", parents=True) as file:
         file.write(b"mine")
     with pytest.raises(FileExistsError):
@@ -167,7 +167,7 @@ def test_exclusive_files(blocking: Client, folder: str) -> None:
 
 
 @pytest.mark.parametrize("size", [10, 5_000_000])
-def test_what_is_appended_comes_in_one_piece(blocking: Client, folder: str, size: int) -> None:
+def test_append_mode_appends_atomically_on_close(blocking: Client, folder: str, size: int) -> None:
     data = os.urandom(size)
     with blocking.open(f"{folder}/f", "ab", parents=True) as file:
         assert file.tell() == 0
@@ -194,7 +194,7 @@ def test_what_is_appended_comes_in_one_piece(blocking: Client, folder: str, size
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-32"])
-async def test_text_is_appended_without_a_second_mark(
+async def test_appending_text_writes_no_second_byte_order_mark(
     blocking: Client, fs: AsyncClient, folder: str, encoding: str
 ) -> None:
     for line in ("ä\n", "ö\n"):
@@ -214,13 +214,13 @@ def test_errors_of_an_upload_reach_the_writer(blocking: Client, folder: str) -> 
         file.close()
     assert file.closed
 
-    def write_much() -> None:
+    def write_large_file() -> None:
         with large:
             for _ in range(50):
                 large.write(bytes(1024 * 1024))
 
     with pytest.raises(IsADirectoryError):
-        write_much()
+        write_large_file()
 
 
 def test_a_reader_keeps_its_version(blocking: Client, folder: str) -> None:
@@ -235,7 +235,7 @@ def test_a_reader_keeps_its_version(blocking: Client, folder: str) -> None:
         assert raw.read(5) == b"aaaaa"
 
 
-def test_modes_and_missing_files(blocking: Client, folder: str) -> None:
+def test_open_rejects_invalid_modes_and_missing_files(blocking: Client, folder: str) -> None:
     for mode in ("a+", "r+", "rw", "", "b", "wbt"):
         with pytest.raises(ValueError, match="mode must be"):
             blocking.open(f"{folder}/f", mode)  # type: ignore[call-overload]
@@ -243,36 +243,36 @@ def test_modes_and_missing_files(blocking: Client, folder: str) -> None:
         blocking.open(f"{folder}/f")
 
 
-def test_where_nothing_can_be_written_is_said_before_anything_is(blocking: Client, folder: str) -> None:
-    asked: list[str] = []
+def test_unwritable_path_is_rejected_before_any_data_is_consumed(blocking: Client, folder: str) -> None:
+    consumed: list[str] = []
 
-    def much() -> Iterator[bytes]:
-        asked.append("for bytes")
+    def stream() -> Iterator[bytes]:
+        consumed.append("for bytes")
         yield b"x"
 
     with pytest.raises(errors.NotFound, match="parents=True"):
-        blocking.write(f"{folder}/f", much())
+        blocking.write(f"{folder}/f", stream())
     with pytest.raises(errors.NotFound, match="parents=True"):
-        blocking.append(f"{folder}/f", much())
+        blocking.append(f"{folder}/f", stream())
     for mode in ("wb", "xb", "ab", "w"):
         with pytest.raises(errors.NotFound, match="parents=True"):
             blocking.open(f"{folder}/f", mode)
     blocking.write(f"{folder}/f", b"", parents=True)
     with pytest.raises(errors.NotADirectory):
-        blocking.write(f"{folder}/f/g", much())
+        blocking.write(f"{folder}/f/g", stream())
     for mode in ("wb", "xb", "ab"):
         with pytest.raises(errors.NotADirectory):
             blocking.open(f"{folder}/f/g", mode)
     for mode in ("wb", "ab"):
         with pytest.raises(errors.IsADirectory):
             blocking.open(folder, mode)
-    assert asked == []
+    assert consumed == []
 
 
 # Asynchronous files
 
 
-async def test_asynchronous_text(fs: AsyncClient, folder: str) -> None:
+async def test_async_text_files_round_trip_and_iterate_over_lines(fs: AsyncClient, folder: str) -> None:
     text = "first\nzweite ü\n" + "x" * 200_000 + "\nlast without newline"
     async with fs.open(f"{folder}/t", "w", parents=True) as file:
         await file.write(text)
@@ -288,7 +288,7 @@ async def test_asynchronous_text(fs: AsyncClient, folder: str) -> None:
         assert [line async for line in raw] == io.BytesIO(text.encode()).readlines()
 
 
-async def test_an_asynchronous_writer_commits_or_not(fs: AsyncClient, folder: str) -> None:
+async def test_async_writer_commits_on_close_and_aborts_on_exception(fs: AsyncClient, folder: str) -> None:
     async def fail(size: int) -> None:
         async with fs.open(f"{folder}/f", "wb", parents=True) as file:
             await file.write(bytes(size))
@@ -308,7 +308,7 @@ async def test_an_asynchronous_writer_commits_or_not(fs: AsyncClient, folder: st
         await fs.remove(f"{folder}/f")
 
 
-async def test_a_cancelled_writer_leaves_nothing(fs: AsyncClient, folder: str) -> None:
+async def test_cancelled_writer_creates_no_file(fs: AsyncClient, folder: str) -> None:
     started = asyncio.Event()
 
     async def write() -> None:

@@ -11,10 +11,10 @@ from aiohttp import web
 from yarl import URL
 
 from raftfs import AsyncClient, Client, errors, limits
-from tests.support.scripted_server import ScriptedServer, Step, body_of, drop, held, problem
+from tests.support.scripted_server import ScriptedServer, Step, drop, problem, read_body, upload_offset
 
 
-async def test_all_of_it_is_done_when_the_block_ends(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_all_operations_are_committed_when_the_block_ends(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     big, local = os.urandom(3_000_000), tmp_path / "local.bin"
     local.write_bytes(big[::-1])
     lock = await fs.write(f"{folder}/lock", b"", parents=True)
@@ -42,7 +42,7 @@ async def test_all_of_it_is_done_when_the_block_ends(fs: AsyncClient, folder: st
     assert sorted([entry.name async for entry in fs.list(folder)]) == ["copy", "e"]
 
 
-async def test_an_exception_sends_nothing(fs: AsyncClient, folder: str) -> None:
+async def test_exception_in_the_block_discards_the_transaction(fs: AsyncClient, folder: str) -> None:
     async def fail() -> None:
         async with fs.transaction() as tx:
             tx.write(f"{folder}-never", bytes(100_000))
@@ -53,28 +53,28 @@ async def test_an_exception_sends_nothing(fs: AsyncClient, folder: str) -> None:
     assert not await fs.exists(f"{folder}-never")
 
 
-async def test_a_refusal_names_what_was_refused_and_leaves_nothing(fs: AsyncClient, folder: str) -> None:
-    async def remove_nothing() -> None:
+async def test_rejected_transaction_names_the_failed_step_and_changes_nothing(fs: AsyncClient, folder: str) -> None:
+    async def remove_missing_file() -> None:
         async with fs.transaction() as tx:
             tx.write(f"{folder}/big", bytes(100_000), parents=True)
             tx.remove(f"{folder}/no")
 
-    async def require_nothing() -> None:
+    async def require_missing_directory() -> None:
         async with fs.transaction() as tx:
             tx.require(folder)
             tx.mkdir(folder)
 
     with pytest.raises(FileNotFoundError, match=r"^do\[1\]: ") as caught:
-        await remove_nothing()
+        await remove_missing_file()
     assert isinstance(caught.value, errors.NotFound)
     assert caught.value.outcome == "not_applied"
     with pytest.raises(errors.PreconditionFailed, match=r"^if\[0\]: "):
-        await require_nothing()
+        await require_missing_directory()
     assert not await fs.exists(folder)
 
 
-async def test_too_many_changes_are_refused_before_anything_is_sent(scripted: ScriptedServer) -> None:
-    async def many(client: AsyncClient) -> None:
+async def test_too_many_operations_are_rejected_before_anything_is_sent(scripted: ScriptedServer) -> None:
+    async def commit_too_many(client: AsyncClient) -> None:
         async with client.transaction() as tx:
             tx.write("/big", bytes(limits.INLINE_BYTES_MAX + 1))
             for number in range(limits.TRANSACTION_OPERATIONS_MAX):
@@ -82,11 +82,11 @@ async def test_too_many_changes_are_refused_before_anything_is_sent(scripted: Sc
 
     async with AsyncClient(scripted.url) as client:
         with pytest.raises(errors.InvalidRequest, match=r"at most 1000 items, but has 1001"):
-            await many(client)
+            await commit_too_many(client)
     assert scripted.seen == []
 
 
-async def test_a_change_that_is_refused_is_no_part_of_it(fs: AsyncClient, folder: str) -> None:
+async def test_invalid_operation_is_not_added_to_the_transaction(fs: AsyncClient, folder: str) -> None:
     async with fs.transaction() as tx:
         with pytest.raises(errors.InvalidRequest, match="if_match"):
             tx.write(f"{folder}/f", b"x", if_match=-1)
@@ -98,7 +98,7 @@ async def test_a_change_that_is_refused_is_no_part_of_it(fs: AsyncClient, folder
     assert [entry.path async for entry in fs.list(folder)] == []
 
 
-def test_many_small_files_at_once(blocking: Client, folder: str) -> None:
+def test_transaction_writes_more_data_than_fits_into_one_request(blocking: Client, folder: str) -> None:
     """Some contents have to be staged as uploads. Some are text, which is sent without base64."""
     some = [os.urandom(20_000), '\0\r\n"\\\ufeff\u2028\U0001f600'.encode() * 900, b"", os.urandom(300_000), b"\xff"]
     files = {f"{folder}/{number}": some[number % len(some)] + b"%d" % number for number in range(150)}
@@ -116,49 +116,49 @@ async def _write_many(client: AsyncClient, count: int = 300) -> None:
             tx.write(f"/{number}", os.urandom(4096))
 
 
-def _store(*, knows_sizes: bool, refuses: bool = False) -> Step:
+def _fake_store(*, supports_batches: bool, rejects: bool = False) -> Step:
     """Return a server step that accepts uploads, and transactions unless ``rejects`` is set."""
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
-        seen = await body_of(request)
-        if request.path == "/v1/transactions" and not refuses:
+        seen = await read_body(request)
+        if request.path == "/v1/transactions" and not rejects:
             done = {"type": "file", "size": 4096, "revision": 1}
             return web.json_response({"revision": 1, "results": [done] * len(json.loads(seen.body)["do"])})
-        if request.path == "/v1/transactions" or ("sizes" in request.query and not knows_sizes):
+        if request.path == "/v1/transactions" or ("sizes" in request.query and not supports_batches):
             return await problem(400, "invalid_request", "not_applied")(request)
         return web.Response(status=204)
 
     return step
 
 
-async def test_small_contents_go_ahead_together(scripted: ScriptedServer) -> None:
-    scripted.play(_store(knows_sizes=True))
+async def test_small_contents_are_staged_in_one_batch(scripted: ScriptedServer) -> None:
+    scripted.play(_fake_store(supports_batches=True))
     async with AsyncClient(scripted.url, direct=False) as client:
         await _write_many(client)
-        ahead, asked = scripted.seen
-        sizes = URL(ahead.target).query["sizes"].split(",")
-        operations = json.loads(asked.body)["do"]
-        assert len(ahead.body) == sum(map(int, sizes)) == 4096 * sum("upload" in one for one in operations)
-        assert len(asked.body) <= limits.TRANSACTION_BODY_BYTES_MAX
-        scripted.play(_store(knows_sizes=True, refuses=True))
+        batch, commit = scripted.seen
+        sizes = URL(batch.target).query["sizes"].split(",")
+        operations = json.loads(commit.body)["do"]
+        assert len(batch.body) == sum(map(int, sizes)) == 4096 * sum("upload" in one for one in operations)
+        assert len(commit.body) <= limits.TRANSACTION_BODY_BYTES_MAX
+        scripted.play(_fake_store(supports_batches=True, rejects=True))
         with pytest.raises(errors.InvalidRequest):
             await _write_many(client)
         assert [seen.method for seen in scripted.seen] == ["PUT", "POST", "DELETE"], "nothing is left behind"
 
 
-async def test_an_older_server_gets_them_one_by_one(scripted: ScriptedServer) -> None:
-    scripted.play(_store(knows_sizes=False))
+async def test_contents_are_staged_individually_for_an_older_server(scripted: ScriptedServer) -> None:
+    scripted.play(_fake_store(supports_batches=False))
     async with AsyncClient(scripted.url, direct=False) as client:
         await _write_many(client)
-    refused, *ahead, asked = scripted.seen
-    assert "sizes" in URL(refused.target).query
-    names = {one["upload"] for one in json.loads(asked.body)["do"] if "upload" in one}
-    assert sorted(URL(seen.target).query["upload"] for seen in ahead) == sorted(names)
+    rejected, *uploads, commit = scripted.seen
+    assert "sizes" in URL(rejected.target).query
+    names = {one["upload"] for one in json.loads(commit.body)["do"] if "upload" in one}
+    assert sorted(URL(seen.target).query["upload"] for seen in uploads) == sorted(names)
 
 
-async def test_what_the_store_holds_is_not_sent_again(scripted: ScriptedServer) -> None:
+async def test_staged_data_is_not_resent_after_a_lost_response(scripted: ScriptedServer) -> None:
     data = os.urandom(limits.BUFFERED_BODY_BYTES_MAX)
-    scripted.play(drop, held(len(data)), _store(knows_sizes=True))
+    scripted.play(drop, upload_offset(len(data)), _fake_store(supports_batches=True))
     async with AsyncClient(scripted.url, direct=False) as client, client.transaction() as tx:
         tx.write("/f", data)
     first, _, again, _ = scripted.seen
@@ -166,7 +166,7 @@ async def test_what_the_store_holds_is_not_sent_again(scripted: ScriptedServer) 
     assert (again.body, URL(again.target).query["offset"]) == (b"", str(len(data)))
 
 
-async def test_nothing_was_done_if_the_bytes_did_not_arrive(scripted: ScriptedServer) -> None:
+async def test_transaction_is_not_applied_if_staging_fails(scripted: ScriptedServer) -> None:
     scripted.play(drop)
     async with AsyncClient(scripted.url, direct=False, deadline_s=0.2) as client:
         with pytest.raises(errors.Unavailable) as caught:

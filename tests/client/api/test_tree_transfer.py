@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, errors, limits
-from raftfs.client.api.transfer import Bundles
+from raftfs.client.api.transfer import FileBatcher
 
-FILES = 250
+FILE_COUNT = 250
 
 
-async def requests(fs: AsyncClient) -> int:
+async def count_file_requests(fs: AsyncClient) -> int:
     (member,) = (await fs.cluster_status()).members
     assert member.traffic is not None
     return member.traffic.reads + member.traffic.writes
@@ -21,20 +21,20 @@ async def requests(fs: AsyncClient) -> int:
 
 async def test_small_files_share_requests(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     source = tmp_path / "source"
-    contents = {f"{number % 10}/{number}": os.urandom(number * 10) for number in range(FILES)}
+    contents = {f"{number % 10}/{number}": os.urandom(number * 10) for number in range(FILE_COUNT)}
     for name, data in contents.items():
         (source / name).parent.mkdir(parents=True, exist_ok=True)
         (source / name).write_bytes(data)
-    before = await requests(fs)
+    before = await count_file_requests(fs)
     sent = await fs.put_tree(source, folder)
     fetched = await fs.get_tree(folder, tmp_path / "back")
-    assert await requests(fs) - before < FILES / 2
+    assert await count_file_requests(fs) - before < FILE_COUNT / 2
     assert sent == fetched
-    assert (sent.files, sent.directories, sent.size) == (FILES, 11, sum(map(len, contents.values())))
+    assert (sent.files, sent.directories, sent.size) == (FILE_COUNT, 11, sum(map(len, contents.values())))
     assert {name: (tmp_path / "back" / name).read_bytes() for name in contents} == contents
 
 
-async def test_what_can_be_executed_stays_so(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_executable_bit_is_preserved(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     source, back = tmp_path / "source", tmp_path / "back"
     source.mkdir()
     for name, size in (("tool", 10), ("large tool", 2_000_000), ("text", 10), ("second text", 10)):
@@ -49,7 +49,7 @@ async def test_what_can_be_executed_stays_so(fs: AsyncClient, folder: str, tmp_p
     assert (await fs.stat(f"{folder}/text")).metadata == {}
 
 
-async def test_one_that_is_refused_does_not_keep_back_the_others(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_rejected_file_does_not_block_the_rest_of_its_batch(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     for name in "abc":
         (tmp_path / name).write_bytes(b"new")
     await fs.mkdir(f"{folder}/c", parents=True)
@@ -58,17 +58,17 @@ async def test_one_that_is_refused_does_not_keep_back_the_others(fs: AsyncClient
     assert [await fs.read(f"{folder}/{name}") for name in "ab"] == [b"new", b"new"]
 
 
-def test_more_go_together_while_that_is_quick() -> None:
+def test_batch_size_grows_while_fast_and_shrinks_when_slow() -> None:
     size = 4096
     files = [(Path(str(number)), f"/{number}", size) for number in range(1000)]
     files.insert(3, (Path("large"), "/large", limits.INLINE_BYTES_MAX + 1))
-    together = Bundles(files)
+    batcher = FileBatcher(files)
     lengths, sent = [], []
-    for number, group in enumerate(together):
+    for number, group in enumerate(batcher):
         lengths.append(len(group))
         sent += group
         if len(group) > 1:
-            together.adapt(0.1 if number < 8 else 10.0)
+            batcher.adapt_batch_size(0.1 if number < 8 else 10.0)
     assert lengths[:2] == [1, limits.CLIENT_BUNDLE_BYTES_MIN // size]
     assert max(lengths) == limits.CLIENT_BUNDLE_FILES_MAX
     assert lengths[-2] == limits.CLIENT_BUNDLE_BYTES_MIN // size

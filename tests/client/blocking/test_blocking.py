@@ -21,18 +21,18 @@ from raftfs import AsyncClient, Client, errors
 from raftfs.client.progress import Progress
 from raftfs.paths import StorePath
 from tests.support.repository import ROOT
-from tests.support.scripted_server import ScriptedServer, silence
+from tests.support.scripted_server import ScriptedServer, never_respond
 
 T = TypeVar("T")
 
 
-def public(cls: type) -> dict[str, typing.Any]:
+def public_members(cls: type) -> dict[str, typing.Any]:
     return {name: getattr(cls, name) for name in dir(cls) if not name.startswith("_")}
 
 
 def test_both_clients_have_the_same_calls() -> None:
     # Only on AsyncClient: the building blocks of Client.open, Client.transaction, backups, fsspec and sync.
-    inner = {
+    async_only = {
         "open_reader",
         "open_writer",
         "commit",
@@ -42,8 +42,8 @@ def test_both_clients_have_the_same_calls() -> None:
         "send_files",
         "fetch_files",
     }
-    assert set(public(AsyncClient)) - inner == set(public(Client))
-    for name, call in public(Client).items():
+    assert set(public_members(AsyncClient)) - async_only == set(public_members(Client))
+    for name, call in public_members(Client).items():
         asynchronous = getattr(AsyncClient, name)
         original = inspect.signature(asynchronous, eval_str=True).parameters
         facade = dict(inspect.signature(call, eval_str=True).parameters)
@@ -57,8 +57,8 @@ def test_both_clients_have_the_same_calls() -> None:
             assert call.__doc__ == asynchronous.__doc__, name
 
 
-def test_calls_can_be_handed_to_what_looks_at_functions() -> None:
-    for name, call in public(Client).items():
+def test_client_methods_support_pickling_and_introspection() -> None:
+    for name, call in public_members(Client).items():
         asynchronous = getattr(AsyncClient, name)
         assert pickle.loads(pickle.dumps(call)) == call, f"{name} goes to other processes"
         assert not inspect.iscoroutinefunction(inspect.unwrap(call)), f"frameworks would await what {name} returns"
@@ -79,7 +79,7 @@ def test_many_threads_share_one_client(blocking: Client, folder: str) -> None:
     assert len(list(blocking.list(folder, page_size=7))) == 60
 
 
-def test_a_list_that_is_left_early(blocking: Client, folder: str) -> None:
+def test_listing_can_be_abandoned_early(blocking: Client, folder: str) -> None:
     for name in "abc":
         blocking.write(f"{folder}/{name}", b"", parents=True)
     for entry in blocking.list(folder, page_size=1):
@@ -89,7 +89,7 @@ def test_a_list_that_is_left_early(blocking: Client, folder: str) -> None:
     assert [names for _, _, names in blocking.walk(folder)] == [["a", "b", "c"]]
 
 
-def test_a_list_that_cannot_be_is_an_error_at_once(blocking: Client, folder: str) -> None:
+def test_listing_a_missing_directory_raises_before_iteration(blocking: Client, folder: str) -> None:
     with pytest.raises(errors.NotFound):
         blocking.list(folder)
     with pytest.raises(errors.NotFound):
@@ -98,16 +98,16 @@ def test_a_list_that_cannot_be_is_an_error_at_once(blocking: Client, folder: str
     assert next(blocking.list(folder), None) is None
 
 
-def test_a_list_changes_threads_once_for_each_page(server_url: str, folder: str) -> None:
-    class Counting(Client):
+def test_listing_switches_threads_once_per_page(server_url: str, folder: str) -> None:
+    class SwitchCountingClient(Client):
         changes = 0
 
-        def _iterate(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
-            for found in super()._iterate(call):
+        def _iterate_on_loop(self, call: Callable[[AsyncClient], AsyncIterator[T]]) -> Iterator[T]:
+            for found in super()._iterate_on_loop(call):
                 self.changes += 1
                 yield found
 
-    with Counting(server_url) as fs:
+    with SwitchCountingClient(server_url) as fs:
         with fs.transaction() as tx:
             tx.mkdir(folder)
             for number in range(6):
@@ -126,7 +126,7 @@ def test_a_list_changes_threads_once_for_each_page(server_url: str, folder: str)
         assert fs.changes == 1
 
 
-def test_it_can_be_used_before_anything_listens_and_not_after_close(server_url: str) -> None:
+def test_client_connects_lazily_and_is_unusable_after_close(server_url: str) -> None:
     fs = raftfs.connect("http://127.0.0.1:1", deadline_s=1.0)
     with pytest.raises(ConnectionError):
         fs.exists("/x")
@@ -141,18 +141,18 @@ def test_it_can_be_used_before_anything_listens_and_not_after_close(server_url: 
             next(closed.list())
 
 
-def test_a_forgotten_client_ends_its_thread(server_url: str) -> None:
+def test_garbage_collected_client_stops_its_thread(server_url: str) -> None:
     fs = Client(server_url)
     fs.exists("/x")
-    core = fs._core
-    assert core is not None
+    runtime = fs._runtime
+    assert runtime is not None
     del fs
     gc.collect()
-    assert not core.thread._thread.is_alive()
+    assert not runtime.thread._thread.is_alive()
 
 
-def test_closing_ends_the_calls_of_other_threads(scripted_aside: ScriptedServer) -> None:
-    scripted_aside.play(silence)
+def test_close_aborts_calls_in_other_threads(scripted_aside: ScriptedServer) -> None:
+    scripted_aside.play(never_respond)
     fs = Client(scripted_aside.url)
     with ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(fs.read, "/f")
@@ -184,7 +184,7 @@ def test_clients_are_pickled_as_their_configuration(blocking: Client, server_url
     assert asynchronous.options.attempt_s == 3
 
 
-def run(script: str, *arguments: str) -> str:
+def run_script(script: str, *arguments: str) -> str:
     # Newer Python releases warn about forking a process with threads, which is exactly what is tested here.
     command = [sys.executable, "-W", "error", "-W", "ignore::DeprecationWarning", "-c", script, *arguments]
     done = subprocess.run(command, capture_output=True, text=True, cwd=ROOT, check=False)
@@ -192,7 +192,7 @@ def run(script: str, *arguments: str) -> str:
     return done.stdout
 
 
-FORK = """
+FORK_SCRIPT = """
 import os, sys, threading, raftfs.client.blocking.client
 fs = raftfs.connect(sys.argv[1])
 fs.write(sys.argv[2], b"parent", parents=True)
@@ -215,7 +215,7 @@ fs.write(sys.argv[2], b"parent again")
 print(fs.read(sys.argv[2]).decode())
 """
 
-MULTIPROCESSING = """
+MULTIPROCESSING_SCRIPT = """
 import multiprocessing, sys, raftfs
 def work(fs, number):
     with fs.open(f"{sys.argv[2]}/{number}", "w", parents=True) as file:
@@ -232,20 +232,20 @@ if __name__ == "__main__":
 """
 
 
-def test_a_forked_child_makes_its_own_connections(server_url: str, folder: str) -> None:
-    assert run(FORK, server_url, f"{folder}/f") == "parent again\n"
+def test_forked_child_opens_its_own_connections(server_url: str, folder: str) -> None:
+    assert run_script(FORK_SCRIPT, server_url, f"{folder}/f") == "parent again\n"
 
 
-def test_a_pool_of_processes(server_url: str, folder: str) -> None:
-    assert run(MULTIPROCESSING, server_url, folder) == "['0', '1', '2', '3', '4', '5']\n"
+def test_client_can_be_passed_to_a_process_pool(server_url: str, folder: str) -> None:
+    assert run_script(MULTIPROCESSING_SCRIPT, server_url, folder) == "['0', '1', '2', '3', '4', '5']\n"
 
 
-def test_a_program_that_never_closes_ends_cleanly(server_url: str) -> None:
+def test_program_exits_cleanly_without_closing_the_client(server_url: str) -> None:
     script = "import sys, raftfs; fs = raftfs.connect(sys.argv[1]); print(fs.exists('/x')); f = fs.list(); next(f, 0)"
-    assert run(script, server_url) == "False\n"
+    assert run_script(script, server_url) == "False\n"
 
 
-def test_a_program_may_run_several_loops_in_turn(server_url: str) -> None:
+def test_program_can_use_several_event_loops_in_sequence(server_url: str) -> None:
     script = """
 import asyncio, sys, raftfs
 async def use():
@@ -253,7 +253,7 @@ async def use():
         return await fs.exists("/x")
 print(asyncio.run(use()), asyncio.run(use()))
 """
-    assert run(script, server_url) == "False False\n"
+    assert run_script(script, server_url) == "False False\n"
 
 
 def test_importing_the_client_does_not_import_the_server() -> None:
@@ -264,16 +264,16 @@ print([name for name in sys.modules if name.startswith(tuple(f"raftfs.{part}" fo
 print("rich" in sys.modules, "pysyncobj" in sys.modules)
 print(raftfs.Node.__name__, raftfs.LocalCluster.__name__, raftfs.NodeConfig.__name__)
 """
-    assert run(script) == "[]\nFalse False\nNode LocalCluster NodeConfig\n"
+    assert run_script(script) == "[]\nFalse False\nNode LocalCluster NodeConfig\n"
 
 
-def test_a_module_of_the_client_is_there_without_an_import_of_its_own() -> None:
+def test_client_submodules_are_imported_on_attribute_access() -> None:
     code = "import raftfs.client; print(raftfs.client.api.transfer.__name__, hasattr(raftfs.client, 'nothing'))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert done.stdout.split() == ["raftfs.client.api.transfer", "False"]
 
 
-def test_public_names() -> None:
+def test_package_lists_its_public_names_and_rejects_unknown_ones() -> None:
     assert set(raftfs.__all__) <= set(dir(raftfs))
     with pytest.raises(AttributeError, match="no attribute 'Nodes'"):
         raftfs.Nodes  # noqa: B018
@@ -288,14 +288,14 @@ def test_public_names() -> None:
         ("http://[::1]:7400", ("http://[::1]:7400",)),
     ],
 )
-def test_endpoints(endpoints: str | list[str], expected: tuple[str, ...]) -> None:
+def test_endpoints_are_normalized_and_deduplicated(endpoints: str | list[str], expected: tuple[str, ...]) -> None:
     assert Client(endpoints).options.endpoints == expected
 
 
 @pytest.mark.parametrize(
     "endpoints", ["", [], "a:1", "ftp://a:1", "http://", "http://u:p@a:1", "http://a:1?x=y", "http://a:99999", "/x"]
 )
-def test_endpoints_that_are_none(endpoints: str | list[str]) -> None:
+def test_invalid_endpoints_raise_config_error(endpoints: str | list[str]) -> None:
     with pytest.raises(errors.ConfigError):
         Client(endpoints)
 

@@ -10,10 +10,10 @@ import pytest
 from aiohttp import web
 
 from raftfs import AsyncClient, errors
-from raftfs.client.http.connection_limit import ConnectionSlots, NoFreeConnection
-from raftfs.client.http.retry import Budget
+from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
+from raftfs.client.http.retry import CallDeadline
 from raftfs.limits import CLIENT_BLOCK_BYTES, CLIENT_CONNECTIONS_MAX
-from tests.support.scripted_server import ScriptedServer, body_of, content, drop, entry
+from tests.support.scripted_server import ScriptedServer, content, drop, entry, read_body
 
 _FOREVER_S = 1000.0
 
@@ -24,82 +24,86 @@ async def patient(scripted: ScriptedServer) -> AsyncIterator[AsyncClient]:
         yield client
 
 
-class Gates:
+class GatedResponder:
     """A server step that holds each response until the test releases it."""
 
     def __init__(self, server: ScriptedServer) -> None:
         self._server = server
-        self._open: list[asyncio.Event] = []
+        self._gates: list[asyncio.Event] = []
         self._changed = asyncio.Condition()
 
     async def step(self, request: web.BaseRequest) -> web.StreamResponse:
-        await body_of(request)
+        await read_body(request)
         gate = asyncio.Event()
         async with self._changed:
-            self._open.append(gate)
+            self._gates.append(gate)
             self._changed.notify_all()
         await gate.wait()
         return await (drop if request.path.endswith("/doubtful") else entry(201))(request)
 
-    async def seen(self, count: int) -> list[str]:
+    async def wait_for_requests(self, count: int) -> list[str]:
         """Wait until ``count`` requests have arrived, and return the paths of all requests."""
         async with self._changed:
-            await self._changed.wait_for(lambda: len(self._open) >= count)
+            await self._changed.wait_for(lambda: len(self._gates) >= count)
         return [seen.target.removeprefix("/v1/files") for seen in self._server.seen]
 
-    def open(self, number: int) -> None:
-        self._open[number].set()
+    def release(self, number: int) -> None:
+        self._gates[number].set()
 
 
-async def _ended(tasks: list[asyncio.Task[None]]) -> None:
+async def _cancel_all(tasks: list[asyncio.Task[None]]) -> None:
     for task in tasks:
         task.cancel()
     await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def test_who_asked_first_is_served_first(scripted: ScriptedServer, patient: AsyncClient) -> None:
-    gates = Gates(scripted)
+async def test_waiting_calls_get_connections_in_fifo_order(scripted: ScriptedServer, patient: AsyncClient) -> None:
+    gates = GatedResponder(scripted)
     scripted.play(gates.step)
 
-    async def write_on(number: int) -> None:
+    async def write_twice(number: int) -> None:
         await patient.write(f"/{number}", b"x")
         await patient.write("/more", b"x")
 
-    tasks = [asyncio.create_task(write_on(number)) for number in range(CLIENT_CONNECTIONS_MAX + 5)]
+    tasks = [asyncio.create_task(write_twice(number)) for number in range(CLIENT_CONNECTIONS_MAX + 5)]
     for number in range(5):
-        paths = await gates.seen(CLIENT_CONNECTIONS_MAX + number)
+        paths = await gates.wait_for_requests(CLIENT_CONNECTIONS_MAX + number)
         assert paths[CLIENT_CONNECTIONS_MAX:] == [f"/{CLIENT_CONNECTIONS_MAX + one}" for one in range(number)]
-        gates.open(number)
-    assert (await gates.seen(CLIENT_CONNECTIONS_MAX + 5))[-1] == f"/{CLIENT_CONNECTIONS_MAX + 4}"
-    await _ended(tasks)
+        gates.release(number)
+    assert (await gates.wait_for_requests(CLIENT_CONNECTIONS_MAX + 5))[-1] == f"/{CLIENT_CONNECTIONS_MAX + 4}"
+    await _cancel_all(tasks)
 
 
-async def test_what_had_no_turn_was_not_applied(scripted: ScriptedServer, patient: AsyncClient) -> None:
-    gates = Gates(scripted)
+async def test_write_that_never_got_a_connection_is_not_applied(scripted: ScriptedServer, patient: AsyncClient) -> None:
+    gates = GatedResponder(scripted)
     scripted.play(gates.step)
     tasks = [asyncio.create_task(patient.remove(f"/{number}")) for number in range(CLIENT_CONNECTIONS_MAX)]
-    await gates.seen(CLIENT_CONNECTIONS_MAX)
+    await gates.wait_for_requests(CLIENT_CONNECTIONS_MAX)
     with pytest.raises(errors.DeadlineExceeded, match=f"{CLIENT_CONNECTIONS_MAX} connections") as caught:
         await patient.write("/late", b"x", timeout=0.05)
     assert caught.value.outcome == "not_applied"
-    assert "/late" not in await gates.seen(CLIENT_CONNECTIONS_MAX)
-    await _ended(tasks)
+    assert "/late" not in await gates.wait_for_requests(CLIENT_CONNECTIONS_MAX)
+    await _cancel_all(tasks)
 
 
-async def test_what_had_a_turn_and_no_second_one_stays_doubtful(scripted: ScriptedServer, patient: AsyncClient) -> None:
-    gates = Gates(scripted)
+async def test_outcome_stays_unknown_if_the_retry_gets_no_connection(
+    scripted: ScriptedServer, patient: AsyncClient
+) -> None:
+    gates = GatedResponder(scripted)
     scripted.play(gates.step)
-    doubtful = asyncio.create_task(patient.write("/doubtful", b"x", timeout=1))
-    await gates.seen(1)
+    maybe_applied = asyncio.create_task(patient.write("/doubtful", b"x", timeout=1))
+    await gates.wait_for_requests(1)
     tasks = [asyncio.create_task(patient.remove(f"/{number}")) for number in range(CLIENT_CONNECTIONS_MAX)]
-    await gates.seen(CLIENT_CONNECTIONS_MAX)
-    gates.open(0)
+    await gates.wait_for_requests(CLIENT_CONNECTIONS_MAX)
+    gates.release(0)
     with pytest.raises(errors.UnknownOutcome):
-        await doubtful
-    await _ended(tasks)
+        await maybe_applied
+    await _cancel_all(tasks)
 
 
-async def test_watches_take_nobodys_turn(scripted: ScriptedServer, patient: AsyncClient) -> None:
+async def test_watches_do_not_count_against_the_connection_limit(
+    scripted: ScriptedServer, patient: AsyncClient
+) -> None:
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         if request.path != "/v1/watch":
             return await entry(201)(request)
@@ -109,23 +113,23 @@ async def test_watches_take_nobodys_turn(scripted: ScriptedServer, patient: Asyn
         await asyncio.Event().wait()
         return response
 
-    async def watch(told: asyncio.Event) -> None:
+    async def watch(received: asyncio.Event) -> None:
         async with aclosing(patient.watch()) as events:  # type: ignore[type-var]
             async for _ in events:
-                told.set()
+                received.set()
 
     scripted.play(step)
-    told = [asyncio.Event() for _ in range(CLIENT_CONNECTIONS_MAX + 1)]
-    tasks = [asyncio.create_task(watch(one)) for one in told]
-    for one in told:
+    received = [asyncio.Event() for _ in range(CLIENT_CONNECTIONS_MAX + 1)]
+    tasks = [asyncio.create_task(watch(one)) for one in received]
+    for one in received:
         await one.wait()
     await patient.write("/f", b"x")
-    await _ended(tasks)
+    await _cancel_all(tasks)
 
 
-async def test_long_downloads_wait_for_each_other_alone(scripted: ScriptedServer, patient: AsyncClient) -> None:
+async def test_large_downloads_do_not_block_small_requests(scripted: ScriptedServer, patient: AsyncClient) -> None:
     data = bytes(CLIENT_BLOCK_BYTES + 1)
-    begun, go_on = asyncio.Semaphore(0), asyncio.Event()
+    started, resume = asyncio.Semaphore(0), asyncio.Event()
 
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         if request.method != "GET":
@@ -136,58 +140,58 @@ async def test_long_downloads_wait_for_each_other_alone(scripted: ScriptedServer
             headers={"ETag": '"r5"', "Raftfs-Revision": "9", "Content-Length": f"{len(data)}"}
         )
         await response.prepare(request)
-        begun.release()
-        await go_on.wait()
+        started.release()
+        await resume.wait()
         await response.write(data)
         return response
 
     scripted.play(step)
     tasks = [asyncio.create_task(patient.read("/f")) for _ in range(CLIENT_CONNECTIONS_MAX + 5)]
     for _ in tasks:
-        await begun.acquire()
+        await started.acquire()
     await patient.write("/f", b"x")
-    go_on.set()
+    resume.set()
     assert set(await asyncio.gather(*tasks)) == {data}
 
 
-async def test_what_makes_a_body_may_read_from_the_same_client(scripted: ScriptedServer, patient: AsyncClient) -> None:
+async def test_body_producer_can_read_from_the_same_client(scripted: ScriptedServer, patient: AsyncClient) -> None:
     async def step(request: web.BaseRequest) -> web.StreamResponse:
         return await (content(b"x") if request.method == "GET" else entry(201))(request)
 
-    async def copied() -> AsyncIterator[bytes]:
+    async def copy_from_store() -> AsyncIterator[bytes]:
         yield await patient.read("/f")
 
     scripted.play(step)
-    await asyncio.gather(*(patient.write("/g", copied()) for _ in range(CLIENT_CONNECTIONS_MAX + 5)))
+    await asyncio.gather(*(patient.write("/g", copy_from_store()) for _ in range(CLIENT_CONNECTIONS_MAX + 5)))
     assert [seen.body for seen in scripted.seen if seen.method == "PUT"] == [b"x"] * (CLIENT_CONNECTIONS_MAX + 5)
 
 
-def _budget(*, total_s: float | None = _FOREVER_S, ago_s: float = 0.0) -> Budget:
-    return Budget(total_s=total_s, idle_s=_FOREVER_S, now_s=asyncio.get_running_loop().time() - ago_s)
+def _deadline(*, total_s: float | None = _FOREVER_S, ago_s: float = 0.0) -> CallDeadline:
+    return CallDeadline(total_s=total_s, idle_s=_FOREVER_S, now_s=asyncio.get_running_loop().time() - ago_s)
 
 
-async def test_who_is_cancelled_takes_no_turn_along() -> None:
-    slots = ConnectionSlots(1)
-    await slots.acquire(_budget())
-    first, second, third = (asyncio.create_task(slots.acquire(_budget())) for _ in range(3))
+async def test_cancelled_waiter_does_not_leak_its_permit() -> None:
+    limiter = ConnectionLimiter(1)
+    await limiter.acquire(_deadline())
+    first, second, third = (asyncio.create_task(limiter.acquire(_deadline())) for _ in range(3))
     await asyncio.sleep(0)
     first.cancel()
     await asyncio.gather(first, return_exceptions=True)
-    slots.release()
+    limiter.release()
     second.cancel()  # it has been granted the permit, but has not woken up yet
     await third
     assert second.cancelled()
 
 
-async def test_a_transfer_waits_as_long_as_those_before_it_move() -> None:
-    slots = ConnectionSlots(1)
-    await slots.acquire(_budget())
+async def test_queued_transfer_waits_while_others_make_progress() -> None:
+    limiter = ConnectionLimiter(1)
+    await limiter.acquire(_deadline())
     with pytest.raises(NoFreeConnection):
-        await slots.acquire(_budget(total_s=None, ago_s=2 * _FOREVER_S))
-    slots.moved_s = asyncio.get_running_loop().time()
+        await limiter.acquire(_deadline(total_s=None, ago_s=2 * _FOREVER_S))
+    limiter.last_activity_s = asyncio.get_running_loop().time()
     with pytest.raises(NoFreeConnection):
-        await slots.acquire(_budget(ago_s=2 * _FOREVER_S))
-    waiting = asyncio.create_task(slots.acquire(_budget(total_s=None, ago_s=2 * _FOREVER_S)))
+        await limiter.acquire(_deadline(ago_s=2 * _FOREVER_S))
+    waiting = asyncio.create_task(limiter.acquire(_deadline(total_s=None, ago_s=2 * _FOREVER_S)))
     await asyncio.sleep(0)
-    slots.release()
+    limiter.release()
     await waiting

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs.client.http.encoding import quoted
+from raftfs.client.http.encoding import quote_path
 from raftfs.errors import InvalidPath
 
 
@@ -15,11 +15,11 @@ from raftfs.errors import InvalidPath
         ("/ä?#%", "/%C3%A4%3F%23%25"), ("/a\n", "/a%0A"), (f"/{'a' * 255}", f"/{'a' * 255}"),
     ],
 )  # fmt: skip
-def test_a_path_is_encoded_where_a_url_needs_it(path: str, target: str) -> None:
-    assert quoted(path) == target
+def test_path_is_normalized_and_percent_encoded(path: str, target: str) -> None:
+    assert quote_path(path) == target
 
 
 @pytest.mark.parametrize("path", ["/a//b", "/a/./b", "/a/..", "//", "/a\0", f"/{'a' * 256}", "/a" * 2049])
-def test_no_target_is_made_of_a_path_that_the_store_refuses(path: str) -> None:
+def test_invalid_path_is_rejected_when_encoded(path: str) -> None:
     with pytest.raises(InvalidPath):
-        quoted(path)
+        quote_path(path)

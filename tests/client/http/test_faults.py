@@ -17,15 +17,15 @@ from tests.support.ports import free_address
 from tests.support.scripted_server import (
     ScriptedServer,
     Step,
-    body_of,
     content,
     drop,
     drop_early,
     entry,
-    held,
+    never_respond,
     problem,
     raw,
-    silence,
+    read_body,
+    upload_offset,
 )
 
 BIG = bytes(range(256)) * 8192  # 2 MiB
@@ -54,7 +54,7 @@ def unused_url() -> str:
         raw(b"HTTP/1.1 200 OK\r\nContent-Length: 500\r\n\r\n{"),
     ],
 )
-async def test_a_write_is_repeated_under_the_same_key(
+async def test_write_is_retried_with_the_same_idempotency_key(
     scripted: ScriptedServer, quick: AsyncClient, trouble: object
 ) -> None:
     for call in (quick.write, quick.append):
@@ -65,7 +65,7 @@ async def test_a_write_is_repeated_under_the_same_key(
         assert scripted.seen[-1].body == b"x"
 
 
-async def test_every_call_has_a_key_of_its_own(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_each_call_has_its_own_idempotency_key(scripted: ScriptedServer, quick: AsyncClient) -> None:
     scripted.play(entry(200))
     await quick.write("/f", b"x")
     await quick.write("/f", b"x")
@@ -75,14 +75,14 @@ async def test_every_call_has_a_key_of_its_own(scripted: ScriptedServer, quick: 
     assert len({seen.key for seen in scripted.seen}) == 5
 
 
-async def test_a_frozen_server_is_asked_again(scripted: ScriptedServer) -> None:
-    scripted.play(silence, entry(201))
+async def test_write_is_retried_when_the_server_is_silent(scripted: ScriptedServer) -> None:
+    scripted.play(never_respond, entry(201))
     async with AsyncClient(scripted.url, attempt_s=1) as fs:
         await fs.write("/f", b"x")
     assert len({seen.key for seen in scripted.seen}) == 1
 
 
-async def test_the_next_endpoint_takes_over_and_is_kept(scripted: ScriptedServer) -> None:
+async def test_client_fails_over_to_the_next_endpoint_and_stays_there(scripted: ScriptedServer) -> None:
     scripted.play(entry(201))
     async with AsyncClient([unused_url(), scripted.url]) as fs:
         await fs.write("/f", b"x")
@@ -90,10 +90,10 @@ async def test_the_next_endpoint_takes_over_and_is_kept(scripted: ScriptedServer
     assert len(scripted.seen) == 2
 
 
-async def test_of_a_large_file_only_what_is_not_durable_is_sent_again(
+async def test_large_upload_resumes_from_the_durable_offset(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path
 ) -> None:
-    async def half(request: web.BaseRequest) -> web.StreamResponse:
+    async def drop_midway(request: web.BaseRequest) -> web.StreamResponse:
         await request.content.readexactly(100_000)
         return await drop_early(request)
 
@@ -101,7 +101,7 @@ async def test_of_a_large_file_only_what_is_not_durable_is_sent_again(
     with (tmp_path / "big").open("rb") as file:
         file.seek(1000)
         for source, expected in ((BIG, BIG), (file, BIG[1000:])):
-            scripted.play(half, held(None), half, drop, held(70_000), entry(201))
+            scripted.play(drop_midway, upload_offset(None), drop_midway, drop, upload_offset(70_000), entry(201))
             await quick.write("/f", source)
             assert [seen.method for seen in scripted.seen] == ["PUT", "HEAD", "PUT", "HEAD", "HEAD", "PUT"]
             assert scripted.seen[-1].body == expected[70_000:]
@@ -109,12 +109,12 @@ async def test_of_a_large_file_only_what_is_not_durable_is_sent_again(
             assert len({seen.key for seen in puts}) == 1
             (name,) = {seen.target.rpartition("/")[2] for seen in scripted.seen if seen.method == "HEAD"}
             assert [seen.target for seen in puts] == [f"/v1/files/f?upload={name}&offset={at}" for at in (0, 0, 70_000)]
-    scripted.play(half, held(len(BIG)), entry(201))
+    scripted.play(drop_midway, upload_offset(len(BIG)), entry(201))
     await quick.put(tmp_path / "big", "/f")
     assert (scripted.seen[-1].body, scripted.seen[-1].headers["Content-Length"]) == (b"", "0")
 
 
-async def test_what_a_killed_process_left_is_gone_on_with(
+async def test_put_resumes_the_unfinished_upload_of_an_earlier_process(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Here the earlier upload merely fails; tests/system kills a real process."""
@@ -140,7 +140,7 @@ async def test_what_a_killed_process_left_is_gone_on_with(
         assert file.read() == BIG
     assert await put("/g", entry(201)) not in broken, "another path of the store is another upload"
     assert {report.resumed_bytes for report in reports} == {0}
-    assert await put("/f", held(1_500_000), entry(201)) in broken
+    assert await put("/f", upload_offset(1_500_000), entry(201)) in broken
     assert scripted.seen[-1].body == BIG[1_500_000:]
     assert {report.resumed_bytes for report in reports[-2:]} == {1_500_000}
     assert await put("/f", entry(201)) not in broken, "it had ended"
@@ -151,7 +151,7 @@ async def test_what_a_killed_process_left_is_gone_on_with(
     assert await put("/f", entry(201)) not in broken, "the file has changed"
 
 
-async def test_a_short_stream_is_repeated_and_a_long_one_is_not(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_short_stream_is_retried_but_long_stream_is_not(scripted: ScriptedServer, quick: AsyncClient) -> None:
     async def short() -> AsyncIterator[bytes]:
         yield b"one "
         yield b"two"
@@ -170,8 +170,8 @@ async def test_a_short_stream_is_repeated_and_a_long_one_is_not(scripted: Script
     assert len(scripted.seen) == 1
 
 
-async def test_a_stream_that_was_cut_in_mid_body_was_not_applied(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    async def half(request: web.BaseRequest) -> web.StreamResponse:
+async def test_stream_interrupted_mid_body_is_not_applied(scripted: ScriptedServer, quick: AsyncClient) -> None:
+    async def drop_midway(request: web.BaseRequest) -> web.StreamResponse:
         await request.content.readexactly(1_500_000)
         return await drop_early(request)
 
@@ -179,17 +179,17 @@ async def test_a_stream_that_was_cut_in_mid_body_was_not_applied(scripted: Scrip
         while True:
             yield BIG[: 64 * 1024]
 
-    scripted.play(half, entry(201))
+    scripted.play(drop_midway, entry(201))
     with pytest.raises(errors.Unavailable) as caught:
         await quick.write("/f", endless())
     assert caught.value.outcome == "not_applied"
     assert len(scripted.seen) == 1
 
 
-async def test_a_stream_that_broke_while_its_producer_was_waiting_is_never_taken_for_complete(
+async def test_stream_interrupted_while_its_producer_waits_is_never_completed(
     scripted: ScriptedServer, quick: AsyncClient
 ) -> None:
-    async def after_some(request: web.BaseRequest) -> web.StreamResponse:
+    async def drop_after_first_bytes(request: web.BaseRequest) -> web.StreamResponse:
         await request.content.readexactly(5)
         return await drop_early(request)
 
@@ -197,14 +197,14 @@ async def test_a_stream_that_broke_while_its_producer_was_waiting_is_never_taken
         yield b"start"
         await asyncio.Event().wait()
 
-    scripted.play(after_some, entry(201))
+    scripted.play(drop_after_first_bytes, entry(201))
     with pytest.raises(errors.Unavailable) as caught:
         await quick.write("/f", stuck())
     assert caught.value.outcome == "not_applied"
-    assert not any(seen.whole for seen in scripted.seen)
+    assert not any(seen.is_complete for seen in scripted.seen)
 
 
-async def test_a_timeout_ends_a_call_whose_producer_hangs(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_timeout_aborts_a_call_whose_producer_hangs(scripted: ScriptedServer, quick: AsyncClient) -> None:
     async def stuck() -> AsyncIterator[bytes]:
         yield b"start"
         await asyncio.Event().wait()
@@ -215,10 +215,8 @@ async def test_a_timeout_ends_a_call_whose_producer_hangs(scripted: ScriptedServ
     assert caught.value.outcome == "not_applied"
 
 
-async def test_when_time_is_over_the_outcome_of_a_sent_write_is_unknown(
-    scripted: ScriptedServer, hasty: AsyncClient
-) -> None:
-    for number, trouble in enumerate((drop, silence, problem(504, "unknown_outcome", "unknown"))):
+async def test_sent_write_has_an_unknown_outcome_at_the_deadline(scripted: ScriptedServer, hasty: AsyncClient) -> None:
+    for number, trouble in enumerate((drop, never_respond, problem(504, "unknown_outcome", "unknown"))):
         scripted.play(trouble)
         with pytest.raises(errors.UnknownOutcome) as caught:
             await hasty.write(f"/f{number}", b"x")
@@ -228,15 +226,13 @@ async def test_when_time_is_over_the_outcome_of_a_sent_write_is_unknown(
         assert len({seen.key for seen in mine}) == 1
 
 
-async def test_a_doubtful_attempt_is_remembered_behind_a_refused_one(
-    scripted: ScriptedServer, hasty: AsyncClient
-) -> None:
+async def test_rejected_retry_does_not_clear_an_unknown_outcome(scripted: ScriptedServer, hasty: AsyncClient) -> None:
     scripted.play(drop, problem(503, "unavailable", "not_applied"))
     with pytest.raises(errors.UnknownOutcome):
         await hasty.write("/f", b"x")
 
 
-async def test_a_refused_write_was_not_applied(scripted: ScriptedServer) -> None:
+async def test_rejected_write_is_reported_as_not_applied(scripted: ScriptedServer) -> None:
     # Retry-After exceeds the deadline, because a last attempt cut off by the deadline would have an unknown outcome.
     scripted.play(problem(503, "unavailable", "not_applied", retry_after="60"))
     async with AsyncClient(scripted.url, deadline_s=30) as client:
@@ -246,7 +242,7 @@ async def test_a_refused_write_was_not_applied(scripted: ScriptedServer) -> None
     assert caught.value.detail == "detail of unavailable"
 
 
-async def test_a_write_that_reached_nobody_was_not_applied() -> None:
+async def test_write_that_reached_no_server_is_not_applied() -> None:
     url = unused_url()
     async with AsyncClient(url, deadline_s=3) as fs:
         with pytest.raises(errors.Unavailable, match="cannot reach") as caught:
@@ -259,7 +255,7 @@ async def test_a_write_that_reached_nobody_was_not_applied() -> None:
 
 
 @pytest.mark.parametrize("body", ["small", "large", "streamed"])
-async def test_a_transfer_to_nobody_ends(body: str) -> None:
+async def test_transfer_to_an_unreachable_server_times_out(body: str) -> None:
     """A transfer may run while it makes progress, and this one makes none. A regression makes this test hang."""
 
     async def stream() -> AsyncIterator[bytes]:
@@ -284,7 +280,7 @@ async def test_a_retry_after_past_the_deadline_is_not_waited_for(scripted: Scrip
 @pytest.mark.parametrize(
     ("status", "code"), [(412, "precondition_failed"), (409, "conflict"), (507, "storage_full"), (500, "internal")]
 )
-async def test_definite_answers_are_not_repeated(
+async def test_definitive_errors_are_not_retried(
     scripted: ScriptedServer, quick: AsyncClient, status: int, code: str
 ) -> None:
     scripted.play(problem(status, code, "not_applied"), entry(201))
@@ -294,13 +290,13 @@ async def test_definite_answers_are_not_repeated(
     assert len(scripted.seen) == 1
 
 
-async def test_an_early_refusal_of_a_large_body_is_understood(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    async def refuse(request: web.BaseRequest) -> web.StreamResponse:
-        response = await problem_now(request)
+async def test_early_rejection_of_a_large_body_is_reported(scripted: ScriptedServer, quick: AsyncClient) -> None:
+    async def reject_early(request: web.BaseRequest) -> web.StreamResponse:
+        response = await send_problem(request)
         await request.content.read()  # linger, as servers do, so that the response is not lost
         return response
 
-    async def problem_now(request: web.BaseRequest) -> web.StreamResponse:
+    async def send_problem(request: web.BaseRequest) -> web.StreamResponse:
         body = b'{"type":"","title":"","status":412,"detail":"no","code":"precondition_failed","outcome":"not_applied"}'
         response = web.StreamResponse(status=412, headers={"Content-Length": str(len(body))})
         await response.prepare(request)
@@ -308,29 +304,29 @@ async def test_an_early_refusal_of_a_large_body_is_understood(scripted: Scripted
         await response.write_eof()
         return response
 
-    scripted.play(refuse)
+    scripted.play(reject_early)
     with pytest.raises(errors.PreconditionFailed):
         await quick.write("/f", BIG * 4, if_match=3)
     assert len(scripted.seen) == 1
 
 
-async def test_a_local_file_that_changes_is_not_sent(
+async def test_upload_fails_if_the_local_file_is_modified(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path
 ) -> None:
     path = tmp_path / "f"
     path.write_bytes(bytes(3 * 1024 * 1024))
 
-    async def change(request: web.BaseRequest) -> web.StreamResponse:
+    async def modify_and_drop(request: web.BaseRequest) -> web.StreamResponse:
         path.write_bytes(b"other" * 1024 * 1024)
         return await drop_early(request)
 
-    scripted.play(change, held(None), entry(201))
+    scripted.play(modify_and_drop, upload_offset(None), entry(201))
     with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
         await quick.put(path, "/f")
-    assert not scripted.seen[-1].whole
+    assert not scripted.seen[-1].is_complete
 
 
-async def test_a_local_file_that_changes_after_a_doubtful_attempt_leaves_the_doubt(
+async def test_outcome_stays_unknown_if_the_file_changes_before_the_retry(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path
 ) -> None:
     path = tmp_path / "f"
@@ -347,9 +343,7 @@ async def test_a_local_file_that_changes_after_a_doubtful_attempt_leaves_the_dou
     assert caught.value.outcome == "unknown"
 
 
-async def test_errors_of_the_producer_come_through_and_end_the_upload(
-    scripted: ScriptedServer, quick: AsyncClient
-) -> None:
+async def test_producer_errors_propagate_and_abort_the_upload(scripted: ScriptedServer, quick: AsyncClient) -> None:
     async def failing() -> AsyncIterator[bytes]:
         yield b"x" * 70_000
         raise ZeroDivisionError
@@ -363,10 +357,10 @@ async def test_errors_of_the_producer_come_through_and_end_the_upload(
         await quick.write("/f", failing())
     with pytest.raises(TypeError, match="file contents must be bytes"):
         await quick.write("/f", not_bytes())
-    assert not any(seen.whole for seen in scripted.seen)
+    assert not any(seen.is_complete for seen in scripted.seen)
 
 
-async def test_text_is_refused_before_anything_is_sent(
+async def test_text_is_rejected_before_anything_is_sent(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path
 ) -> None:
     (tmp_path / "t").write_text("x")
@@ -390,14 +384,14 @@ async def test_a_pipe_is_streamed(scripted: ScriptedServer, quick: AsyncClient) 
     assert scripted.seen[0].body == b"piece piece piece "
 
 
-async def test_cancelling_an_upload_breaks_it_off(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_cancelling_an_upload_aborts_the_request(scripted: ScriptedServer, quick: AsyncClient) -> None:
     arrived, ended = asyncio.Event(), asyncio.Event()
 
     async def watch(request: web.BaseRequest) -> web.StreamResponse:
         await request.content.readexactly(5)
         arrived.set()
         try:
-            await body_of(request)
+            await read_body(request)
         finally:
             ended.set()
         return web.Response()
@@ -413,13 +407,15 @@ async def test_cancelling_an_upload_breaks_it_off(scripted: ScriptedServer, quic
     with pytest.raises(asyncio.CancelledError):
         await task
     await ended.wait()
-    assert not scripted.seen[0].whole
+    assert not scripted.seen[0].is_complete
 
 
 # Request encoding
 
 
-async def test_paths_cannot_leave_their_place(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_invalid_and_traversing_paths_are_rejected_before_sending(
+    scripted: ScriptedServer, quick: AsyncClient
+) -> None:
     for path in ("/a/../b", "/./b", "//b", "/a\0b", "/" + "x" * 256, "/\ud800"):
         for call in (quick.read(path), quick.write(path, b""), quick.mkdir(path), quick.rename("/a", path)):
             with pytest.raises(errors.InvalidPath):
@@ -427,13 +423,13 @@ async def test_paths_cannot_leave_their_place(scripted: ScriptedServer, quick: A
     assert scripted.seen == []
 
 
-async def test_every_byte_of_a_name_arrives(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_special_characters_in_names_are_percent_encoded(scripted: ScriptedServer, quick: AsyncClient) -> None:
     scripted.play(entry(201))
     await quick.write("/a b/%2e%2e/x?y#z;ü/+&=", b"")
     assert scripted.seen[0].target == "/v1/files/a%20b/%252e%252e/x%3Fy%23z%3B%C3%BC/%2B%26%3D"
 
 
-async def test_a_glob_of_a_plain_name_is_one_question(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_glob_without_wildcards_sends_a_single_head_request(scripted: ScriptedServer, quick: AsyncClient) -> None:
     scripted.play(content(b"x", **{"Raftfs-Created-Ms": "1", "Raftfs-Modified-Ms": "2"}))
     assert [entry.path async for entry in quick.glob("/d/f")] == ["/d/f"]
     assert [(seen.method, seen.target) for seen in scripted.seen] == [("HEAD", "/v1/files/d/f")]
@@ -454,7 +450,7 @@ async def test_preconditions_and_options_become_headers_and_parameters(
     assert scripted.seen[0].target == "/v1/files/f?consistency=bounded&max_staleness=2.5"
 
 
-async def test_calls_that_contradict_themselves_are_refused(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_invalid_arguments_are_rejected_before_sending(scripted: ScriptedServer, quick: AsyncClient) -> None:
     for call in (
         quick.write("/f", b"", if_absent=True, if_match=1),
         quick.read("/f", max_staleness=1),
@@ -480,15 +476,15 @@ async def test_calls_that_contradict_themselves_are_refused(scripted: ScriptedSe
     assert scripted.seen == []
 
 
-async def test_progress_gives_back_what_a_failed_attempt_sent(
+async def test_progress_does_not_count_resent_bytes_twice(
     scripted: ScriptedServer, quick: AsyncClient, tmp_path: Path
 ) -> None:
-    async def half(request: web.BaseRequest) -> web.StreamResponse:
+    async def drop_midway(request: web.BaseRequest) -> web.StreamResponse:
         await request.content.readexactly(1_500_000)
         return await drop_early(request)
 
     (tmp_path / "big").write_bytes(BIG)
-    scripted.play(half, entry(201))
+    scripted.play(drop_midway, entry(201))
     reports: list[Progress] = []
     await quick.put(tmp_path / "big", "/f", progress=reports.append)
     assert reports[-1] == Progress("/f", len(BIG), len(BIG), 1, 1)

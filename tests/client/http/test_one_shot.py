@@ -11,32 +11,32 @@ from raftfs.client.http import one_shot
 from tests.support.scripted_server import ScriptedServer, problem, raw
 
 TOKEN = "raftfs_" + 43 * "x"
-GOOD = b'HTTP/1.1 200 OK\r\nETag: "r7"\r\nRaftfs-Revision: 9\r\nContent-Length: 5\r\n\r\nhello'
+VALID_RESPONSE = b'HTTP/1.1 200 OK\r\nETag: "r7"\r\nRaftfs-Revision: 9\r\nContent-Length: 5\r\n\r\nhello'
 
 
 @pytest.mark.parametrize("content", [b"", b"\r\n\r\n\0\xff", bytes(limits.CLIENT_PLAIN_BYTES_MAX)])
-def test_reads_what_was_written(blocking: Client, server_url: str, folder: str, content: bytes) -> None:
+def test_one_shot_read_returns_the_written_data(blocking: Client, server_url: str, folder: str, content: bytes) -> None:
     path = f"{folder}/a file, ä%2F"
     blocking.write(path, content, parents=True)
-    assert one_shot.read(path, server_url) == content
-    assert one_shot.read(path[1:], f" {server_url}/ ,http://127.0.0.1:1") == content
+    assert one_shot.try_read(path, server_url) == content
+    assert one_shot.try_read(path[1:], f" {server_url}/ ,http://127.0.0.1:1") == content
 
 
-def test_what_is_no_small_file_is_left_to_the_client(blocking: Client, server_url: str, folder: str) -> None:
+def test_falls_back_for_anything_but_a_small_file(blocking: Client, server_url: str, folder: str) -> None:
     blocking.write(f"{folder}/large", bytes(limits.CLIENT_PLAIN_BYTES_MAX + 1), parents=True)
     assert [
-        one_shot.read(path, server_url) for path in (f"{folder}/large", f"{folder}/gone", folder, "/", "/a//b")
+        one_shot.try_read(path, server_url) for path in (f"{folder}/large", f"{folder}/gone", folder, "/", "/a//b")
     ] == ([None] * 5)
 
 
-def test_lists_what_is_there(blocking: Client, server_url: str, folder: str) -> None:
+def test_one_shot_listing_matches_the_full_client(blocking: Client, server_url: str, folder: str) -> None:
     for name in ("b", "ä c", "d/e"):
         blocking.write(f"{folder}/{name}", b"", parents=True)
     expected = [(entry.path, entry.name, entry.type) for entry in blocking.list(folder)]
     assert len(expected) == 3
-    assert one_shot.entries(folder, server_url) == expected
-    assert one_shot.entries(f"{folder}/d/e", server_url) is None
-    assert one_shot.entries(f"{folder}/gone", server_url) is None
+    assert one_shot.try_list(folder, server_url) == expected
+    assert one_shot.try_list(f"{folder}/d/e", server_url) is None
+    assert one_shot.try_list(f"{folder}/gone", server_url) is None
 
 
 @pytest.mark.parametrize(
@@ -53,23 +53,25 @@ def test_lists_what_is_there(blocking: Client, server_url: str, folder: str) -> 
         b"[" * 100_000,
     ],
 )
-def test_what_is_no_whole_list_is_left_to_the_client(scripted_aside: ScriptedServer, page: bytes) -> None:
+def test_falls_back_for_an_incomplete_or_malformed_listing(scripted_aside: ScriptedServer, page: bytes) -> None:
     head = f"HTTP/1.1 200 OK\r\nRaftfs-Revision: 9\r\nContent-Type: application/json\r\nContent-Length: {len(page)}"
     scripted_aside.play(raw(head.encode() + b"\r\n\r\n" + page))
-    assert one_shot.entries("/", scripted_aside.url) is None
+    assert one_shot.try_list("/", scripted_aside.url) is None
 
 
-def test_asks_as_the_client_does(scripted_aside: ScriptedServer, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_sends_the_same_requests_as_the_full_client(
+    scripted_aside: ScriptedServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("RAFTFS_TOKEN", TOKEN)
     monkeypatch.setenv("RAFTFS_ENDPOINTS", scripted_aside.url)
-    scripted_aside.play(raw(GOOD))
-    assert one_shot.read("/ä b") == b"hello"
+    scripted_aside.play(raw(VALID_RESPONSE))
+    assert one_shot.try_read("/ä b") == b"hello"
     with Client() as client:
         assert client.read("/ä b") == b"hello"
     page = b'{"entries": [], "next": null, "revision": 9}'
-    answer = GOOD.replace(b"Length: 5", f"Length: {len(page)}\r\nContent-Type: application/json".encode())
-    scripted_aside.steps = [raw(answer.removesuffix(b"hello") + page)]
-    assert one_shot.entries("/ä b") == []
+    response = VALID_RESPONSE.replace(b"Length: 5", f"Length: {len(page)}\r\nContent-Type: application/json".encode())
+    scripted_aside.steps = [raw(response.removesuffix(b"hello") + page)]
+    assert one_shot.try_list("/ä b") == []
     with Client() as client:
         assert list(client.list("/ä b")) == []
     for ours, theirs in zip(scripted_aside.seen[::2], scripted_aside.seen[1::2], strict=True):
@@ -84,43 +86,43 @@ def test_asks_as_the_client_does(scripted_aside: ScriptedServer, monkeypatch: py
     [
         b"",
         b"hello",
-        GOOD[:-1],
-        GOOD[:40],
-        GOOD + b"!",
-        GOOD.replace(b"200 OK", b"206 Partial Content"),
-        GOOD.replace(b"HTTP/1.1", b"HTTP/1.0"),
-        GOOD.replace(b"Content-Length: 5", b"Content-Length: +5"),
-        GOOD.replace(b"Content-Length: 5", b"Content-Length: 5\r\nContent-Length: 4"),
-        GOOD.replace(b"Content-Length: 5", b"Transfer-Encoding: chunked"),
-        GOOD.replace(b"\r\n\r\n", b"\r\nTransfer-Encoding: chunked\r\n\r\n"),
-        GOOD.replace(b"\r\n\r\n", b"\r\nContent-Encoding: gzip\r\n\r\n"),
-        GOOD.replace(b"\r\n\r\n", b"\r\n folded: line\r\n\r\n"),
-        GOOD.replace(b'ETag: "r7"\r\n', b""),
-        GOOD.replace(b'"r7"', b'W/"r7"'),
-        GOOD.replace(b"Raftfs-Revision: 9\r\n", b""),
+        VALID_RESPONSE[:-1],
+        VALID_RESPONSE[:40],
+        VALID_RESPONSE + b"!",
+        VALID_RESPONSE.replace(b"200 OK", b"206 Partial Content"),
+        VALID_RESPONSE.replace(b"HTTP/1.1", b"HTTP/1.0"),
+        VALID_RESPONSE.replace(b"Content-Length: 5", b"Content-Length: +5"),
+        VALID_RESPONSE.replace(b"Content-Length: 5", b"Content-Length: 5\r\nContent-Length: 4"),
+        VALID_RESPONSE.replace(b"Content-Length: 5", b"Transfer-Encoding: chunked"),
+        VALID_RESPONSE.replace(b"\r\n\r\n", b"\r\nTransfer-Encoding: chunked\r\n\r\n"),
+        VALID_RESPONSE.replace(b"\r\n\r\n", b"\r\nContent-Encoding: gzip\r\n\r\n"),
+        VALID_RESPONSE.replace(b"\r\n\r\n", b"\r\n folded: line\r\n\r\n"),
+        VALID_RESPONSE.replace(b'ETag: "r7"\r\n', b""),
+        VALID_RESPONSE.replace(b'"r7"', b'W/"r7"'),
+        VALID_RESPONSE.replace(b"Raftfs-Revision: 9\r\n", b""),
         b"HTTP/1.1 200 OK\r\n" + b"x" * (limits.ANSWER_HEAD_BYTES_MAX + limits.WRITE_SLICE_BYTES),
     ],
 )
-def test_whatever_is_odd_about_an_answer_is_left_to_the_client(scripted_aside: ScriptedServer, answer: bytes) -> None:
+def test_falls_back_for_an_unusual_response(scripted_aside: ScriptedServer, answer: bytes) -> None:
     scripted_aside.play(raw(answer))
-    assert one_shot.read("/f", scripted_aside.url) is None
+    assert one_shot.try_read("/f", scripted_aside.url) is None
     assert len(scripted_aside.seen) == 1
 
 
-def test_an_error_is_left_to_the_client(scripted_aside: ScriptedServer) -> None:
+def test_falls_back_for_an_error_response(scripted_aside: ScriptedServer) -> None:
     scripted_aside.play(problem(503, "unavailable"))
-    assert one_shot.read("/f", scripted_aside.url) is None
+    assert one_shot.try_read("/f", scripted_aside.url) is None
 
 
-def test_a_server_that_says_nothing_is_left_to_the_client() -> None:
+def test_falls_back_for_a_silent_server() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        assert one_shot.read("/f", f"http://127.0.0.1:{silent.getsockname()[1]}") is None
+        assert one_shot.try_read("/f", f"http://127.0.0.1:{silent.getsockname()[1]}") is None
 
 
-def test_what_is_no_token_is_not_sent(scripted_aside: ScriptedServer, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_malformed_token_is_not_sent(scripted_aside: ScriptedServer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("RAFTFS_TOKEN", "secret")
-    scripted_aside.play(raw(GOOD))
-    assert one_shot.read("/f", scripted_aside.url) is None
+    scripted_aside.play(raw(VALID_RESPONSE))
+    assert one_shot.try_read("/f", scripted_aside.url) is None
     assert scripted_aside.seen == []
 
 
@@ -137,12 +139,12 @@ def test_what_is_no_token_is_not_sent(scripted_aside: ScriptedServer, monkeypatc
         ("RAFTFS_TOKEN", "", "http://127.0.0.2:99999"),
     ],
 )
-def test_nothing_is_sent_where_more_than_a_plain_request_is_needed(
+def test_does_not_connect_if_the_configuration_needs_the_full_client(
     monkeypatch: pytest.MonkeyPatch, name: str, value: str, endpoint: str
 ) -> None:
     monkeypatch.setenv(name, value)
     with socket.create_server(("127.0.0.2", 0)) as listener:
         listener.setblocking(False)
-        assert one_shot.read("/f", endpoint.format(port=listener.getsockname()[1])) is None
+        assert one_shot.try_read("/f", endpoint.format(port=listener.getsockname()[1])) is None
         with pytest.raises(BlockingIOError):
             listener.accept()

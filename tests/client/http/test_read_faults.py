@@ -34,11 +34,11 @@ async def test_two_versions_are_never_mixed(scripted: ScriptedServer, quick: Asy
     assert os.listdir(tmp_path) == ["f"]
 
 
-async def test_a_server_that_ignores_ranges_is_found_out(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    async def whole(request: web.BaseRequest) -> web.StreamResponse:
+async def test_server_that_ignores_ranges_is_detected(scripted: ScriptedServer, quick: AsyncClient) -> None:
+    async def send_whole_file(request: web.BaseRequest) -> web.StreamResponse:
         return web.Response(body=BIG, headers={"ETag": '"r5"', "Raftfs-Revision": "9"})
 
-    scripted.play(content(BIG, cut=5), whole)
+    scripted.play(content(BIG, cut=5), send_whole_file)
     with pytest.raises(errors.BadAnswer):
         await quick.read("/f")
     scripted.play(content(BIG, cut=5), content(BIG + b"x"))
@@ -46,7 +46,7 @@ async def test_a_server_that_ignores_ranges_is_found_out(scripted: ScriptedServe
         await quick.read("/f")
 
 
-async def test_a_download_that_never_gets_on_is_given_up(scripted: ScriptedServer) -> None:
+async def test_download_without_progress_times_out(scripted: ScriptedServer) -> None:
     scripted.play(content(BIG, cut=5), content(BIG, cut=0))
     async with AsyncClient(scripted.url) as fs:
         with pytest.raises(errors.DeadlineExceeded, match="timed out after"):
@@ -54,20 +54,22 @@ async def test_a_download_that_never_gets_on_is_given_up(scripted: ScriptedServe
     assert len(scripted.seen) > 1
 
 
-async def test_a_download_stops_at_the_errors_of_its_server(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_server_error_while_resuming_aborts_the_download(scripted: ScriptedServer, quick: AsyncClient) -> None:
     scripted.play(content(BIG, cut=5), problem(404, "not_found"))
     with pytest.raises(FileNotFoundError):
         await quick.read("/f")
 
 
 @pytest.mark.parametrize("trouble", [drop, problem(503, "unavailable"), problem(503, "chunk_unavailable")])
-async def test_reads_are_repeated(scripted: ScriptedServer, quick: AsyncClient, trouble: object) -> None:
+async def test_reads_are_retried_after_transient_errors(
+    scripted: ScriptedServer, quick: AsyncClient, trouble: object
+) -> None:
     scripted.play(trouble, trouble, content(b"here"))  # type: ignore[arg-type]
     assert await quick.read("/f") == b"here"
     assert len(scripted.seen) == 3
 
 
-async def test_a_file_that_is_open_stays_at_its_version(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_open_file_never_switches_to_another_version(scripted: ScriptedServer, quick: AsyncClient) -> None:
     scripted.play(content(BIG), content(BIG), content(bytes(len(BIG)), etag='"r6"'))
     async with quick.open("/f", "rb") as file:
         assert await file.read(3) == BIG[:3]
@@ -77,7 +79,9 @@ async def test_a_file_that_is_open_stays_at_its_version(scripted: ScriptedServer
     assert [seen.target for seen in scripted.seen[1:]] == ["/v1/files/f?revision=9"] * 2
 
 
-async def test_an_old_version_is_gone_on_with_where_it_was(scripted: ScriptedServer, quick: AsyncClient) -> None:
+async def test_download_of_an_old_version_resumes_at_the_same_revision(
+    scripted: ScriptedServer, quick: AsyncClient
+) -> None:
     scripted.play(content(BIG, cut=1000), content(BIG))
     assert await quick.read("/f", revision=3) == BIG
     assert [seen.target for seen in scripted.seen] == ["/v1/files/f?revision=3"] * 2
@@ -96,7 +100,9 @@ async def test_an_old_version_is_gone_on_with_where_it_was(scripted: ScriptedSer
         b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}",
     ],
 )
-async def test_what_is_not_raftfs_is_said_to_be_so(scripted: ScriptedServer, quick: AsyncClient, answer: bytes) -> None:
+async def test_response_from_another_kind_of_server_raises_bad_answer(
+    scripted: ScriptedServer, quick: AsyncClient, answer: bytes
+) -> None:
     scripted.play(raw(answer))
     with pytest.raises(errors.BadAnswer, match=scripted.url):
         await quick.cluster_status()
@@ -106,11 +112,11 @@ async def test_what_is_not_raftfs_is_said_to_be_so(scripted: ScriptedServer, qui
     assert len(scripted.seen) == 2
 
 
-async def test_a_file_without_its_headers_is_refused(scripted: ScriptedServer, quick: AsyncClient) -> None:
-    async def bare(request: web.BaseRequest) -> web.StreamResponse:
+async def test_file_response_without_raftfs_headers_is_rejected(scripted: ScriptedServer, quick: AsyncClient) -> None:
+    async def send_without_headers(request: web.BaseRequest) -> web.StreamResponse:
         return web.Response(body=b"hello")
 
-    scripted.play(bare)
+    scripted.play(send_without_headers)
     with pytest.raises(errors.BadAnswer):
         await quick.read("/f")
     with pytest.raises(errors.BadAnswer):

@@ -19,7 +19,7 @@ _SO_ATTACH_FILTER = 26
 _DROP_ALL = struct.pack("HBBI", 0x06, 0, 0, 0)  # the classic BPF program "return 0"
 
 
-def _pull_the_cable(request: web.BaseRequest) -> None:
+def _drop_incoming_packets(request: web.BaseRequest) -> None:
     """Make the kernel drop all further packets that arrive on this request's connection."""
     program = ctypes.create_string_buffer(_DROP_ALL)
     sock = request.get_extra_info("socket")
@@ -27,16 +27,16 @@ def _pull_the_cable(request: web.BaseRequest) -> None:
 
 
 @pytest.mark.parametrize("after_the_request", [False, True])
-async def test_a_machine_that_is_gone_is_not_waited_for(after_the_request: bool) -> None:
-    async def answer_and_go(request: web.BaseRequest) -> web.StreamResponse:
-        answer = await entry(201)(request)
+async def test_client_fails_over_quickly_from_a_dead_machine(after_the_request: bool) -> None:
+    async def respond_and_die(request: web.BaseRequest) -> web.StreamResponse:
+        response = await entry(201)(request)
         if after_the_request:
-            _pull_the_cable(request)
+            _drop_incoming_packets(request)
             await asyncio.Event().wait()
-        asyncio.get_running_loop().call_later(0.1, _pull_the_cable, request)
-        return answer
+        asyncio.get_running_loop().call_later(0.1, _drop_incoming_packets, request)
+        return response
 
-    async with ScriptedServer([answer_and_go]) as gone, ScriptedServer([entry(201)]) as other:
+    async with ScriptedServer([respond_and_die]) as gone, ScriptedServer([entry(201)]) as other:
         urls = [gone.url, other.url]
         async with AsyncClient(urls, deadline_s=_FOREVER_S, attempt_s=_FOREVER_S) as client, asyncio.timeout(60):
             await client.write("/f", b"x")
@@ -46,7 +46,7 @@ async def test_a_machine_that_is_gone_is_not_waited_for(after_the_request: bool)
     assert [seen.target for seen in other.seen][-1].endswith("/g")
 
 
-async def test_a_machine_that_has_no_room_for_more_is_waited_for() -> None:
+async def test_busy_server_with_full_buffers_is_waited_for() -> None:
     async def busy(request: web.BaseRequest) -> web.StreamResponse:
         await asyncio.sleep(CLIENT_UNACKED_S + 2)  # meanwhile the client sends far more than the buffers hold
         return await entry(201)(request)

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.client.local.filters import Excluded
+from raftfs.client.local.filters import ExcludeRules
 from raftfs.errors import InvalidRequest
 
 NAMES = ["a", "b", "ab", "a.txt", "b.tmp", "[x]", "c d", "x\\y", "-", "größe"]
@@ -42,7 +42,7 @@ def make_patterns(rng: random.Random) -> list[str]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_patterns_fit_what_they_fit_in_rsync(seed: int, tmp_path: Path) -> None:
+def test_random_patterns_exclude_the_same_files_as_rsync(seed: int, tmp_path: Path) -> None:
     rng = random.Random(seed)
     for number in range(3):
         source, target = tmp_path / f"{number}", tmp_path / f"{number}-copy"
@@ -52,15 +52,15 @@ def test_patterns_fit_what_they_fit_in_rsync(seed: int, tmp_path: Path) -> None:
             ["rsync", "-r", *options, f"{source}/", f"{target}/"], check=True, env={"PATH": os.environ["PATH"]}
         )
         copied = {path.relative_to(target).as_posix() for path in target.rglob("*")}
-        assert set(tree) - Excluded(patterns).find(tree) == copied, patterns
+        assert set(tree) - ExcludeRules(patterns).find_excluded(tree) == copied, patterns
 
 
 @pytest.mark.parametrize("pattern", ["", "/", "+ ", "- /", "[b-a]"])
-def test_a_pattern_that_fits_nothing_is_refused(pattern: str) -> None:
+def test_pattern_that_cannot_match_anything_is_rejected(pattern: str) -> None:
     with pytest.raises(InvalidRequest, match="pattern"):
-        Excluded([pattern])
+        ExcludeRules([pattern])
 
 
-def test_one_text_is_not_a_list() -> None:
+def test_single_string_instead_of_a_pattern_list_raises_type_error() -> None:
     with pytest.raises(TypeError, match=r"such as \['\*\.tmp'\]"):
-        Excluded("*.tmp")
+        ExcludeRules("*.tmp")

@@ -17,8 +17,8 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, Client, errors
-from raftfs.client.http.body import PathBody, local_body, make_body
-from raftfs.client.http.resume import find
+from raftfs.client.http.body import PathBody, make_body, open_local_body
+from raftfs.client.http.resume import find_or_create_upload
 from raftfs.client.local.files import TargetOpener
 from raftfs.client.progress import Progress
 from raftfs.limits import CLIENT_BLOCK_BYTES
@@ -27,7 +27,7 @@ from tests.support.repository import ROOT
 BIG = os.urandom(3_500_000)
 
 
-def feeding(pipe: Path, data: bytes) -> threading.Thread:
+def start_pipe_writer(pipe: Path, data: bytes) -> threading.Thread:
     """Create a named pipe, and start a thread that writes ``data`` to it."""
     os.mkfifo(pipe)
     thread = threading.Thread(target=pipe.write_bytes, args=(data,))
@@ -41,10 +41,10 @@ def write_all(descriptor: int, data: bytes) -> None:
 
 
 @pytest.mark.parametrize("size", [6, 3_500_000])
-async def test_what_is_no_plain_file_is_read_to_its_end(
+async def test_upload_reads_pipes_and_proc_files_to_eof(
     fs: AsyncClient, folder: str, tmp_path: Path, size: int
 ) -> None:
-    thread = feeding(tmp_path / "pipe", BIG[:size])
+    thread = start_pipe_writer(tmp_path / "pipe", BIG[:size])
     assert (await fs.put(tmp_path / "pipe", f"{folder}/pipe", parents=True)).size == size
     thread.join()
     assert await fs.read(f"{folder}/pipe") == BIG[:size]
@@ -55,7 +55,7 @@ async def test_what_is_no_plain_file_is_read_to_its_end(
     thread.join()
     os.close(reading)
     assert await fs.read(f"{folder}/substituted") == BIG[:size]
-    thread = feeding(tmp_path / "another", BIG[:size])
+    thread = start_pipe_writer(tmp_path / "another", BIG[:size])
     async with fs.transaction() as tx:
         tx.put(tmp_path / "another", f"{folder}/together")
         tx.put("/proc/version", f"{folder}/version")
@@ -65,7 +65,7 @@ async def test_what_is_no_plain_file_is_read_to_its_end(
 
 
 @pytest.mark.parametrize("path", ["/proc/version", "/sys/kernel/mm/transparent_hugepage/enabled"])
-def test_a_size_that_says_nothing(blocking: Client, folder: str, path: str) -> None:
+def test_upload_ignores_the_reported_size_of_proc_and_sys_files(blocking: Client, folder: str, path: str) -> None:
     if not os.path.exists(path):
         pytest.skip("this kernel has no such file")
     expected = Path(path).read_bytes()
@@ -78,17 +78,17 @@ def test_a_size_that_says_nothing(blocking: Client, folder: str, path: str) -> N
         assert blocking.read(f"{folder}/{name}") == expected, name
 
 
-async def test_much_that_says_it_is_nothing(tmp_path: Path) -> None:
+async def test_large_proc_file_that_reports_size_zero_is_read_completely(tmp_path: Path) -> None:
     symbols = Path("/proc/kallsyms")
     if not symbols.exists():
         pytest.skip("this kernel has no such file")
     expected = symbols.read_bytes()
-    assert b"".join([block async for block in local_body(symbols).chunks()]) == expected
+    assert b"".join([block async for block in open_local_body(symbols).chunks()]) == expected
     with io.FileIO(symbols) as file:
         assert b"".join([block async for block in make_body(file).chunks()]) == expected
 
 
-class NothingYet(io.FileIO):
+class InitiallyEmptyPipe(io.FileIO):
     """A non-blocking pipe that receives its data only after the first read."""
 
     def __init__(self) -> None:
@@ -103,8 +103,8 @@ class NothingYet(io.FileIO):
         return block
 
 
-def test_nothing_yet_is_not_the_end(blocking: Client, folder: str) -> None:
-    with NothingYet() as file:
+def test_empty_read_from_a_non_blocking_pipe_is_not_treated_as_eof(blocking: Client, folder: str) -> None:
+    with InitiallyEmptyPipe() as file:
         blocking.put(file, f"{folder}/f", parents=True)
     assert blocking.read(f"{folder}/f") == b"late"
 
@@ -131,7 +131,7 @@ def replace(path: Path) -> None:
 @pytest.mark.parametrize(
     ("happens", "is_sent"), [(grow, True), (os.utime, True), (replace, True), (shrink, False), (change, False)]
 )
-async def test_a_file_that_changes_meanwhile(
+async def test_file_modified_during_upload_is_stored_consistently_or_rejected(
     fs: AsyncClient, folder: str, tmp_path: Path, happens: Callable[[Path], None], is_sent: bool
 ) -> None:
     """The store gets the file's content as of one instant, or nothing."""
@@ -154,7 +154,7 @@ async def test_a_file_that_changes_meanwhile(
         assert not await fs.exists(f"{folder}/log")
 
 
-async def test_the_last_block_comes_bit_by_bit_while_a_large_file_is_compared(tmp_path: Path) -> None:
+async def test_last_block_is_trickled_while_a_large_modified_file_is_rechecked(tmp_path: Path) -> None:
     """The server aborts a request whose body stalls for too long."""
     local = tmp_path / "log"
     local.touch()
@@ -169,15 +169,15 @@ async def test_the_last_block_comes_bit_by_bit_while_a_large_file_is_compared(tm
     body.close()
 
 
-async def test_what_another_process_sent_is_only_gone_on_with_if_nothing_changed(tmp_path: Path) -> None:
+async def test_upload_from_another_process_is_resumed_only_if_the_file_is_unchanged(tmp_path: Path) -> None:
     local = tmp_path / "log"
     local.write_bytes(BIG)
     body = PathBody(local)
-    assert b"".join([block async for block in body.since(2_000_000)]) == BIG[2_000_000:]
+    assert b"".join([block async for block in body.chunks_from(2_000_000)]) == BIG[2_000_000:]
     grow(local)
     with pytest.raises(errors.InvalidRequest, match="modified during the upload"):
-        assert [block async for block in body.since(2_000_000)] == []
-    with find(body, "/f") as upload:
+        assert [block async for block in body.chunks_from(2_000_000)] == []
+    with find_or_create_upload(body, "/f") as upload:
         assert upload.record is None, "the next process would take what is there now for what was begun"
     body.close()
 
@@ -185,7 +185,7 @@ async def test_what_another_process_sent_is_only_gone_on_with_if_nothing_changed
 # Download targets
 
 
-async def test_a_link_stays_and_what_it_leads_to_is_written(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_download_writes_through_a_symlink_and_preserves_it(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     await fs.write(f"{folder}/f", b"new", parents=True)
     await fs.write(f"{folder}/g", b"")  # small files of a tree are downloaded in a batch
     (tmp_path / "there").mkdir()
@@ -200,7 +200,9 @@ async def test_a_link_stays_and_what_it_leads_to_is_written(fs: AsyncClient, fol
 
 
 @pytest.mark.parametrize("size", [3, 3_500_000])
-async def test_what_is_no_plain_file_gets_the_bytes(fs: AsyncClient, folder: str, tmp_path: Path, size: int) -> None:
+async def test_download_writes_into_pipes_and_devices_without_replacing_them(
+    fs: AsyncClient, folder: str, tmp_path: Path, size: int
+) -> None:
     await fs.write(f"{folder}/pipe", BIG[:size], parents=True)
     await fs.write(f"{folder}/plain", b"")
     os.mkfifo(tmp_path / "pipe")
@@ -214,7 +216,9 @@ async def test_what_is_no_plain_file_gets_the_bytes(fs: AsyncClient, folder: str
     assert Path("/dev/null").is_char_device()
 
 
-async def test_an_open_file_is_gone_on_with(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_download_to_an_open_descriptor_appends_without_truncating(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     """As with ``get /f /dev/stdout >> log``."""
     await fs.write(f"{folder}/f", b"new", parents=True)
     log = os.open(tmp_path / "log", os.O_WRONLY | os.O_CREAT | os.O_APPEND)
@@ -225,7 +229,9 @@ async def test_an_open_file_is_gone_on_with(fs: AsyncClient, folder: str, tmp_pa
     assert (tmp_path / "log").read_bytes() == b"old new more"
 
 
-async def test_a_private_file_stays_private(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     await fs.write(f"{folder}/f", b"new", parents=True)
     key = tmp_path / "key"
     key.write_bytes(b"old")
@@ -244,7 +250,7 @@ async def test_a_private_file_stays_private(fs: AsyncClient, folder: str, tmp_pa
     assert {stat_flags.S_IMODE(mode) for mode in seen} == {0o600}, "nor may others read it on its way"
 
 
-MOUNTED = """
+MOUNT_SCRIPT = """
 set -e
 mount --bind real mounted
 mkdir closed
@@ -254,7 +260,7 @@ mount -o remount,ro,bind closed
 mount --bind another closed/mounted
 "$@"
 """
-FETCH = """
+DOWNLOAD_SCRIPT = """
 import sys, raftfs
 with raftfs.connect(sys.argv[1]) as fs:
     for local in ("mounted", "closed/mounted"):
@@ -266,28 +272,30 @@ with raftfs.connect(sys.argv[1]) as fs:
 """
 
 
-def test_a_file_that_is_a_mount_of_its_own(blocking: Client, server_url: str, folder: str, tmp_path: Path) -> None:
+def test_download_overwrites_a_bind_mounted_file(
+    blocking: Client, server_url: str, folder: str, tmp_path: Path
+) -> None:
     """Such files are common in containers."""
-    apart = ["unshare", "--user", "--map-root-user", "--mount"]
-    if subprocess.run([*apart, "true"], capture_output=True, check=False).returncode != 0:
+    unshare = ["unshare", "--user", "--map-root-user", "--mount"]
+    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode != 0:
         pytest.skip("no mounts can be made here")
     blocking.write(f"{folder}/f", b"new", parents=True)
     for name in ("real", "another", "mounted"):
         (tmp_path / name).write_bytes(b"old and longer")
     subprocess.run(
-        [*apart, "sh", "-c", MOUNTED, "sh", sys.executable, "-c", FETCH, server_url, f"{folder}/f"],
+        [*unshare, "sh", "-c", MOUNT_SCRIPT, "sh", sys.executable, "-c", DOWNLOAD_SCRIPT, server_url, f"{folder}/f"],
         cwd=tmp_path, env=os.environ | {"PYTHONPATH": str(ROOT)}, check=True,
     )  # fmt: skip
     assert [(tmp_path / name).read_bytes() for name in ("real", "another")] == [b"new", b"new"]
     assert sorted(os.listdir(tmp_path)) == ["another", "closed", "mounted", "real"]
 
 
-def test_a_search_for_a_place_that_is_given_up_leaves_nothing(tmp_path: Path) -> None:
+def test_discarded_target_opener_leaves_no_temporary_file(tmp_path: Path) -> None:
     """The order must not matter: a worker thread may open the file just after the download is cancelled."""
     for before in (True, False):
         opener = TargetOpener(tmp_path / "f")
         if before:
             opener.discard()
-        opener.run()
+        opener.open_target()
         opener.discard()
         assert list(tmp_path.iterdir()) == []

@@ -13,9 +13,9 @@ import pytest
 
 from raftfs import AsyncClient, Client, Slice, errors, limits
 from raftfs.client import Progress
-from raftfs.client.synchronization.remote_sync import compare
+from raftfs.client.synchronization.remote_sync import diff_since_revision
 
-BIG = limits.CLIENT_COMPARED_BYTES_MIN + 5
+LARGE_FILE_BYTES = limits.CLIENT_COMPARED_BYTES_MIN + 5
 
 
 @pytest.fixture
@@ -42,16 +42,18 @@ def tree(tmp_path: Path) -> Path:
 FILES = ["a b/chunks", "a b/größe/x*[1]?.txt", "link", "nothing", "run"]
 
 
-async def names(fs: AsyncClient, top: str) -> list[str]:
+async def remote_paths(fs: AsyncClient, top: str) -> list[str]:
     return [entry.path[len(top) + 1 :] async for entry in fs.list(top, recursive=True)]
 
 
-async def test_there_and_back(fs: AsyncClient, folder: str, tree: Path, tmp_path: Path) -> None:
+async def test_sync_put_and_sync_get_round_trip_a_tree(
+    fs: AsyncClient, folder: str, tree: Path, tmp_path: Path
+) -> None:
     planned = await fs.sync_put(tree, folder, dry_run=True)
     assert (planned.added, planned.unchanged) == (FILES, 0)
     assert not await fs.exists(folder)
     assert await fs.sync_put(tree, folder) == planned
-    assert await names(fs, folder) == sorted([*FILES, "a b", "a b/größe", "empty"])
+    assert await remote_paths(fs, folder) == sorted([*FILES, "a b", "a b/größe", "empty"])
     again = await fs.sync_put(tree, folder, delete=True)
     assert (again.added, again.changed, again.removed, again.unchanged, again.size) == ([], [], [], 5, 0)
 
@@ -64,7 +66,7 @@ async def test_there_and_back(fs: AsyncClient, folder: str, tree: Path, tmp_path
     assert (await fs.sync_get(folder, back, delete=True)).unchanged == 5
 
 
-async def test_only_what_differs_moves(fs: AsyncClient, folder: str, tree: Path) -> None:
+async def test_sync_put_uploads_only_files_that_differ(fs: AsyncClient, folder: str, tree: Path) -> None:
     await fs.sync_put(tree, folder)
     before = {entry.path: entry.revision async for entry in fs.list(folder, recursive=True)}
     (tree / "a b" / "größe" / "x*[1]?.txt").write_text("ODD")
@@ -77,7 +79,7 @@ async def test_only_what_differs_moves(fs: AsyncClient, folder: str, tree: Path)
     assert "mode" not in (await fs.stat(f"{folder}/run")).metadata
 
 
-async def test_what_is_excluded_stays_as_it_is_on_both_sides(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_excluded_files_are_untouched_on_both_sides(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     exclude = ["+ keep.tmp", "*.tmp", "/cache/"]
     here, there = tmp_path / "here", tmp_path / "there"
     for top, names_here in (
@@ -93,7 +95,7 @@ async def test_what_is_excluded_stays_as_it_is_on_both_sides(fs: AsyncClient, fo
     done = await fs.sync_put(here, folder, delete=True, exclude=exclude)
     assert (done.added, done.removed) == (["a", "sub/cache", "sub/keep.tmp"], ["gone/c", "old"])
     left = ["a", "gone", "gone/b.tmp", "old.tmp", "sub", "sub/cache", "sub/keep.tmp"]
-    assert await names(fs, folder) == left
+    assert await remote_paths(fs, folder) == left
 
     planned = await fs.sync_get(folder, there, delete=True, exclude=exclude, dry_run=True)
     assert await fs.sync_get(folder, there, delete=True, exclude=exclude) == planned
@@ -102,10 +104,12 @@ async def test_what_is_excluded_stays_as_it_is_on_both_sides(fs: AsyncClient, fo
 
     copied = await fs.sync_copy(folder, f"{folder}-copy", exclude=exclude)
     assert copied.added == ["a", "sub/cache", "sub/keep.tmp"]
-    assert await names(fs, f"{folder}-copy") == ["a", "gone", "sub", "sub/cache", "sub/keep.tmp"]
+    assert await remote_paths(fs, f"{folder}-copy") == ["a", "gone", "sub", "sub/cache", "sub/keep.tmp"]
 
 
-async def test_no_file_replaces_a_directory_with_excluded_files(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_file_cannot_replace_a_directory_that_contains_excluded_files(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     (tmp_path / "there" / "x").mkdir(parents=True)
     (tmp_path / "there" / "x" / "a.tmp").touch()
     (tmp_path / "here").mkdir()
@@ -122,14 +126,14 @@ async def test_no_file_replaces_a_directory_with_excluded_files(fs: AsyncClient,
     assert await fs.exists(f"{folder}/x/a.tmp")
 
 
-async def test_of_a_file_in_two_trees_the_newer_one_stays(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_update_keeps_the_newer_version_of_a_file(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     """This holds long after both edits, in any order of runs, and even if some runs do not pass ``update``."""
     one, two = tmp_path / "one", tmp_path / "two"
-    for place, changed_s in ((one, 1_000_000_000.25), (two, 1_000_000_100.5)):
-        place.mkdir()
-        for name, size in (("small", 5), ("chunked", 2_000_000), ("large", BIG)):
-            (place / name).write_bytes(place.name.encode() * (size // 3))
-            os.utime(place / name, (changed_s, changed_s))
+    for root, changed_s in ((one, 1_000_000_000.25), (two, 1_000_000_100.5)):
+        root.mkdir()
+        for name, size in (("small", 5), ("chunked", 2_000_000), ("large", LARGE_FILE_BYTES)):
+            (root / name).write_bytes(root.name.encode() * (size // 3))
+            os.utime(root / name, (changed_s, changed_s))
     names = ["chunked", "large", "small"]
     await fs.sync_put(one, folder)
     assert (await fs.sync_put(two, folder, update=True)).changed == names
@@ -152,7 +156,7 @@ async def test_of_a_file_in_two_trees_the_newer_one_stays(fs: AsyncClient, folde
     assert (await fs.sync_copy(folder, f"{folder}-2")).unchanged == 3
 
 
-async def test_what_has_changed_since_a_revision(fs: AsyncClient, folder: str) -> None:
+async def test_diff_since_revision_lists_added_changed_and_removed_paths(fs: AsyncClient, folder: str) -> None:
     for name in ("gone/deep", "stays", "changes", "becomes-a-directory"):
         await fs.write(f"{folder}/{name}", b"1", parents=True)
     then = (await fs.stat(folder)).revision
@@ -162,15 +166,15 @@ async def test_what_has_changed_since_a_revision(fs: AsyncClient, folder: str) -
     await fs.write(f"{folder}/changes", b"2")
     await fs.write(f"{folder}/becomes-a-directory/new", b"1", parents=True)
     await fs.mkdir(f"{folder}/empty")
-    found = await compare(fs, folder, then)
+    found = await diff_since_revision(fs, folder, then)
     assert found.added == ["becomes-a-directory/new", "empty"]
     assert (found.changed, found.removed) == (["changes"], ["becomes-a-directory", "gone", "gone/deep"])
     await fs.remove(folder, recursive=True)
-    found = await compare(fs, folder, then)
+    found = await diff_since_revision(fs, folder, then)
     assert "stays" in {*found.removed, *found.kept}
 
 
-async def test_what_only_the_target_has_goes_when_asked(fs: AsyncClient, folder: str, tree: Path) -> None:
+async def test_extra_files_in_the_target_are_removed_only_with_delete(fs: AsyncClient, folder: str, tree: Path) -> None:
     await fs.sync_put(tree, folder)
     await fs.write(f"{folder}/old/deep/x", b"x", parents=True)
     await fs.write(f"{folder}/old.txt", b"x")
@@ -179,32 +183,34 @@ async def test_what_only_the_target_has_goes_when_asked(fs: AsyncClient, folder:
     assert planned.removed == ["old", "old.txt", "old/deep", "old/deep/x"]
     assert await fs.exists(f"{folder}/old.txt")
     assert await fs.sync_put(tree, folder, delete=True) == planned
-    assert "old" not in await names(fs, folder)
+    assert "old" not in await remote_paths(fs, folder)
 
 
-async def test_nothing_is_removed_unless_all_could_be_read(fs: AsyncClient, folder: str, tree: Path) -> None:
+async def test_nothing_is_deleted_if_part_of_the_source_is_unreadable(fs: AsyncClient, folder: str, tree: Path) -> None:
     await fs.sync_put(tree, folder)
     await fs.write(f"{folder}/only-there", b"x")
     (tree / "away").symlink_to("on-a-disk-that-is-not-mounted")
-    said: list[str] = []
-    done = await fs.sync_put(tree, folder, delete=True, on_error=lambda path, error: said.append(path.name))
-    assert (done.removed, done.kept, said) == ([], ["only-there"], ["away"])
+    failed: list[str] = []
+    done = await fs.sync_put(tree, folder, delete=True, on_error=lambda path, error: failed.append(path.name))
+    assert (done.removed, done.kept, failed) == ([], ["only-there"], ["away"])
     with pytest.raises(FileNotFoundError):
         await fs.sync_put(tree, folder, delete=True)
     assert await fs.exists(f"{folder}/only-there")
 
 
-async def test_what_cannot_be_sent_is_not_removed_there_either(fs: AsyncClient, folder: str, tree: Path) -> None:
+async def test_remote_file_is_not_deleted_if_its_local_counterpart_is_a_socket(
+    fs: AsyncClient, folder: str, tree: Path
+) -> None:
     await fs.sync_put(tree, folder)
     await fs.write(f"{folder}/door", b"x")
     await fs.write(f"{folder}/other", b"x")
-    with socket.socket(socket.AF_UNIX) as door:
-        door.bind(os.path.relpath(tree / "door"))
+    with socket.socket(socket.AF_UNIX) as listener:
+        listener.bind(os.path.relpath(tree / "door"))
         done = await fs.sync_put(tree, folder, delete=True, on_error=lambda path, error: None)
     assert done.removed == ["other"]
 
 
-async def test_an_empty_source_removes_nothing(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_delete_is_rejected_if_the_source_is_empty(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     await fs.write(f"{folder}/a", b"x", parents=True)
     (tmp_path / "unmounted").mkdir()
     with pytest.raises(errors.InvalidRequest, match="the source is empty"):
@@ -217,7 +223,9 @@ async def test_an_empty_source_removes_nothing(fs: AsyncClient, folder: str, tmp
     assert (tmp_path / "here" / "a").exists()
 
 
-async def test_what_the_store_could_not_hold_stays_here(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_sync_get_does_not_delete_local_entries_that_the_store_cannot_hold(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     await fs.write(f"{folder}/a", b"x", parents=True)
     outside, here = tmp_path / "outside", tmp_path / "here"
     outside.mkdir()
@@ -234,7 +242,7 @@ async def test_what_the_store_could_not_hold_stays_here(fs: AsyncClient, folder:
     assert (outside / "precious").exists()
 
 
-async def test_files_and_directories_replace_each_other_only_when_asked(
+async def test_files_and_directories_replace_each_other_only_with_delete(
     fs: AsyncClient, folder: str, tmp_path: Path
 ) -> None:
     (tmp_path / "one" / "x").mkdir(parents=True)
@@ -245,7 +253,7 @@ async def test_files_and_directories_replace_each_other_only_when_asked(
     with pytest.raises(errors.Conflict):
         await fs.sync_put(tmp_path / "one", folder)
     await fs.sync_put(tmp_path / "one", folder, delete=True)
-    assert await names(fs, folder) == ["x", "x/y", "z"]
+    assert await remote_paths(fs, folder) == ["x", "x/y", "z"]
     (tmp_path / "two" / "z").mkdir(parents=True)
     (tmp_path / "two" / "z" / "deep").touch()
     (tmp_path / "two" / "x").touch()
@@ -256,7 +264,9 @@ async def test_files_and_directories_replace_each_other_only_when_asked(
     assert (tmp_path / "two" / "z").read_text() == "a file"
 
 
-async def test_within_a_store_and_to_another(fs: AsyncClient, other: AsyncClient, folder: str, tree: Path) -> None:
+async def test_sync_copy_works_within_one_store_and_between_two(
+    fs: AsyncClient, other: AsyncClient, folder: str, tree: Path
+) -> None:
     await fs.sync_put(tree, f"{folder}/a")
     await fs.write(f"{folder}/a/labelled", b"x", content_type="text/x", metadata={"owner": "ada"})
     await fs.compose(f"{folder}/a/joined", [f"{folder}/a/a b/chunks", b"end"])
@@ -269,13 +279,13 @@ async def test_within_a_store_and_to_another(fs: AsyncClient, other: AsyncClient
         await client.write(f"{folder}/b/more", b"x")
         again = await fs.sync_copy(f"{folder}/a", f"{folder}/b", to=to, delete=True)
         assert (again.unchanged, again.removed) == (7, ["more"])
-        assert await names(client, f"{folder}/b") == await names(fs, f"{folder}/a")
+        assert await remote_paths(client, f"{folder}/b") == await remote_paths(fs, f"{folder}/a")
 
 
-async def test_a_large_file_of_another_store_is_changed_where_it_differs(
+async def test_sync_copy_updates_a_partly_changed_large_file_in_another_store(
     fs: AsyncClient, other: AsyncClient, folder: str
 ) -> None:
-    data = os.urandom(BIG)
+    data = os.urandom(LARGE_FILE_BYTES)
     await fs.write(f"{folder}/a", data, parents=True)
     await fs.sync_copy(folder, folder, to=other)
     await fs.compose(f"{folder}/a", [Slice(f"{folder}/a", 0, 100), b"new", Slice(f"{folder}/a", 103)])
@@ -283,10 +293,10 @@ async def test_a_large_file_of_another_store_is_changed_where_it_differs(
     assert await other.read(f"{folder}/a") == data[:100] + b"new" + data[103:]
 
 
-async def test_a_large_download_that_was_broken_off_goes_on(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
-    data = os.urandom(BIG)
+async def test_cancelled_download_of_a_large_file_is_resumed(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+    data = os.urandom(LARGE_FILE_BYTES)
     await fs.write(f"{folder}/a", data, parents=True)
-    begun = tmp_path / "here" / ".a.sync.part"
+    partial = tmp_path / "here" / ".a.sync.part"
 
     def stop(now: Progress) -> None:
         if now.done_bytes > 2 * limits.CHUNK_BYTES:
@@ -296,15 +306,17 @@ async def test_a_large_download_that_was_broken_off_goes_on(fs: AsyncClient, fol
     with pytest.raises(asyncio.CancelledError):
         await fetching
     assert not (tmp_path / "here" / "a").exists()
-    number = begun.stat().st_ino
+    number = partial.stat().st_ino
     assert (await fs.sync_get(folder, tmp_path / "here", delete=True)).added == ["a"]
     assert (tmp_path / "here" / "a").read_bytes() == data
     assert (tmp_path / "here" / "a").stat().st_ino == number, "it is the file that was begun"
     assert os.listdir(tmp_path / "here") == ["a"]
 
 
-async def test_of_a_large_file_only_what_differs_is_fetched(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
-    data = os.urandom(BIG)
+async def test_delta_download_updates_a_large_file_and_preserves_its_mode(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
+    data = os.urandom(LARGE_FILE_BYTES)
     (tmp_path / "a").write_bytes(data[:100] + b"old" + data[103:] + b"longer")
     (tmp_path / "a").chmod(0o600)
     await fs.write(f"{folder}/a", data, parents=True)
@@ -313,7 +325,7 @@ async def test_of_a_large_file_only_what_differs_is_fetched(fs: AsyncClient, fol
     assert (tmp_path / "a").stat().st_mode & 0o777 == 0o600
 
 
-async def test_one_inside_of_the_other_is_refused(fs: AsyncClient, server_url: str, folder: str) -> None:
+async def test_sync_copy_rejects_overlapping_source_and_target(fs: AsyncClient, server_url: str, folder: str) -> None:
     await fs.write(f"{folder}/a/f", b"x", parents=True)
     by_another_name = AsyncClient(server_url.replace("127.0.0.1", "localhost"))
     for to in (None, by_another_name):
@@ -322,7 +334,7 @@ async def test_one_inside_of_the_other_is_refused(fs: AsyncClient, server_url: s
                 await fs.sync_copy(source, target, to=to, delete=True)
 
 
-def test_blocking_clients_copy_to_each_other(blocking: Client, other_url: str, folder: str) -> None:
+def test_sync_copy_works_between_two_blocking_clients(blocking: Client, other_url: str, folder: str) -> None:
     blocking.write(f"{folder}/a", b"x", parents=True)
     with Client(other_url) as to:
         assert blocking.sync_copy(folder, f"{folder}/b", to=to).added == ["a"]
@@ -345,7 +357,7 @@ def contents(top: Path) -> dict[Path, bytes | None]:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_whatever_was_there_becomes_what_the_source_is(
+def test_sync_with_delete_makes_any_random_target_equal_to_the_source(
     blocking: Client, other_url: str, folder: str, tmp_path: Path, seed: int
 ) -> None:
     rng = random.Random(seed)

@@ -28,7 +28,7 @@ def read(top: Path) -> dict[str, str | None]:
     }
 
 
-async def test_each_side_gets_the_changes_of_the_other(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_changes_propagate_in_both_directions(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     here = tmp_path / "here"
     here.mkdir()
     (here / "a").write_text("a")
@@ -57,7 +57,7 @@ async def test_each_side_gets_the_changes_of_the_other(fs: AsyncClient, folder: 
     assert (last.sent, last.fetched, last.removed_here, last.removed_there, last.unchanged) == ([], [], [], [], 2)
 
 
-async def test_a_file_that_changed_on_both_sides_is_kept_twice(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_conflicting_edits_keep_both_versions(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     (tmp_path / "here").mkdir()
     file = tmp_path / "here" / "plan.txt"
     file.write_text("old")
@@ -73,7 +73,7 @@ async def test_a_file_that_changed_on_both_sides_is_kept_twice(fs: AsyncClient, 
     assert await fs.read(f"{folder}/plan.txt") == b"of the store"
 
 
-async def test_a_change_is_stronger_than_a_removal(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_edit_wins_over_a_deletion_on_the_other_side(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
     here = tmp_path / "here"
     here.mkdir()
     (here / "a").write_text("a")
@@ -88,7 +88,7 @@ async def test_a_change_is_stronger_than_a_removal(fs: AsyncClient, folder: str,
     assert await fs.read(f"{folder}/b") == b"B"
 
 
-async def test_what_changes_during_a_run_is_left_to_the_next_one(
+async def test_files_changed_during_a_run_are_deferred_to_the_next_run(
     fs: AsyncClient, blocking: Client, folder: str, tmp_path: Path
 ) -> None:
     here = tmp_path / "here"
@@ -100,7 +100,7 @@ async def test_what_changes_during_a_run_is_left_to_the_next_one(
         (here / name).write_text("changed here")
     await fs.write(f"{folder}/fetched", b"changed there")
 
-    def meanwhile(_: object) -> None:
+    def write_concurrently(_: object) -> None:
         """Write during the download: after the comparison, and before the first file is replaced or uploaded."""
         if (here / "gone").exists():
             (here / "fetched").write_text("a program")
@@ -108,7 +108,7 @@ async def test_what_changes_during_a_run_is_left_to_the_next_one(
             blocking.write(f"{folder}/new", b"another machine")
             blocking.write(f"{folder}/sent", b"another machine")
 
-    done = await fs.sync_both(here, folder, progress=meanwhile, on_error=lambda *_: None)
+    done = await fs.sync_both(here, folder, progress=write_concurrently, on_error=lambda *_: None)
     assert (done.late, done.sent, done.fetched) == (["fetched", "gone", "new", "sent"], [], [])
     assert read(here) == {"fetched": "a program", "new": "changed here", "sent": "changed here"}
     assert {name: await fs.read(f"{folder}/{name}") for name in ("fetched", "new", "sent")} == {
@@ -117,26 +117,28 @@ async def test_what_changes_during_a_run_is_left_to_the_next_one(
     assert [*(await fs.sync_both(here, folder)).renamed] == ["fetched", "new", "sent"]
 
 
-async def test_nothing_below_an_unreadable_directory_counts_as_removed(
+async def test_files_below_an_unreadable_directory_are_not_treated_as_deleted(
     fs: AsyncClient, folder: str, tmp_path: Path
 ) -> None:
     """A symbolic link loop stands in for a directory without read permission."""
-    here, refused = tmp_path / "here", []
+    here, failed = tmp_path / "here", []
     (here / "sub" / "empty").mkdir(parents=True)
     (here / "sub" / "a").write_text("a")
     (here / "b").write_text("b")
     await fs.sync_both(here, folder)
     (here / "sub").rename(tmp_path / "sub")
     (here / "sub").symlink_to("sub")
-    done = await fs.sync_both(here, folder, on_error=lambda path, _: refused.append(path))
-    assert (done.removed_there, done.removed_here, refused) == ([], [], [here / "sub"])
+    done = await fs.sync_both(here, folder, on_error=lambda path, _: failed.append(path))
+    assert (done.removed_there, done.removed_here, failed) == ([], [], [here / "sub"])
     (here / "sub").unlink()
     (tmp_path / "sub").rename(here / "sub")
     again = await fs.sync_both(here, folder)
     assert (again.sent, again.fetched, again.removed_there, again.unchanged) == ([], [], [], 2)
 
 
-async def test_an_empty_side_removes_nothing(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_emptied_local_directory_deletes_nothing_in_the_store(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     (tmp_path / "here").mkdir()
     (tmp_path / "here" / "a").write_text("a")
     await fs.sync_both(tmp_path / "here", folder)
@@ -146,7 +148,7 @@ async def test_an_empty_side_removes_nothing(fs: AsyncClient, folder: str, tmp_p
     assert await fs.exists(f"{folder}/a")
 
 
-def test_what_was_changed_on_one_side_alone_wins() -> None:
+def test_decide_returns_the_expected_action_for_each_combination_of_changes() -> None:
     found = {
         (here, there, changed_here, changed_there): decide(
             here=here, there=there, changed_here=changed_here, changed_there=changed_there, known=True
@@ -171,7 +173,7 @@ def test_what_was_changed_on_one_side_alone_wins() -> None:
 
 
 @pytest.mark.parametrize("seed", range(12))
-async def test_two_machines_and_the_store_come_to_the_same(
+async def test_two_machines_and_the_store_converge_after_random_changes(
     seed: int, fs: AsyncClient, folder: str, tmp_path: Path
 ) -> None:
     """Each text is written once, and is live until a machine that has it overwrites or deletes it. In the end, both
@@ -224,7 +226,9 @@ async def test_a_file_and_a_directory_replace_each_other(fs: AsyncClient, folder
     assert read(one) == read(two) == {"a": "a file now", "b": None, "b/y": None, "stays": "stays"}
 
 
-async def test_a_file_stops_being_executable(fs: AsyncClient, folder: str, tmp_path: Path) -> None:
+async def test_clearing_the_executable_bit_is_propagated_to_the_store(
+    fs: AsyncClient, folder: str, tmp_path: Path
+) -> None:
     (tmp_path / "here").mkdir()
     script = tmp_path / "here" / "script"
     for sync in (fs.sync_both, fs.sync_put):

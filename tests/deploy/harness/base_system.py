@@ -13,11 +13,11 @@ import subprocess
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, call
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
 
 CACHE: Final = Path("/var/cache/raftfs-deploy-test")
 SUITE: Final = os.environ.get("RAFTFS_TEST_DEBIAN", "bookworm")
-_PYTHONS: Final = {"bookworm": (3, 11), "trixie": (3, 13)}
+_PYTHON_BY_SUITE: Final = {"bookworm": (3, 11), "trixie": (3, 13)}
 PACKAGES: Final = (
     "ca-certificates",
     "dbus",
@@ -36,8 +36,8 @@ PACKAGES: Final = (
     "zstd",
 )
 ADMINISTRATOR: Final = "admin"
-_MAKE_S_MAX: Final = 900.0
-_PREPARE: Final = f"""
+_BUILD_S_MAX: Final = 900.0
+_PREPARE_SCRIPT: Final = f"""
 set -eu
 useradd --create-home --shell /bin/bash {ADMINISTRATOR}
 echo '{ADMINISTRATOR} ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/{ADMINISTRATOR}
@@ -51,46 +51,46 @@ rm -f /var/cache/apt/archives/*.deb /var/cache/apt/*.bin
 """
 
 
-def python() -> tuple[int, int]:
+def python_version() -> tuple[int, int]:
     """Return the version of the machines' Python. Raise CannotRun for an unknown Debian suite."""
-    if SUITE not in _PYTHONS:
-        raise CannotRun(f"RAFTFS_TEST_DEBIAN is {SUITE!r}: set it to one of {', '.join(_PYTHONS)}")
-    return _PYTHONS[SUITE]
+    if SUITE not in _PYTHON_BY_SUITE:
+        raise CannotRun(f"RAFTFS_TEST_DEBIAN is {SUITE!r}: set it to one of {', '.join(_PYTHON_BY_SUITE)}")
+    return _PYTHON_BY_SUITE[SUITE]
 
 
-def tree() -> Path:
+def ensure_rootfs() -> Path:
     """Return the path of the root file system, building it if necessary. Requires root. May raise CannotRun."""
-    content = repr((SUITE, PACKAGES, _PREPARE))
-    wanted = CACHE / f"{SUITE}-{hashlib.sha256(content.encode()).hexdigest()[:12]}"
+    content = repr((SUITE, PACKAGES, _PREPARE_SCRIPT))
+    rootfs = CACHE / f"{SUITE}-{hashlib.sha256(content.encode()).hexdigest()[:12]}"
     CACHE.mkdir(parents=True, exist_ok=True)
     with (CACHE / "lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another run may be building it
-        if not wanted.exists():
-            _make(wanted)
-    return wanted
+        if not rootfs.exists():
+            _build_rootfs(rootfs)
+    return rootfs
 
 
-def _make(wanted: Path) -> None:
+def _build_rootfs(rootfs: Path) -> None:
     for old in CACHE.glob(f"{SUITE}-*.new"):
         shutil.rmtree(old)
-    new = wanted.with_name(f"{wanted.name}.new")
+    new = rootfs.with_name(f"{rootfs.name}.new")
     command = ["debootstrap", "--variant=minbase", f"--include={','.join(PACKAGES)}", SUITE, str(new), *_mirror()]
-    log = wanted.with_name(f"{wanted.name}.log")
+    log = rootfs.with_name(f"{rootfs.name}.log")
     with log.open("wb") as out:
         try:
-            subprocess.run(command, stdout=out, stderr=out, timeout=_MAKE_S_MAX, check=True)
-            subprocess.run(["chroot", str(new), "/bin/sh", "-c", _PREPARE], stdout=out, stderr=out, check=True)
+            subprocess.run(command, stdout=out, stderr=out, timeout=_BUILD_S_MAX, check=True)
+            subprocess.run(["chroot", str(new), "/bin/sh", "-c", _PREPARE_SCRIPT], stdout=out, stderr=out, check=True)
         except (OSError, subprocess.SubprocessError) as error:
             end = "\n".join(log.read_text(errors="replace").splitlines()[-10:])
             raise CannotRun(f"no Debian for the machines: {error}\n{end}") from error
     os.sync()
-    new.rename(wanted)
+    new.rename(rootfs)
 
 
 def _mirror() -> list[str]:
     """Return the mirror that this host uses for the suite, if any; otherwise debootstrap chooses one."""
     try:
-        lines = call("apt-get", "indextargets", "--format", "$(CODENAME) $(SITE)").splitlines()
+        lines = run_cmd("apt-get", "indextargets", "--format", "$(CODENAME) $(SITE)").splitlines()
     except CannotRun:
         return []
     return [line.split()[1] for line in lines if line.split()[0] == SUITE][:1]

@@ -16,7 +16,7 @@ from typing import Any, Final
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.fleet import Fleet
 from tests.deploy.harness.wheels import ROOT
-from tests.deploy.machines import Groups, inventory
+from tests.deploy.machines import Groups, render_inventory
 
 DEPLOY: Final = ROOT / "deploy"
 _PLAYBOOK_S_MAX: Final = 900.0
@@ -31,27 +31,27 @@ class PlaybookFailed(Exception):
 
 
 @dataclass(frozen=True)
-class Recap:
+class PlaybookResult:
     """The exit code and the output of a playbook run."""
 
     code: int
-    said: str
+    output: str
 
     @property
-    def changed(self) -> dict[str, int]:
-        return {name: int(changed) for name, _, changed, _, _ in _RECAP.findall(self.said)}
+    def change_counts(self) -> dict[str, int]:
+        return {name: int(changed) for name, _, changed, _, _ in _RECAP.findall(self.output)}
 
     @property
-    def touched(self) -> dict[str, int]:
-        return {name: count for name, count in self.changed.items() if count}
+    def changed_hosts(self) -> dict[str, int]:
+        return {name: count for name, count in self.change_counts.items() if count}
 
-    def did(self, task: str) -> list[str]:
+    def hosts_changed_by(self, task: str) -> list[str]:
         """Return the hosts on which ``task`` changed something, in order."""
-        parts = re.split(r"^(?:PLAY|TASK) \[", self.said, flags=re.MULTILINE)
+        parts = re.split(r"^(?:PLAY|TASK) \[", self.output, flags=re.MULTILINE)
         return [host for part in parts if part.startswith(f"{task}] ") for host in _CHANGED.findall(part)]
 
 
-class Controller:
+class AnsibleController:
     """Runs playbooks against a fleet, and stores the inventory and the output of every run in ``folder``."""
 
     def __init__(self, fleet: Fleet, folder: Path) -> None:
@@ -61,38 +61,38 @@ class Controller:
 
     async def play(
         self, playbook: str, groups: Groups, variables: Mapping[str, Any], *options: str,
-        extra: Mapping[str, Any], refused: bool,
-    ) -> Recap:  # fmt: skip
+        extra: Mapping[str, Any], must_fail: bool,
+    ) -> PlaybookResult:  # fmt: skip
         """Run a playbook with an inventory of these groups. ``variables`` apply to all hosts, and ``extra`` overrides
         all other variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
-        where = self._folder / f"{self._count + 1:02}.inventory.yml"
-        where.write_text(inventory(groups, self._fleet.ssh_config, variables))
-        return await self.play_with(where, playbook, *options, extra=extra, refused=refused)
+        path = self._folder / f"{self._count + 1:02}.inventory.yml"
+        path.write_text(render_inventory(groups, self._fleet.ssh_config, variables))
+        return await self.play_inventory(path, playbook, *options, extra=extra, must_fail=must_fail)
 
-    async def play_with(
-        self, where: Path, playbook: str, *options: str, extra: Mapping[str, Any], refused: bool = False
-    ) -> Recap:
+    async def play_inventory(
+        self, path: Path, playbook: str, *options: str, extra: Mapping[str, Any], must_fail: bool = False
+    ) -> PlaybookResult:
         """Like ``play``, with an existing inventory. The SSH settings for its machines come from the environment."""
         self._count += 1
         name = f"{self._count:02}-{playbook.removesuffix('.yml')}"
         program = str(Path(sys.executable).with_name("ansible-playbook"))
-        command = [program, "-i", str(where), "--diff", str(DEPLOY / playbook), *options]
+        command = [program, "-i", str(path), "--diff", str(DEPLOY / playbook), *options]
         if extra:
             command += ["--extra-vars", json.dumps(extra)]
         log = self._folder / f"{name}.log"
         code = await self._run(command, log)
-        said = log.read_text(errors="replace")
-        if code is None or (code != 0) != refused:
-            end = "\n".join(said.splitlines()[-_SHOWN_LINES:])
+        output = log.read_text(errors="replace")
+        if code is None or (code != 0) != must_fail:
+            end = "\n".join(output.splitlines()[-_SHOWN_LINES:])
             how = f"not done in {_PLAYBOOK_S_MAX:g} s" if code is None else f"exit code {code}"
             raise PlaybookFailed(f"{playbook} {' '.join(options)}: {how}; {log}\n{end}")
-        return Recap(code, said)
+        return PlaybookResult(code, output)
 
     async def _run(self, command: Sequence[str], log: Path) -> int | None:
         """Return the command's exit code, or None if it timed out. The process is killed on timeout or cancellation."""
         with log.open("wb") as out:
             process = await asyncio.create_subprocess_exec(
-                *self._fleet.inside,
+                *self._fleet.hub_prefix,
                 *command,
                 cwd=DEPLOY,
                 env=self._environment(log),

@@ -19,13 +19,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, Claim, Tool, call, clean_up
-from raftfs.fault_injection.nemesis.network import HUB, Network
+from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceScope, RunReservation, clean_up, run_cmd
+from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.deploy.harness import interpreter
-from tests.deploy.harness.base_system import ADMINISTRATOR, CACHE, tree
+from tests.deploy.harness.base_system import ADMINISTRATOR, CACHE, ensure_rootfs
 
-TOOL: Final = Tool(CACHE / "runs", "rfd")
-PROGRAMS: Final = {
+TOOL: Final = ResourceScope(CACHE / "runs", "rfd")
+PACKAGE_BY_PROGRAM: Final = {
     "debootstrap": "debootstrap",
     "ip": "iproute2",
     "mount": "mount",
@@ -42,26 +42,26 @@ _SUBNET: Final = "192.0.2"
 DATA: Final = "/var/lib/raftfs"
 """The mount point of each machine's data disk."""
 _BOOT_S_MAX: Final = 120.0
-_END_S_MAX: Final = 60.0
+_SHUTDOWN_S_MAX: Final = 60.0
 _POLL_S: Final = 0.2
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _LOG_LINES: Final = 200
 
 
-def check_machine() -> None:
+def check_host() -> None:
     """Raise CannotRun if this host lacks a requirement. The message says how to install it."""
     if os.geteuid() != 0:
         raise CannotRun("machines that boot need root")
     if not Path("/dev/fuse").exists():
         raise CannotRun("the machines mount the store, which takes /dev/fuse: modprobe fuse")
-    if missing := sorted({package for program, package in PROGRAMS.items() if shutil.which(program) is None}):
+    if missing := sorted({package for program, package in PACKAGE_BY_PROGRAM.items() if shutil.which(program) is None}):
         raise CannotRun(f"programs are missing; on Debian: apt install {' '.join(missing)}")
 
 
-def nspawn(name: str, root: Path, *options: str) -> list[str]:
+def nspawn_command(name: str, root: Path, *options: str) -> list[str]:
     """Return the command that starts a container on ``root``. ``options``: nspawn options, then the command to run."""
     # A shell joins the container's cgroups before it executes nspawn, so that the container sees them as its own.
-    moves = "".join(f"echo $$ > {group}/cgroup.procs && " for group in _make_cgroups(name))
+    moves = "".join(f"echo $$ > {group}/cgroup.procs && " for group in _create_cgroups(name))
     command = [
         "env",
         "SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1",
@@ -83,13 +83,13 @@ def nspawn(name: str, root: Path, *options: str) -> list[str]:
 
 def remove_leftovers() -> list[str]:
     """Remove the leftovers of runs that crashed, and return the names of those runs."""
-    gone = clean_up(tool=TOOL)
+    gone = clean_up(scope=TOOL)
     for run in gone:
         _remove_cgroups(run)
     return gone
 
 
-class Machine:
+class FleetMachine:
     """One machine of a fleet. It is powered off until ``boot`` is called."""
 
     def __init__(self, name: str, fleet: Fleet) -> None:
@@ -111,23 +111,23 @@ class Machine:
         is_new = not self.folder.exists()
         for part in parts.values():
             part.mkdir(parents=True, exist_ok=True)
-        layers = f"lowerdir={self._fleet.tree},upperdir={parts['upper']},workdir={parts['work']}"
-        call("mount", "-t", "overlay", "-o", layers, f"{TOOL.prefix}-disk", str(self.root))
+        layers = f"lowerdir={self._fleet.rootfs},upperdir={parts['upper']},workdir={parts['work']}"
+        run_cmd("mount", "-t", "overlay", "-o", layers, f"{TOOL.prefix}-disk", str(self.root))
         if is_new:
-            self._lay_out()
+            self._provision()
         # The namespace outlives the machine, but the machine's firewall rules must not.
-        call(*self._fleet.network.inside(self.name), "nft", "flush", "ruleset")
-        self._fleet.network.plug(self.name, into=True)
+        run_cmd(*self._fleet.network.inside(self.name), "nft", "flush", "ruleset")
+        self._fleet.network.set_plugged_in(self.name, on=True)
         self._nspawn = self._start()
 
-    def cut(self) -> None:
+    def cut_power(self) -> None:
         """Simulate a power failure, which also disconnects the network."""
         assert self._nspawn is not None
-        self._fleet.network.plug(self.name, into=False)
-        for pid in (*_children(self._nspawn.pid), self._nspawn.pid):
+        self._fleet.network.set_plugged_in(self.name, on=False)
+        for pid in (*_child_pids(self._nspawn.pid), self._nspawn.pid):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-        self._end()
+        self._reap_and_unmount()
 
     def shut_down(self) -> None:
         """Shut down cleanly, or cut the power if that times out."""
@@ -135,11 +135,11 @@ class Machine:
             return
         self._nspawn.terminate()  # nspawn asks the system inside to power off
         try:
-            self._nspawn.wait(_END_S_MAX)
+            self._nspawn.wait(_SHUTDOWN_S_MAX)
         except subprocess.TimeoutExpired:
-            self.cut()
+            self.cut_power()
         else:
-            self._end()
+            self._reap_and_unmount()
 
     def run(self, command: str, *, check: bool = True, timeout_s: float = 120.0) -> subprocess.CompletedProcess[str]:
         """Run a shell command on the machine as root, over SSH. May raise subprocess.CalledProcessError."""
@@ -153,19 +153,19 @@ class Machine:
             check=check,
         )
 
-    def answers(self) -> bool:
+    def is_up(self) -> bool:
         """Return True if SSH login works and the system has finished booting."""
         try:
-            said = self.run("systemctl is-system-running", check=False, timeout_s=10).stdout.strip()
+            state = self.run("systemctl is-system-running", check=False, timeout_s=10).stdout.strip()
         except subprocess.TimeoutExpired:
             return False
-        return said in ("running", "degraded")
+        return state in ("running", "degraded")
 
     def journal(self) -> str:
         """Return the last lines of the machine's journal, even if the machine is off."""
         folder = self.folder / "upper/var/log/journal"
         where = ("--directory", str(folder), "--no-pager", f"--lines={_LOG_LINES}")
-        return call("journalctl", *where, check=False) if folder.exists() else ""
+        return run_cmd("journalctl", *where, check=False) if folder.exists() else ""
 
     def _start(self) -> subprocess.Popen[bytes]:
         fleet = self._fleet
@@ -173,26 +173,26 @@ class Machine:
             "--boot",
             f"--hostname={self.name}",
             "--capability=CAP_NET_ADMIN",  # for the machine's own firewall
-            f"--network-namespace-path=/run/netns/{fleet.network.namespace(self.name)}",
+            f"--network-namespace-path=/run/netns/{fleet.network.namespace_name(self.name)}",
             f"--bind={self.folder / 'data'}:{DATA}",
             "--bind=/dev/fuse",
         ]
         with (self.folder / "console.log").open("ab") as log:
             return subprocess.Popen(
-                nspawn(f"{TOOL.prefix}-{fleet.run}-{self.name}", self.root, *options),
+                nspawn_command(f"{TOOL.prefix}-{fleet.run}-{self.name}", self.root, *options),
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
                 start_new_session=True,
             )
 
-    def _end(self) -> None:
+    def _reap_and_unmount(self) -> None:
         assert self._nspawn is not None
-        self._nspawn.wait(_END_S_MAX)
+        self._nspawn.wait(_SHUTDOWN_S_MAX)
         self._nspawn = None
-        call("umount", "--lazy", str(self.root))
+        run_cmd("umount", "--lazy", str(self.root))
 
-    def _lay_out(self) -> None:
+    def _provision(self) -> None:
         """Write what an installer would: host names, host keys and the administrator's key. Add Ansible's Python."""
         etc, home = self.root / "etc", self.root / "home" / ADMINISTRATOR / ".ssh"
         (etc / "hostname").write_text(f"{self.name}\n")
@@ -212,18 +212,18 @@ class Fleet:
     """A set of machines on one network, all initially off but with addresses assigned. ``close`` removes everything."""
 
     def __init__(self, names: Sequence[str]) -> None:
-        check_machine()
-        self.tree = tree()
-        self._claim = Claim(TOOL)
-        self.run, self.folder = self._claim.run, self._claim.folder
+        check_host()
+        self.rootfs = ensure_rootfs()
+        self._claim = RunReservation(TOOL)
+        self.run, self.folder = self._claim.run_id, self._claim.directory
         try:
-            self.network = Network(self.run, names, TOOL)
+            self.network = NamespaceNetwork(self.run, names, TOOL)
             self.network.up()
             self.key = self.folder / "administrator"
-            _make_key(self.key)
+            _generate_key(self.key)
             for name in names:
-                _make_key(self.host_key(name))
-            self.machines = {name: Machine(name, self) for name in names}
+                _generate_key(self.host_key(name))
+            self.machines = {name: FleetMachine(name, self) for name in names}
             self._add_addresses()
             self._write_ssh_config()
         except BaseException:
@@ -239,12 +239,12 @@ class Fleet:
         return self.folder / "ssh_config"
 
     @property
-    def inside(self) -> list[str]:
+    def hub_prefix(self) -> list[str]:
         """The prefix that makes a command run in the hub's network namespace."""
         return self.network.inside(HUB)
 
     def ssh(self, name: str) -> list[str]:
-        return [*self.inside, "ssh", "-F", str(self.ssh_config), name]
+        return [*self.hub_prefix, "ssh", "-F", str(self.ssh_config), name]
 
     def boot(self, names: Iterable[str]) -> None:
         """Power machines on, and wait until they are up. May raise CannotRun."""
@@ -252,12 +252,12 @@ class Fleet:
         for name in names:
             self.machines[name].boot()
         for name in names:
-            self.wait(name)
+            self.wait_until_up(name)
 
-    def wait(self, name: str) -> None:
+    def wait_until_up(self, name: str) -> None:
         """Raise CannotRun if the machine does not come up."""
         machine, end = self.machines[name], time.monotonic() + _BOOT_S_MAX
-        while not machine.answers():
+        while not machine.is_up():
             if not machine.is_on or time.monotonic() > end:
                 console = (machine.folder / "console.log").read_text(errors="replace")
                 raise CannotRun(f"the machine {name} does not come up\n{console}\n{machine.journal()}")
@@ -274,10 +274,10 @@ class Fleet:
 
     def _add_addresses(self) -> None:
         """Add addresses from the documentation range, which the example inventory uses, besides the network's own."""
-        places = [(HUB, "bridge0", f"{_SUBNET}.1")]
-        places += [(name, "eth0", machine.address) for name, machine in self.machines.items()]
-        for host, device, address in places:
-            call(*self.network.inside(host), "ip", "address", "add", f"{address}/24", "dev", device)
+        interfaces = [(HUB, "bridge0", f"{_SUBNET}.1")]
+        interfaces += [(name, "eth0", machine.address) for name, machine in self.machines.items()]
+        for host, device, address in interfaces:
+            run_cmd(*self.network.inside(host), "ip", "address", "add", f"{address}/24", "dev", device)
 
     def _write_ssh_config(self) -> None:
         known = self.folder / "known_hosts"
@@ -296,11 +296,11 @@ def _quote(text: str) -> str:
     return "'" + text.replace("'", "'\\''") + "'"
 
 
-def _make_key(path: Path) -> None:
-    call("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", path.name, "-f", str(path))
+def _generate_key(path: Path) -> None:
+    run_cmd("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", path.name, "-f", str(path))
 
 
-def _children(pid: int) -> list[int]:
+def _child_pids(pid: int) -> list[int]:
     found = []
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):
@@ -309,7 +309,7 @@ def _children(pid: int) -> list[int]:
     return found
 
 
-def _hierarchies() -> list[Path]:
+def _cgroup_hierarchies() -> list[Path]:
     """Return the hierarchies in which systemd needs a group: cgroup v2, and systemd's named hierarchy of cgroup v1."""
     lines = [line.split() for line in Path("/proc/mounts").read_text().splitlines()]
     return [
@@ -320,8 +320,8 @@ def _hierarchies() -> list[Path]:
     ]
 
 
-def _make_cgroups(name: str) -> list[Path]:
-    groups = [hierarchy / name for hierarchy in _hierarchies()]
+def _create_cgroups(name: str) -> list[Path]:
+    groups = [hierarchy / name for hierarchy in _cgroup_hierarchies()]
     for group in groups:
         group.mkdir(exist_ok=True)
     return groups
@@ -329,7 +329,7 @@ def _make_cgroups(name: str) -> list[Path]:
 
 def _remove_cgroups(run: str) -> None:
     """Remove a run's cgroups, leaves first. Groups that still contain a process remain."""
-    for hierarchy in _hierarchies():
+    for hierarchy in _cgroup_hierarchies():
         for top in hierarchy.glob(f"{TOOL.prefix}-{run}-*"):
             for folder, _, _ in os.walk(top, topdown=False):
                 with suppress(OSError):

@@ -18,30 +18,30 @@ from typing import Any, Final
 
 import yaml
 
-from tests.deploy.harness.fleet import TOOL, Fleet, nspawn
+from tests.deploy.harness.fleet import TOOL, Fleet, nspawn_command
 from tests.deploy.harness.wheels import ROOT
 
-FOLDER: Final = ROOT / "deploy/containers"
-COMPOSE: Final[dict[str, Any]] = yaml.safe_load((FOLDER / "compose.yaml").read_text())
-PLACES: Final = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": "f1"}
+CONTAINERS_DIR: Final = ROOT / "deploy/containers"
+COMPOSE: Final[dict[str, Any]] = yaml.safe_load((CONTAINERS_DIR / "compose.yaml").read_text())
+MACHINE_BY_SERVICE: Final = {"n1": "n1", "n2": "n2", "n3": "n3", "frontend": "f1"}
 """Each service uses the network of this machine of the fleet."""
 _STOP_S_MAX: Final = 30.0
 _PATH: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
-class Image:
+class ImageStage:
     """A stage of the Containerfile: its files, and the settings of its processes."""
 
     def __init__(self, fleet: Fleet, name: str) -> None:
         self.fleet, self.name = fleet, name
-        self.folder, self.user = "/", "root"
+        self.workdir, self.user = "/", "root"
         self.environment = {"PATH": _PATH}
-        self.words: dict[str, list[str]] = {}
+        self.commands: dict[str, list[str]] = {}
         """The arguments of ENTRYPOINT, CMD and HEALTHCHECK."""
         upper, work, self.root = (fleet.folder / "images" / name / part for part in ("upper", "work", "root"))
         for part in (upper, work, self.root):
             part.mkdir(parents=True)
-        layers = f"lowerdir={fleet.tree},upperdir={upper},workdir={work}"
+        layers = f"lowerdir={fleet.rootfs},upperdir={upper},workdir={work}"
         subprocess.run(["mount", "-t", "overlay", "-o", layers, "overlay", self.root], check=True)
         (self.root / "usr/local/bin/python").symlink_to("/usr/bin/python3")
         (self.root / "var/lib/raftfs").rmdir()  # the mount point of the fleet's data disks
@@ -49,23 +49,23 @@ class Image:
     def command(self, name: str, options: list[str], words: list[str]) -> list[str]:
         """Return the command that runs ``words`` in a container of this image."""
         settings = [f"--setenv={key}={value}" for key, value in self.environment.items()]
-        options = [f"--user={self.user}", f"--chdir={self.folder}", *settings, *options]
+        options = [f"--user={self.user}", f"--chdir={self.workdir}", *settings, *options]
         # Disable what nspawn provides but an engine does not: a private /tmp and a notification socket.
         words = ["env", "--unset=NOTIFY_SOCKET", *words]
-        command = nspawn(f"{TOOL.prefix}-{self.fleet.run}-{name}", self.root, *options, *words)
+        command = nspawn_command(f"{TOOL.prefix}-{self.fleet.run}-{name}", self.root, *options, *words)
         return ["env", "SYSTEMD_NSPAWN_TMPFS_TMP=0", *command]
 
 
-def build(fleet: Fleet, wheels: Path) -> Image:
+def build(fleet: Fleet, wheels: Path) -> ImageStage:
     """Execute all steps of the Containerfile, and return the last stage. pip installs from ``wheels``."""
-    stages: dict[str, Image] = {}
-    text = re.sub(r"^\s*#.*\n", "", (FOLDER / "Containerfile").read_text(), flags=re.MULTILINE)
+    stages: dict[str, ImageStage] = {}
+    text = re.sub(r"^\s*#.*\n", "", (CONTAINERS_DIR / "Containerfile").read_text(), flags=re.MULTILINE)
     for line in filter(None, text.replace("\\\n", " ").splitlines()):
         step, _, rest = line.partition(" ")
         match step:
             case "FROM":
                 name = rest.partition(" AS ")[2] or "last"
-                image = stages[name] = Image(fleet, name)
+                image = stages[name] = ImageStage(fleet, name)
             case "RUN":
                 offline = [f"--bind-ro={wheels}:/wheels", "--setenv=PIP_NO_INDEX=1", "--setenv=PIP_FIND_LINKS=/wheels"]
                 words = ["/bin/sh", "-c", rest]
@@ -76,12 +76,12 @@ def build(fleet: Fleet, wheels: Path) -> Image:
                 pairs = [word.partition("=") for word in shlex.split(rest)]
                 image.environment |= {key: Template(value).substitute(image.environment) for key, _, value in pairs}
             case "WORKDIR":
-                image.folder = rest
+                image.workdir = rest
                 (image.root / rest[1:]).mkdir(parents=True, exist_ok=True)
             case "USER":
                 image.user = rest.partition(":")[0]
             case "HEALTHCHECK" | "ENTRYPOINT" | "CMD":
-                image.words[step] = json.loads(rest[rest.index("[") :])
+                image.commands[step] = json.loads(rest[rest.index("[") :])
             case "VOLUME" | "EXPOSE" | "STOPSIGNAL":
                 pass  # compose.yaml has the volumes and ports, and SIGTERM is the usual signal
             case _:
@@ -89,12 +89,12 @@ def build(fleet: Fleet, wheels: Path) -> Image:
     return image
 
 
-def _copy(image: Image, stages: dict[str, Image], words: list[str]) -> None:
+def _copy(image: ImageStage, stages: dict[str, ImageStage], words: list[str]) -> None:
     source = ROOT
     if words[0].startswith("--from="):
         source = stages[words.pop(0).removeprefix("--from=")].root
     *names, target = words
-    into = image.root / os.path.join(image.folder, target)[1:]
+    into = image.root / os.path.join(image.workdir, target)[1:]
     for name in names:
         path = source / name.lstrip("/")
         if path.is_dir():  # COPY copies the contents, not the directory itself
@@ -103,20 +103,20 @@ def _copy(image: Image, stages: dict[str, Image], words: list[str]) -> None:
             shutil.copy(path, into)
 
 
-class Project:
+class ComposeProject:
     """The services of ``compose.yaml``. ``folder`` contains that file, and the certificates in ``certs/``."""
 
-    def __init__(self, image: Image, folder: Path) -> None:
+    def __init__(self, image: ImageStage, folder: Path) -> None:
         self._image, self._folder = image, folder
         self._running: dict[str, subprocess.Popen[bytes]] = {}
         machines = image.fleet.machines
-        names = [f"{machines[place].address} {name}\n" for name, place in PLACES.items()]
+        names = [f"{machines[place].address} {name}\n" for name, place in MACHINE_BY_SERVICE.items()]
         (folder / "hosts").write_text("".join(["127.0.0.1 localhost\n", *names]))
 
     def up(self) -> None:
         """Start all services."""
-        words = self._image.words
-        for name in PLACES:
+        words = self._image.commands
+        for name in MACHINE_BY_SERVICE:
             command = [*words["ENTRYPOINT"], *COMPOSE["services"][name].get("command", words["CMD"])]
             with (self._folder / f"{name}.log").open("ab") as log:
                 self._running[name] = subprocess.Popen(
@@ -140,7 +140,7 @@ class Project:
 
     def _command(self, name: str, container: str, words: list[str]) -> list[str]:
         service, fleet = COMPOSE["services"][name], self._image.fleet
-        options = [f"--network-namespace-path=/run/netns/{fleet.network.namespace(PLACES[name])}"]
+        options = [f"--network-namespace-path=/run/netns/{fleet.network.namespace_name(MACHINE_BY_SERVICE[name])}"]
         options += ["--read-only", "--drop-capability=all", "--no-new-privileges=yes", "--kill-signal=SIGTERM"]
         options += [f"--setenv={key}={value}" for key, value in service["environment"].items()]
         for volume in ("./hosts:/etc/hosts:ro", *service["volumes"]):

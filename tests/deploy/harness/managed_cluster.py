@@ -9,23 +9,23 @@ from pathlib import Path
 from typing import Any, Final
 
 from raftfs import AsyncClient
-from tests.deploy.harness.controller import Controller, Recap
-from tests.deploy.harness.fleet import DATA, Fleet, Machine
-from tests.deploy.harness.trusted_cas import Trust
+from tests.deploy.harness.controller import AnsibleController, PlaybookResult
+from tests.deploy.harness.fleet import DATA, Fleet, FleetMachine
+from tests.deploy.harness.trusted_cas import TrustedCAs
 from tests.deploy.harness.wheels import Wheels
-from tests.deploy.scenario.traffic import Cluster
+from tests.deploy.scenario.traffic import ClusterEndpoints
 
 CLIENT_PORT: Final = 7401
 FRONTEND_PORT: Final = 7400
 SETTLE_S_MAX: Final = 120.0
-PROMETHEUS: Final = "/srv"
+PROMETHEUS_DIR: Final = "/srv"
 
 
-class Wrong(Exception):
+class CheckFailed(Exception):
     """A phase of the deploy test found an unexpected state."""
 
 
-class Site:
+class ManagedCluster:
     """A cluster that the playbooks manage. ``machine_names`` maps each host to its machine: a member keeps the name of
     its first machine when that machine is replaced. ``variables`` apply to all hosts, and may be changed."""
 
@@ -37,11 +37,11 @@ class Site:
         self.fleet, self.cluster_id = fleet, cluster_id
         self.members, self.frontends, self.backups = list(members), list(frontends), list(backups)
         self.replicators = list(replicators)
-        self.trust = Trust(pki or folder / "pki", folder / "trusted.crt")
+        self.trust = TrustedCAs(pki or folder / "pki", folder / "trusted.crt")
         self.variables: dict[str, Any] = {
             "raftfs_cluster_id": cluster_id,
             "raftfs_wheel": str(wheels.first),
-            "raftfs_wheelhouse": str(wheels.house),
+            "raftfs_wheelhouse": str(wheels.wheelhouse),
             "raftfs_tls_dir": str(self.trust.folder),
             "raftfs_tls_command": str(Path(sys.executable).with_name("raftfs")),
             "raftfs_data_mount": DATA,
@@ -53,23 +53,23 @@ class Site:
             # The clients and all machines, whichever source address they use.
             "raftfs_client_sources": ["192.0.2.0-192.0.2.254", "localhost"],
             # No Prometheus runs, but the files that it would get are tested.
-            "raftfs_prometheus_dir": PROMETHEUS,
+            "raftfs_prometheus_dir": PROMETHEUS_DIR,
             "raftfs_prometheus_group": "root",
         }
-        self.places = {name: name for name in self.replicators}
-        self.cluster = Cluster({}, self.members, self.frontends, self.trust.context)
-        self._controller = Controller(fleet, folder / "playbooks")
+        self.machine_names = {name: name for name in self.replicators}
+        self.cluster = ClusterEndpoints({}, self.members, self.frontends, self.trust.context)
+        self._controller = AnsibleController(fleet, folder / "playbooks")
         for name in (*self.members, *self.frontends):
-            self.place(name, name)
+            self.assign(name, name)
 
-    def place(self, name: str, machine: str) -> None:
+    def assign(self, name: str, machine: str) -> None:
         """Assign a member or a frontend to a machine."""
-        self.places[name] = machine
+        self.machine_names[name] = machine
         port = FRONTEND_PORT if name in self.frontends else CLIENT_PORT
         self.cluster.urls[name] = f"https://{self.fleet.machines[machine].address}:{port}"
 
-    def machine(self, name: str) -> Machine:
-        return self.fleet.machines[self.places[name]]
+    def machine(self, name: str) -> FleetMachine:
+        return self.fleet.machines[self.machine_names[name]]
 
     def connect(self, token: str | None = None) -> AsyncClient:
         """Return a client of the library, configured as a user would. It defaults to the administrator's token."""
@@ -83,8 +83,8 @@ class Site:
     async def play(
         self, playbook: str, *options: str, members: Iterable[str] | None = None,
         hosts: Mapping[str, Mapping[str, Any]] | None = None, variables: Mapping[str, Any] | None = None,
-        refused: bool = False,
-    ) -> Recap:  # fmt: skip
+        must_fail: bool = False,
+    ) -> PlaybookResult:  # fmt: skip
         """Run a playbook. ``members`` overrides the member list, ``hosts`` holds per-host variables, and ``variables``
         holds extra variables. Raise PlaybookFailed if the playbook fails or, with ``must_fail``, if it succeeds."""
         groups = {
@@ -104,28 +104,30 @@ class Site:
             for group, names in groups.items()
         }
         recap = await self._controller.play(
-            playbook, inventory, self.variables, *options, extra=variables or {}, refused=refused
+            playbook, inventory, self.variables, *options, extra=variables or {}, must_fail=must_fail
         )
         self.trust.refresh()
         return recap
 
-    async def play_example(self, where: Path) -> None:
+    async def play_example(self, path: Path) -> None:
         """Deploy an unmodified example inventory. Extra variables only adapt it to the test's machines."""
         given = ("raftfs_wheelhouse", "raftfs_check_time_sync")
         extra = {name: self.variables[name] for name in given}
-        await self._controller.play_with(where, "site.yml", extra=extra)
+        await self._controller.play_inventory(path, "site.yml", extra=extra)
         self.trust.refresh()
 
     async def run(self, name: str, command: str, *, check: bool = True) -> str:
         """Run a shell command as root on a host's machine, and return its output. Raise ``CheckFailed`` if it fails."""
         done = await asyncio.to_thread(self.machine(name).run, command, check=False)
         if check and done.returncode:
-            raise Wrong(f"{name}: {command}: exit code {done.returncode}: {done.stdout}{done.stderr}")
+            raise CheckFailed(f"{name}: {command}: exit code {done.returncode}: {done.stdout}{done.stderr}")
         return done.stdout
 
-    async def settled(self) -> None:
+    async def wait_healthy(self) -> None:
         """Wait until every member is a voter and has all data that existed at the call. Other writes may continue."""
         async with self.connect() as client:
             status = await client.cluster_wait(timeout=SETTLE_S_MAX)
         if found := {member.id for member in status.members} ^ set(self.members):
-            raise Wrong(f"these should be members and are none, or are and should not: {', '.join(sorted(found))}")
+            raise CheckFailed(
+                f"these should be members and are none, or are and should not: {', '.join(sorted(found))}"
+            )

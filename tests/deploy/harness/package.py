@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 import raftfs
-from tests.deploy.harness.fleet import Machine
+from tests.deploy.harness.fleet import FleetMachine
 from tests.deploy.harness.wheels import ROOT
 
 NEXT_VERSION: Final = f"{raftfs.__version__}+next"
@@ -29,7 +29,7 @@ def build(folder: Path) -> tuple[Path, Path]:
     return first, folder / "next.deb"
 
 
-def install(machine: Machine, package: Path) -> str:
+def install(machine: FleetMachine, package: Path) -> str:
     """Install a package as an administrator would, and return apt's output."""
     (machine.root / "srv/raftfs.deb").write_bytes(package.read_bytes())
     return machine.run("apt-get install --yes --no-install-recommends /srv/raftfs.deb 2>&1", timeout_s=300).stdout

@@ -6,10 +6,10 @@ import ssl
 from pathlib import Path
 from typing import Final
 
-_END: Final = "-----END CERTIFICATE-----\n"
+_PEM_END: Final = "-----END CERTIFICATE-----\n"
 
 
-class Trust:
+class TrustedCAs:
     """``folder`` is the administrator's PKI directory, with the current, the next and the previous CA. The clients' CA
     file ``bundle`` and ``context`` hold the certificates that ``refresh`` last found."""
 
@@ -20,8 +20,8 @@ class Trust:
 
     def refresh(self) -> bool:
         """Read the certificates of the CAs again. Return True if they have changed."""
-        places = [self.folder / name / "ca.crt" for name in ("", "next", "previous")]
-        found = [text for place in places if (text := _whole(place))]
+        paths = [self.folder / name / "ca.crt" for name in ("", "next", "previous")]
+        found = [text for path in paths if (text := _read_certificate(path))]
         if found == self._known:
             return False
         for text in found:
@@ -34,10 +34,10 @@ class Trust:
         return True
 
 
-def _whole(place: Path) -> str:
+def _read_certificate(path: Path) -> str:
     """Return a certificate, or an empty string if the file is missing or a playbook is still writing it."""
     try:
-        text = place.read_text()
+        text = path.read_text()
     except FileNotFoundError:
         return ""
-    return text if text.endswith(_END) else ""
+    return text if text.endswith(_PEM_END) else ""

@@ -13,16 +13,16 @@ from typing import Final
 import raftfs
 from raftfs.fault_injection.nemesis.machine import CannotRun
 from tests.deploy.harness import base_system
-from tests.support.next_release import NEXT, Edit, make_release
+from tests.support.next_release import NEXT_EDITS, SourceEdit, build_release
 from tests.support.repository import ROOT
 
 FIRST_VERSION: Final = raftfs.__version__
 BAD_VERSION: Final = f"{FIRST_VERSION}.post1"
 SECOND_VERSION: Final = f"{FIRST_VERSION}.post2"
-_MAKE_S_MAX: Final = 600.0
+_BUILD_S_MAX: Final = 600.0
 
 
-BAD: Final[Sequence[Edit]] = [
+BAD_EDITS: Final[Sequence[SourceEdit]] = [
     ("disk/fsync.py", f"os.{call}(fd)", 'raise OSError(5, "planted")') for call in ("fdatasync", "fsync")
 ]
 """The edits for a release whose nodes exit at startup, as if their disk had failed."""
@@ -36,41 +36,41 @@ class Wheels:
     first: Path
     second: Path
     bad: Path
-    house: Path
+    wheelhouse: Path
 
 
 def check_python() -> None:
     """Raise CannotRun unless this Python has the machines' version, because some wheels contain compiled code."""
-    if sys.version_info[:2] != base_system.python():
-        wanted = ".".join(map(str, base_system.python()))
+    if sys.version_info[:2] != base_system.python_version():
+        required = ".".join(map(str, base_system.python_version()))
         raise CannotRun(
-            f"the machines have Python {wanted}, and wheels for it are made with it: make PYTHON=python{wanted}"
+            f"the machines have Python {required}, and wheels for it are made with it: make PYTHON=python{required}"
         )
 
 
-def make(folder: Path) -> Wheels:
+def build(folder: Path) -> Wheels:
     """Build all wheels. Raise CannotRun if that is impossible here."""
-    house = folder / "wheelhouse"
+    wheelhouse = folder / "wheelhouse"
     return Wheels(
-        first=_wheel(ROOT, house),  # as docs/operations/first-cluster.md says
-        second=_other(folder / "second", SECOND_VERSION, NEXT),
-        bad=_other(folder / "bad", BAD_VERSION, BAD),
-        house=house,
+        first=_build_wheel(ROOT, wheelhouse),  # as docs/operations/first-cluster.md says
+        second=_build_derived(folder / "second", SECOND_VERSION, NEXT_EDITS),
+        bad=_build_derived(folder / "bad", BAD_VERSION, BAD_EDITS),
+        wheelhouse=wheelhouse,
     )
 
 
-def _other(folder: Path, version: str, edits: Sequence[Edit]) -> Path:
+def _build_derived(folder: Path, version: str, edits: Sequence[SourceEdit]) -> Path:
     """Build the wheel of a release that is derived from this checkout by ``edits``."""
     source = folder / "source"
     number = ("__init__.py", f'__version__ = "{FIRST_VERSION}"', f'__version__ = "{version}"')
-    make_release(source, *edits, number)
+    build_release(source, *edits, number)
     (source / "raftfs_cli").rename(source / "cli")
     for name in ("pyproject.toml", "README.md", "LICENSE"):
         shutil.copy(ROOT / name, source / name)
-    return _wheel(source, folder, "--no-deps")
+    return _build_wheel(source, folder, "--no-deps")
 
 
-def _wheel(source: Path, folder: Path, *options: str) -> Path:
+def _build_wheel(source: Path, folder: Path, *options: str) -> Path:
     _pip("wheel", *options, "--wheel-dir", str(folder), str(source))
     (found,) = folder.glob("raftfs-*.whl")
     return found
@@ -78,6 +78,6 @@ def _wheel(source: Path, folder: Path, *options: str) -> Path:
 
 def _pip(*arguments: str) -> None:
     command = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", *arguments]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=_MAKE_S_MAX, check=False)
+    done = subprocess.run(command, capture_output=True, text=True, timeout=_BUILD_S_MAX, check=False)
     if done.returncode:
         raise CannotRun(f"{' '.join(command)}: {done.stderr.strip()}")

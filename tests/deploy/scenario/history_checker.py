@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
-from raftfs.fault_injection.nemesis.operations import Notes
+from raftfs.fault_injection.nemesis.operations import ClientResults
 
 _SHOWN_MAX = 5
 
 
-def complaints(notes: Notes, operations_min: int) -> list[str]:
+def find_violations(notes: ClientResults, operations_min: int) -> list[str]:
     """Return the violations; empty if every guarantee held and there were enough operations to tell. The history must
     end with a read of every file, which is what reveals an acknowledged write that was lost."""
     verdict = check(notes.history)
-    found: list[str] = [*notes.wrong[:_SHOWN_MAX], *map(str, verdict.violations[:_SHOWN_MAX])]
+    found: list[str] = [*notes.anomalies[:_SHOWN_MAX], *map(str, verdict.violations[:_SHOWN_MAX])]
     found += revision_faults(notes.history)[:_SHOWN_MAX]
     if verdict.undecided:
         found.append(f"{verdict.undecided} of {verdict.parts} parts of the history were too large to be judged")
@@ -23,7 +23,7 @@ def complaints(notes: Notes, operations_min: int) -> list[str]:
     return found
 
 
-def table(rows: Sequence[Sequence[str]]) -> str:
+def format_table(rows: Sequence[Sequence[str]]) -> str:
     """Format rows as columns: the first column is left-aligned, the others are right-aligned."""
     widths = [max(len(row[column]) for row in rows) for column in range(len(rows[0]))]
     lines = []

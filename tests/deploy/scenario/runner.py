@@ -15,7 +15,7 @@ from typing import Any, Final, Literal, NamedTuple
 from raftfs.fault_injection.checkers import history
 from tests.deploy.harness.controller import DEPLOY
 from tests.deploy.harness.fleet import Fleet
-from tests.deploy.harness.managed_cluster import SETTLE_S_MAX, Site, Wrong
+from tests.deploy.harness.managed_cluster import SETTLE_S_MAX, CheckFailed, ManagedCluster
 from tests.deploy.harness.wheels import Wheels
 from tests.deploy.machines import FRONTENDS, NODES
 from tests.deploy.scenario import history_checker
@@ -27,19 +27,19 @@ _POLL_S: Final = 0.2
 State = Literal["passed", "failed", "not run"]
 
 
-class Step(NamedTuple):
+class PhaseSpec(NamedTuple):
     """The definition of a phase. ``needs`` names its prerequisites besides the first deploy. A phase that
     ``is_concurrent`` uses another cluster, and runs alongside the next phase that is not concurrent."""
 
-    word: str
+    name: str
     title: str
-    do: Callable[[Trial], Awaitable[None]]
+    run: Callable[[Scenario], Awaitable[None]]
     needs: Sequence[str] = ()
-    apart: bool = False
+    is_concurrent: bool = False
 
 
 @dataclass
-class Phase:
+class PhaseResult:
     """The result of a phase. ``write_s`` and ``read_s`` are its longest periods without an acknowledged write and
     without a successful read; None if no client was running yet."""
 
@@ -51,15 +51,15 @@ class Phase:
     said: str = ""
 
 
-_Lane = list[tuple[Phase, Step]]
+_Sequence = list[tuple[PhaseResult, PhaseSpec]]
 
 
 @dataclass
-class Report:
+class DeployReport:
     """The results of a deploy test."""
 
     seed: int
-    phases: list[Phase] = field(default_factory=list)
+    phases: list[PhaseResult] = field(default_factory=list)
     complaints: list[str] = field(default_factory=list)
     outcomes: dict[str, int] = field(default_factory=dict)
     duration_s: float = 0.0
@@ -75,31 +75,40 @@ class Report:
     def text(self) -> str:
         rows = [("phase", "", "duration, s", "no write for, s", "no read for, s")]
         rows += [
-            (phase.name, phase.state, f"{phase.duration_s:.1f}", _seconds(phase.write_s), _seconds(phase.read_s))
+            (
+                phase.name,
+                phase.state,
+                f"{phase.duration_s:.1f}",
+                _format_seconds(phase.write_s),
+                _format_seconds(phase.read_s),
+            )
             for phase in self.phases
         ]
-        lines = [history_checker.table(rows), f"operations: {self.outcomes}; the whole took {self.duration_s:.0f} s"]
+        lines = [
+            history_checker.format_table(rows),
+            f"operations: {self.outcomes}; the whole took {self.duration_s:.0f} s",
+        ]
         lines += [f"COMPLAINT: {complaint}" for complaint in self.complaints]
         lines.append(f"logs and history: {self.folder}" if self.folder else "nothing was kept")
         lines.append(f"deploy test: {'passed' if self.passed else 'FAILED'} (seed {self.seed})")
         return "\n".join(lines)
 
 
-def _seconds(value: float | None) -> str:
+def _format_seconds(value: float | None) -> str:
     return "-" if value is None else f"{value:.2f}"
 
 
-def _side_by_side(lane: _Lane) -> list[list[_Lane]]:
+def _group_concurrent(sequence: _Sequence) -> list[list[_Sequence]]:
     """Group each phase with the concurrent phases that precede it. Trailing concurrent phases form their own group."""
-    found: list[list[_Lane]] = []
-    apart: _Lane = []
-    for phase, step in lane:
-        if step.apart:
-            apart.append((phase, step))
+    found: list[list[_Sequence]] = []
+    concurrent: _Sequence = []
+    for phase, step in sequence:
+        if step.is_concurrent:
+            concurrent.append((phase, step))
         else:
-            found.append([[(phase, step)], apart])
-            apart = []
-    return [*found, [apart]]
+            found.append([[(phase, step)], concurrent])
+            concurrent = []
+    return [*found, [concurrent]]
 
 
 def _copy_example(deploy: Path, wheels: Wheels) -> Path:
@@ -112,89 +121,89 @@ def _copy_example(deploy: Path, wheels: Wheels) -> Path:
     return where
 
 
-def say(text: str) -> None:
+def log_progress(text: str) -> None:
     """Print a progress message."""
     print(f"deploy test: {text}", file=sys.stderr, flush=True)
 
 
-class Trial:
+class Scenario:
     """The state that all phases share: the machines, the cluster, and the clients."""
 
     def __init__(self, fleet: Fleet, wheels: Wheels, folder: Path, seed: int) -> None:
         self.fleet, self.wheels, self.folder = fleet, wheels, folder
-        self.report = Report(seed)
+        self.report = DeployReport(seed)
         self.example = _copy_example(folder / "deploy", wheels)
-        self.site = Site(
+        self.site = ManagedCluster(
             fleet, wheels, folder, "files",
             members=NODES, frontends=FRONTENDS, backups=FRONTENDS, pki=self.example / "pki",
         )  # fmt: skip
-        self.second: Site | None = None
+        self.second: ManagedCluster | None = None
         self.traffic: Traffic | None = None
         self._traffic_since_s = 0.0
 
-    async def begin_traffic(self) -> None:
+    async def start_traffic(self) -> None:
         """Start the clients, with a token that has only the writer role."""
         async with self.site.connect() as administrator:
             token = await administrator.token_create("clients", ["writer:/"])
         self.site.cluster.headers["Authorization"] = f"Bearer {token}"
         self.traffic = Traffic(self.site.cluster, self.report.seed, lambda: self.site.connect(token))
-        await self.traffic.begin()
+        await self.traffic.start()
         self._traffic_since_s = time.monotonic()
 
     @property
-    def working(self) -> Traffic:
+    def workload(self) -> Traffic:
         """The clients, which run from the first deploy on."""
         assert self.traffic is not None
         return self.traffic
 
     async def leader(self) -> str:
         """Return the leader's ID. Raise ``CheckFailed`` if no leader is elected in time."""
-        return str(await self.until("somebody leads", self.working.watch.leader))
+        return str(await self.wait_until("somebody leads", self.workload.watch.find_leader))
 
-    async def until(self, what: str, asked: Callable[[], Awaitable[Any]]) -> Any:
+    async def wait_until(self, what: str, condition: Callable[[], Awaitable[Any]]) -> Any:
         """Poll ``condition`` until its result is truthy, and return the result. Raise ``CheckFailed`` on timeout."""
         end = time.monotonic() + SETTLE_S_MAX
-        while not (answer := await asked()):
+        while not (result := await condition()):
             if time.monotonic() > end:
-                raise Wrong(f"not in {SETTLE_S_MAX:g} s: {what}")
+                raise CheckFailed(f"not in {SETTLE_S_MAX:g} s: {what}")
             await asyncio.sleep(_POLL_S)
-        return answer
+        return result
 
-    async def more(self, count: int = 20) -> None:
+    async def wait_for_writes(self, count: int = 20) -> None:
         """Wait until ``count`` more writes are acknowledged."""
-        goal = self.working.written + count
+        goal = self.workload.write_count + count
 
-        async def there() -> bool:
-            return self.working.written >= goal
+        async def is_reached() -> bool:
+            return self.workload.write_count >= goal
 
-        await self.until(f"{count} more acknowledged writes", there)
+        await self.wait_until(f"{count} more acknowledged writes", is_reached)
 
-    async def run(self, steps: Sequence[Step]) -> Report:
+    async def run(self, steps: Sequence[PhaseSpec]) -> DeployReport:
         """Run the phases until one fails, and then check the clients' history."""
         begin = time.monotonic()
-        self.report.phases = [Phase(step.title) for step in steps]
+        self.report.phases = [PhaseResult(step.title) for step in steps]
         try:
-            for lanes in _side_by_side(list(zip(self.report.phases, steps, strict=True))):
-                if not all(await asyncio.gather(*map(self._follow, lanes))):
+            for sequences in _group_concurrent(list(zip(self.report.phases, steps, strict=True))):
+                if not all(await asyncio.gather(*map(self._run_sequence, sequences))):
                     break
             if self.traffic is not None:
-                await self._judge()
+                await self._check_history()
         finally:
             if self.traffic is not None:
                 await self.traffic.close()
         self.report.duration_s = time.monotonic() - begin
         return self.report
 
-    async def _follow(self, lane: _Lane) -> bool:
+    async def _run_sequence(self, sequence: _Sequence) -> bool:
         """Run phases one after another. Stop and return False as soon as one fails."""
-        for phase, step in lane:
-            if not await self._carry_out(phase, step.do):
+        for phase, step in sequence:
+            if not await self._run_phase(phase, step.run):
                 return False
         return True
 
-    async def _carry_out(self, phase: Phase, do: Callable[[Trial], Awaitable[None]]) -> bool:
+    async def _run_phase(self, phase: PhaseResult, do: Callable[[Scenario], Awaitable[None]]) -> bool:
         begin, had_traffic = time.monotonic(), self.traffic is not None
-        say(f"{phase.name} ...")
+        log_progress(f"{phase.name} ...")
         try:
             await do(self)
         except Exception as error:  # any error ends the scenario, but the history is still checked
@@ -205,32 +214,32 @@ class Trial:
         end = time.monotonic()
         phase.duration_s = end - begin
         if had_traffic:
-            seen = self.working.interruption(begin, end)
+            seen = self.workload.interruption(begin, end)
             phase.write_s, phase.read_s = seen.write_s, seen.read_s
-        waits = f"no write for {_seconds(phase.write_s)} s, no read for {_seconds(phase.read_s)} s"
-        say(f"{phase.name}: {phase.state} in {phase.duration_s:.1f} s; {waits}")
+        waits = f"no write for {_format_seconds(phase.write_s)} s, no read for {_format_seconds(phase.read_s)} s"
+        log_progress(f"{phase.name}: {phase.state} in {phase.duration_s:.1f} s; {waits}")
         return phase.state == "passed"
 
-    async def _judge(self) -> None:
+    async def _check_history(self) -> None:
         """Stop the clients, read every file through every member, and check that the history is linearizable."""
-        traffic, found = self.working, self.report.complaints
-        whole = not found
+        traffic, found = self.workload, self.report.complaints
+        all_passed = not found
         least = int(OPERATIONS_PER_S_MIN * (time.monotonic() - self._traffic_since_s))
-        await traffic.end()
-        if whole:
-            found += await traffic.watch.settled(SETTLE_S_MAX)
+        await traffic.stop()
+        if all_passed:
+            found += await traffic.watch.wait_until_converged(SETTLE_S_MAX)
             failed = traffic.notes.outcomes["fail"]
             await traffic.read_all()
             if late := traffic.notes.outcomes["fail"] - failed:
                 found.append(f"{late} reads failed in the end")
-            found += await traffic.watch.quiet()
-        found += traffic.watch.odd
-        found += history_checker.complaints(traffic.notes, least if whole else 0)
+            found += await traffic.watch.check_term_is_stable()
+        found += traffic.watch.violations
+        found += history_checker.find_violations(traffic.notes, least if all_passed else 0)
         self.report.outcomes = dict(traffic.notes.outcomes)
         history.save(traffic.notes.history, self.folder / "history.jsonl")
-        history.save(traffic.notes.refused, self.folder / "refused.jsonl")
+        history.save(traffic.notes.rejected, self.folder / "refused.jsonl")
 
-    def keep_journals(self) -> None:
+    def save_journals(self) -> None:
         """Save the journal of every machine that ever ran, for diagnosing failures."""
         for machine in self.fleet.machines.values():
             if text := machine.journal():

@@ -9,36 +9,41 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.errors import Forbidden, NotFound
-from tests.deploy.harness.controller import Recap
-from tests.deploy.harness.managed_cluster import Site
-from tests.deploy.scenario.backup_phases import expect_said
-from tests.deploy.scenario.runner import Trial, Wrong, say
+from tests.deploy.harness.controller import PlaybookResult
+from tests.deploy.harness.managed_cluster import ManagedCluster
+from tests.deploy.scenario.backup_phases import expect_output
+from tests.deploy.scenario.runner import CheckFailed, Scenario, log_progress
 
-_FIRST, _SECOND, _APART = _MACHINES = ("s1", "s2", "s3")
+_FIRST, _SECOND, _REPLICATOR = _MACHINES = ("s1", "s2", "s3")
 _TOP: Final = "/tëam's 100% $$"
 """The replicated directory. A shell and systemd would each interpret some characters of its name."""
 _LARGE: Final = bytes(range(256)) * 30_000
 
 
-async def follow(trial: Trial) -> None:
+async def failover_and_failback(trial: Scenario) -> None:
     """Install a standby, rehearse a switchover, lose the source and fail over, then fail back."""
     await asyncio.to_thread(trial.fleet.boot, _MACHINES)
-    first = Site(trial.fleet, trial.wheels, trial.folder / "site-a", "site-a", members=[_FIRST])
-    second = Site(
-        trial.fleet, trial.wheels, trial.folder / "site-b", "site-b", members=[_SECOND], replicators=[_SECOND, _APART]
+    first = ManagedCluster(trial.fleet, trial.wheels, trial.folder / "site-a", "site-a", members=[_FIRST])
+    second = ManagedCluster(
+        trial.fleet,
+        trial.wheels,
+        trial.folder / "site-b",
+        "site-b",
+        members=[_SECOND],
+        replicators=[_SECOND, _REPLICATOR],
     )
     await _install(trial, first, second)
     await _rehearse(trial, first, second)
     await _lose_the_source(first, second)
-    await _go_back(trial, first, second)
+    await _fail_back(trial, first, second)
     for name in _MACHINES:  # no later phase uses these machines, and CPU is scarce
-        await asyncio.to_thread(trial.fleet.machines[name].cut)
+        await asyncio.to_thread(trial.fleet.machines[name].cut_power)
 
 
-async def _install(trial: Trial, first: Site, second: Site) -> None:
+async def _install(trial: Scenario, first: ManagedCluster, second: ManagedCluster) -> None:
     await first.play("site.yml")
     await _write(first, "large", _LARGE)
-    token = await _make_token(first, "second-site", "admin:/")
+    token = await _create_token(first, "second-site", "admin:/")
     second.variables |= {
         "raftfs_other_urls": first.cluster.endpoints,
         "raftfs_other_ca": str(first.trust.folder / "ca.crt"),
@@ -46,82 +51,84 @@ async def _install(trial: Trial, first: Site, second: Site) -> None:
         "raftfs_follow_paths": [_TOP],
         "raftfs_follow_options": ["--rate=50M", "--with=tokens"],
     }
-    reader = {"raftfs_other_token": str(await _make_token(first, "reader", "reader:/"))}
+    reader = {"raftfs_other_token": str(await _create_token(first, "reader", "reader:/"))}
     weak, twin, bare = await asyncio.gather(
-        second.play("site.yml", variables=reader, refused=True),
-        second.play("site.yml", variables={"raftfs_cluster_id": first.cluster_id}, refused=True),
+        second.play("site.yml", variables=reader, must_fail=True),
+        second.play("site.yml", variables={"raftfs_cluster_id": first.cluster_id}, must_fail=True),
         second.play("site.yml", "--check"),
     )
-    _expect_idle(weak, "raftfs_other_token needs admin:/")
-    _expect_idle(twin, "Each site needs a unique raftfs_cluster_id")
-    if "raftfs-replicator.service" not in bare.said:
-        raise Wrong("--check on bare machines does not say that a replicator would be installed")
+    _expect_unchanged(weak, "raftfs_other_token needs admin:/")
+    _expect_unchanged(twin, "Each site needs a unique raftfs_cluster_id")
+    if "raftfs-replicator.service" not in bare.output:
+        raise CheckFailed("--check on bare machines does not say that a replicator would be installed")
     installed = await second.play("site.yml")
-    await _expect_following(trial, first, second, "installed")
+    await _expect_replication(trial, first, second, "installed")
     await _expect_file(second, "large", _LARGE)
-    again, looked = await asyncio.gather(second.play("site.yml"), second.play("site.yml", "--check"))
-    _expect_idle(again)
-    _expect_idle(looked)
-    if (secret := token.read_text().strip()) in installed.said + bare.said + weak.said:
-        raise Wrong("a playbook has shown the token of the other site")
-    if secret in await second.run(_APART, "systemctl cat raftfs-replicator; journalctl --no-pager; ps -efww"):
-        raise Wrong("the token of the other site is in a unit, a log or a command line")
-    await second.run(_APART, "systemd-analyze security --threshold=20 raftfs-replicator")
+    again, dry_run = await asyncio.gather(second.play("site.yml"), second.play("site.yml", "--check"))
+    _expect_unchanged(again)
+    _expect_unchanged(dry_run)
+    if (secret := token.read_text().strip()) in installed.output + bare.output + weak.output:
+        raise CheckFailed("a playbook has shown the token of the other site")
+    if secret in await second.run(_REPLICATOR, "systemctl cat raftfs-replicator; journalctl --no-pager; ps -efww"):
+        raise CheckFailed("the token of the other site is in a unit, a log or a command line")
+    await second.run(_REPLICATOR, "systemd-analyze security --threshold=20 raftfs-replicator")
 
 
-async def _rehearse(trial: Trial, first: Site, second: Site) -> None:
+async def _rehearse(trial: Scenario, first: ManagedCluster, second: ManagedCluster) -> None:
     rehearsed = await second.play("rehearse_change.yml")
-    expect_said(rehearsed, "site-b is the standby of site-a")
-    if (found := re.search(r"site-a rejected writes for at most [0-9.]+ s", rehearsed.said)) is None:
-        raise Wrong(f"the rehearsal does not say how long writes were refused:\n{rehearsed.said[-2000:]}")
-    say(f"in the rehearsal, {found[0]}")
-    await _expect_following(trial, first, second, "rehearsed")
+    expect_output(rehearsed, "site-b is the standby of site-a")
+    if (found := re.search(r"site-a rejected writes for at most [0-9.]+ s", rehearsed.output)) is None:
+        raise CheckFailed(f"the rehearsal does not say how long writes were refused:\n{rehearsed.output[-2000:]}")
+    log_progress(f"in the rehearsal, {found[0]}")
+    await _expect_replication(trial, first, second, "rehearsed")
 
 
-async def _lose_the_source(first: Site, second: Site) -> None:
+async def _lose_the_source(first: ManagedCluster, second: ManagedCluster) -> None:
     """Fail over while the source has a file that no replicator has seen."""
     promote = {"raftfs_promote": second.cluster_id}
-    _expect_idle(await second.play("promote.yml", variables=promote, refused=True), "The other site is still available")
-    await _tell_replicators(second, "stop")
+    _expect_unchanged(
+        await second.play("promote.yml", variables=promote, must_fail=True), "The other site is still available"
+    )
+    await _control_replicators(second, "stop")
     await _write(first, "last", b"only at the source")
-    await asyncio.to_thread(first.machine(_FIRST).cut)
-    await _tell_replicators(second, "start")
-    expect_said(await second.play("promote.yml", variables=promote), "site-b now accepts writes")
+    await asyncio.to_thread(first.machine(_FIRST).cut_power)
+    await _control_replicators(second, "start")
+    expect_output(await second.play("promote.yml", variables=promote), "site-b now accepts writes")
     await _write(second, "meanwhile", b"only at the target")
     await _expect_file(second, "large", _LARGE)
     await _expect_file(second, "last", None)
 
 
-async def _go_back(trial: Trial, first: Site, second: Site) -> None:
+async def _fail_back(trial: Scenario, first: ManagedCluster, second: ManagedCluster) -> None:
     await asyncio.to_thread(trial.fleet.boot, [_FIRST])
-    await first.settled()
-    expect_said(await second.play("doctor.yml", refused=True), "run change_sites.yml -e raftfs_change_to=site-b")
+    await first.wait_healthy()
+    expect_output(await second.play("doctor.yml", must_fail=True), "run change_sites.yml -e raftfs_change_to=site-b")
     await second.play("change_sites.yml", variables={"raftfs_change_to": second.cluster_id})
-    await _expect_following(trial, second, first, "returned")
-    await second.play("change_sites.yml", "--limit", _APART, variables={"raftfs_change_to": first.cluster_id})
-    await _expect_following(trial, first, second, "changed")
+    await _expect_replication(trial, second, first, "returned")
+    await second.play("change_sites.yml", "--limit", _REPLICATOR, variables={"raftfs_change_to": first.cluster_id})
+    await _expect_replication(trial, first, second, "changed")
     for site in (first, second):
         await _expect_file(site, "last", b"only at the source")
         await _expect_file(site, "meanwhile", b"only at the target")
 
 
-async def _make_token(site: Site, name: str, grant: str) -> Path:
+async def _create_token(site: ManagedCluster, name: str, grant: str) -> Path:
     file = site.trust.folder / f"{name}.token"
     async with site.connect() as client:
         file.write_text(await client.token_create(name, [grant]))
     return file
 
 
-async def _tell_replicators(site: Site, word: str) -> None:
-    await asyncio.gather(*(site.run(name, f"systemctl {word} raftfs-replicator") for name in site.replicators))
+async def _control_replicators(site: ManagedCluster, action: str) -> None:
+    await asyncio.gather(*(site.run(name, f"systemctl {action} raftfs-replicator") for name in site.replicators))
 
 
-async def _write(site: Site, name: str, data: bytes) -> None:
+async def _write(site: ManagedCluster, name: str, data: bytes) -> None:
     async with site.connect() as client:
         await client.write(f"{_TOP}/{name}", data, parents=True)
 
 
-async def _read(site: Site, name: str) -> bytes | None:
+async def _read(site: ManagedCluster, name: str) -> bytes | None:
     async with site.connect() as client:
         try:
             return await client.read(f"{_TOP}/{name}")
@@ -129,28 +136,28 @@ async def _read(site: Site, name: str) -> bytes | None:
             return None
 
 
-async def _expect_file(site: Site, name: str, data: bytes | None) -> None:
+async def _expect_file(site: ManagedCluster, name: str, data: bytes | None) -> None:
     if (found := await _read(site, name)) != data:
-        raise Wrong(f"{name} at {site.cluster_id} is {found!r:.50}, not {data!r:.50}")
+        raise CheckFailed(f"{name} at {site.cluster_id} is {found!r:.50}, not {data!r:.50}")
 
 
-async def _expect_following(trial: Trial, source: Site, target: Site, name: str) -> None:
+async def _expect_replication(trial: Scenario, source: ManagedCluster, target: ManagedCluster, name: str) -> None:
     """Check that the services alone replicate a new file ``name``, and that the standby rejects a write to it."""
 
-    async def arrived() -> bool:
+    async def has_arrived() -> bool:
         return await _read(target, name) == b"new"
 
     await _write(source, name, b"new")
-    await trial.until(f"{name} has come from {source.cluster_id} to {target.cluster_id}", arrived)
+    await trial.wait_until(f"{name} has come from {source.cluster_id} to {target.cluster_id}", has_arrived)
     try:
         await _write(target, name, b"other")
     except Forbidden:
         return
-    raise Wrong(f"the target {target.cluster_id} has taken a write")
+    raise CheckFailed(f"the target {target.cluster_id} has taken a write")
 
 
-def _expect_idle(recap: Recap, text: str = "") -> None:
+def _expect_unchanged(recap: PlaybookResult, text: str = "") -> None:
     """Raise ``CheckFailed`` if a playbook changed something, or its output lacks ``text``."""
-    expect_said(recap, text)
-    if recap.touched:
-        raise Wrong(f"a playbook has changed something: {recap.touched}\n{recap.said[-2000:]}")
+    expect_output(recap, text)
+    if recap.changed_hosts:
+        raise CheckFailed(f"a playbook has changed something: {recap.changed_hosts}\n{recap.output[-2000:]}")

@@ -21,9 +21,9 @@ from raftfs import AsyncClient
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis import bodies
-from raftfs.fault_injection.nemesis.clients import Clients
-from raftfs.fault_injection.nemesis.observer import Watch
-from raftfs.fault_injection.nemesis.operations import Notes, RecordingClient
+from raftfs.fault_injection.nemesis.clients import Workload
+from raftfs.fault_injection.nemesis.observer import ClusterObserver
+from raftfs.fault_injection.nemesis.operations import ClientResults, RecordingClient
 
 CLIENTS: Final = 4
 REGISTER: Final = "/register"
@@ -31,11 +31,11 @@ _PAUSE: Final = 8.0  # the playbooks need CPU time too
 _BODY_BYTES: Final = 200
 _THINK_S: Final = 0.2  # also the resolution of the measured interruptions
 _CALL_S_MAX: Final = 30.0
-_FIRST_S_MAX: Final = 60.0
+_FIRST_WRITE_S_MAX: Final = 60.0
 
 
 @dataclass
-class Cluster:
+class ClusterEndpoints:
     """The servers as the clients know them. ``nodes`` follows membership changes; ``headers`` holds the token."""
 
     urls: dict[str, str]
@@ -43,20 +43,20 @@ class Cluster:
     frontends: list[str]
     tls: ssl.SSLContext | bool = True
     headers: dict[str, str] = field(default_factory=dict)
-    emptied: Counter[str] = field(default_factory=Counter)
+    wipe_counts: Counter[str] = field(default_factory=Counter)
 
     @property
-    def first(self) -> list[str]:
+    def initial_nodes(self) -> list[str]:
         return self.nodes
 
     @property
     def endpoints(self) -> list[str]:
         return [self.urls[name] for name in [*self.frontends, *self.nodes]]
 
-    def pick(self, dice: random.Random) -> str:
+    def pick_server(self, dice: random.Random) -> str:
         return dice.choice([*self.nodes, *self.frontends])
 
-    def clock(self, name: str) -> int:
+    def clock_offset_s(self, name: str) -> int:
         return 0
 
 
@@ -79,70 +79,70 @@ class Traffic:
     """Runs the clients of ``cluster`` from ``start`` to ``stop``. ``connect`` creates a client of the library, and is
     called again after each ``reconnect``."""
 
-    def __init__(self, cluster: Cluster, seed: int, connect: Callable[[], AsyncClient]) -> None:
+    def __init__(self, cluster: ClusterEndpoints, seed: int, connect: Callable[[], AsyncClient]) -> None:
         self.cluster = cluster
-        self.clients = Clients(cluster, seed, CLIENTS, _PAUSE)
-        self.watch = Watch(cluster)
+        self.clients = Workload(cluster, seed, CLIENTS, _PAUSE)
+        self.watch = ClusterObserver(cluster)
         self._connect = connect
-        self._written: list[float] = []
-        self._read: list[float] = []
-        self._around: list[asyncio.Task[None]] = []
+        self._write_times: list[float] = []
+        self._read_times: list[float] = []
+        self._tasks: list[asyncio.Task[None]] = []
         self._stopping = False
         self._generation = 0
 
     @property
-    def notes(self) -> Notes:
-        return self.clients.notes
+    def notes(self) -> ClientResults:
+        return self.clients.results
 
     @property
-    def written(self) -> int:
+    def write_count(self) -> int:
         """The number of acknowledged writes of the register."""
-        return len(self._written)
+        return len(self._write_times)
 
-    async def begin(self) -> None:
+    async def start(self) -> None:
         """Start the clients. Raise TimeoutError if no server acknowledges a first write."""
-        self._around = [asyncio.create_task(one()) for one in (self._write, self._reads, self.watch.run)]
-        async with asyncio.timeout(_FIRST_S_MAX):
-            while not self._written:
+        self._tasks = [asyncio.create_task(one()) for one in (self._write_loop, self._read_loop, self.watch.run)]
+        async with asyncio.timeout(_FIRST_WRITE_S_MAX):
+            while not self._write_times:
                 await asyncio.sleep(0.05)
-                for task in self._around:
+                for task in self._tasks:
                     if task.done():
                         task.result()
-        self.clients.begin()
+        self.clients.start()
 
-    async def end(self) -> None:
+    async def stop(self) -> None:
         """Wait for the operations in flight, and raise any exception that ended a client."""
         self._stopping = True
-        *calls, watch = self._around
+        *calls, watch = self._tasks
         watch.cancel()
         try:
             await asyncio.gather(*calls)
         finally:
             await asyncio.gather(watch, return_exceptions=True)
-            await self.clients.end()
+            await self.clients.stop()
 
     async def read_all(self) -> None:
         """Read every file through every member, as part of the history."""
-        await self.clients.read_all()
+        await self.clients.read_all_files()
         client = RecordingClient("last", self.cluster, self.notes, random.Random(0))
         try:
             for node in self.cluster.nodes:
-                await client.do(h.Read(REGISTER), only=node)
+                await client.execute(h.Read(REGISTER), only=node)
         finally:
             await client.close()
 
     async def close(self) -> None:
         await self.watch.close()
 
-    def renew(self) -> None:
+    def reconnect(self) -> None:
         """Recreate the library's clients before their next call, because the trusted CAs or the endpoints changed."""
         self._generation += 1
 
     def interruption(self, begin: float, end: float) -> Interruption:
         """Return the longest interruptions between two readings of the monotonic clock."""
-        return Interruption(longest_gap(self._written, begin, end), longest_gap(self._read, begin, end))
+        return Interruption(longest_gap(self._write_times, begin, end), longest_gap(self._read_times, begin, end))
 
-    async def _write(self) -> None:
+    async def _write_loop(self) -> None:
         """Run the only client that writes the register."""
         numbers = itertools.count()
         while not self._stopping:
@@ -155,21 +155,23 @@ class Traffic:
     async def _write_once(self, client: AsyncClient, value: str) -> None:
         call, begin = h.Write(REGISTER, value), time.monotonic()
         try:
-            await client.write(REGISTER, bodies.make("", value, _BODY_BYTES), timeout=_CALL_S_MAX)
+            await client.write(REGISTER, bodies.generate("", value, _BODY_BYTES), timeout=_CALL_S_MAX)
         except RaftfsError as error:
-            if not self._written:
+            if not self._write_times:
                 raise  # it would be unknown whether the next write creates the register
             if error.outcome == "not_applied":
                 self.notes.outcomes["fail"] += 1
-                self.notes.refused.append(h.Operation(call, None, begin, time.monotonic(), "library", note=repr(error)))
+                self.notes.rejected.append(
+                    h.Operation(call, None, begin, time.monotonic(), "library", note=repr(error))
+                )
             else:
                 self.notes.outcomes["unknown"] += 1
                 self.notes.history.append(h.Operation(call, None, begin, h.NEVER, "library", note=repr(error)))
         else:
-            self._note(call, h.REPLACED if self._written else h.CREATED, begin)
-            self._written.append(time.monotonic())
+            self._record_success(call, h.REPLACED if self._write_times else h.CREATED, begin)
+            self._write_times.append(time.monotonic())
 
-    async def _reads(self) -> None:
+    async def _read_loop(self) -> None:
         while not self._stopping:
             generation = self._generation
             async with self._connect() as client:
@@ -182,17 +184,17 @@ class Traffic:
         try:
             body = await client.read(REGISTER, timeout=_CALL_S_MAX)
         except FileNotFoundError:
-            self._note(call, h.MISSING, begin)
+            self._record_success(call, h.MISSING, begin)
         except RaftfsError:
             self.notes.outcomes["fail"] += 1
         else:
-            value = bodies.value_of("", body)
-            if isinstance(value, bodies.Damage):
-                self.notes.wrong.append(f"{begin:.6f} the register: {value.text}")
+            value = bodies.parse_value("", body)
+            if isinstance(value, bodies.CorruptBody):
+                self.notes.anomalies.append(f"{begin:.6f} the register: {value.reason}")
             else:
-                self._note(call, value, begin)
-                self._read.append(time.monotonic())
+                self._record_success(call, value, begin)
+                self._read_times.append(time.monotonic())
 
-    def _note(self, call: h.Call, result: str, begin: float) -> None:
+    def _record_success(self, call: h.Call, result: str, begin: float) -> None:
         self.notes.outcomes["ok"] += 1
         self.notes.history.append(h.Operation(call, result, begin, time.monotonic(), "library"))

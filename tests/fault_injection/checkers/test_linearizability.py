@@ -19,7 +19,7 @@ def op(call: Call, result: str | None, begin: float, end: float) -> Operation:
     return Operation(call, result, begin, end)
 
 
-def wrote(value: str, begin: float, end: float, result: str = h.REPLACED, path: str = A) -> Operation:
+def write(value: str, begin: float, end: float, result: str = h.REPLACED, path: str = A) -> Operation:
     return op(h.Write(path, value), None if end == NEVER else result, begin, end)
 
 
@@ -27,171 +27,175 @@ def read(value: str, begin: float, end: float, path: str = A) -> Operation:
     return op(h.Read(path), value, begin, end)
 
 
-FIRST = wrote("a", 0, 1, h.CREATED)
+FIRST_WRITE = write("a", 0, 1, h.CREATED)
 
-GOOD = {
+VALID_HISTORIES = {
     "nothing": [],
-    "write, read": [FIRST, read("a", 2, 3)],
-    "read beside a write, before it": [wrote("a", 0, 5, h.CREATED), read(h.MISSING, 1, 2), read("a", 3, 4)],
-    "writes in either order": [FIRST, wrote("b", 2, 9), wrote("c", 3, 9), read("c", 4, 5), read("b", 6, 7)],
-    "unknown, later": [wrote("a", 0, NEVER), read(h.MISSING, 1, 2), read("a", 8, 9)],
-    "unknown, never": [FIRST, wrote("b", 2, NEVER), read("a", 8, 9), wrote("c", 10, 11), read("c", 12, 13)],
-    "unknown, after another": [FIRST, wrote("b", 2, NEVER), wrote("c", 3, 4), read("c", 5, 6), read("b", 7, 8)],
-    "swap": [FIRST, op(h.Swap(A, "a", "b"), h.REPLACED, 2, 3), read("b", 4, 5)],
+    "write, read": [FIRST_WRITE, read("a", 2, 3)],
+    "read beside a write, before it": [write("a", 0, 5, h.CREATED), read(h.MISSING, 1, 2), read("a", 3, 4)],
+    "writes in either order": [FIRST_WRITE, write("b", 2, 9), write("c", 3, 9), read("c", 4, 5), read("b", 6, 7)],
+    "unknown, later": [write("a", 0, NEVER), read(h.MISSING, 1, 2), read("a", 8, 9)],
+    "unknown, never": [FIRST_WRITE, write("b", 2, NEVER), read("a", 8, 9), write("c", 10, 11), read("c", 12, 13)],
+    "unknown, after another": [FIRST_WRITE, write("b", 2, NEVER), write("c", 3, 4), read("c", 5, 6), read("b", 7, 8)],
+    "swap": [FIRST_WRITE, op(h.Swap(A, "a", "b"), h.REPLACED, 2, 3), read("b", 4, 5)],
     "one of two swaps": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Swap(A, "a", "b"), h.REPLACED, 2, 9),
         op(h.Swap(A, "a", "c"), h.MISMATCH, 2, 9),
         read("b", 10, 11),
     ],
     "swap refused for an unknown one": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Swap(A, "a", "b"), None, 2, NEVER),
         op(h.Swap(A, "a", "c"), h.MISMATCH, 3, 4),
     ],
-    "rename": [FIRST, op(h.Rename(A, B), h.MOVED, 2, 3), read(h.MISSING, 4, 5), read("a", 4, 5, B)],
+    "rename": [FIRST_WRITE, op(h.Rename(A, B), h.MOVED, 2, 3), read(h.MISSING, 4, 5), read("a", 4, 5, B)],
     "list beside a rename": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Rename(A, B), h.MOVED, 2, 9),
-        op(h.Names("/d"), h.listing([(A, "a")]), 3, 4),
-        op(h.Names("/d"), h.listing([(B, "a")]), 5, 6),
+        op(h.Names("/d"), h.format_listing([(A, "a")]), 3, 4),
+        op(h.Names("/d"), h.format_listing([(B, "a")]), 5, 6),
     ],
-    "unknown rename, seen": [FIRST, op(h.Rename(A, B), None, 2, NEVER), read("a", 3, 4), read("a", 5, 6, B)],
+    "unknown rename, seen": [FIRST_WRITE, op(h.Rename(A, B), None, 2, NEVER), read("a", 3, 4), read("a", 5, 6, B)],
     "transaction": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Transaction(((A, "a"),), (h.Delete(A), h.Write(B, "b"))), h.DONE, 2, 5),
-        op(h.Names("/d"), h.listing([(A, "a")]), 3, 4),
-        op(h.Names("/d"), h.listing([(B, "b")]), 6, 7),
+        op(h.Names("/d"), h.format_listing([(A, "a")]), 3, 4),
+        op(h.Names("/d"), h.format_listing([(B, "b")]), 6, 7),
     ],
     "transaction that swaps what an unknown one wrote": [
-        wrote("a", 0, NEVER),
+        write("a", 0, NEVER),
         op(h.Transaction((), (h.Swap(A, "a", "b"),)), h.DONE, 2, 3),
         read("b", 4, 5),
     ],
     "unknown transaction, seen": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Transaction(((A, "a"),), (h.Delete(A), h.Write(B, "b"))), None, 2, NEVER),
-        op(h.Names("/d"), h.listing([(A, "a")]), 3, 4),
-        op(h.Names("/d"), h.listing([(B, "b")]), 6, 7),
+        op(h.Names("/d"), h.format_listing([(A, "a")]), 3, 4),
+        op(h.Names("/d"), h.format_listing([(B, "b")]), 6, 7),
     ],
 }
 
-BAD = {
+INVALID_HISTORIES = {
     "bytes that nobody wrote": [read("a", 0, 1)],
-    "lost": [FIRST, read(h.MISSING, 2, 3)],
-    "stale": [FIRST, wrote("b", 2, 3), read("a", 4, 5)],
-    "seen, then unseen": [wrote("a", 0, 9, h.CREATED), read("a", 1, 2), read(h.MISSING, 3, 4)],
-    "unknown, seen, then unseen": [wrote("a", 0, NEVER), read("a", 1, 2), read(h.MISSING, 3, 4)],
-    "seen before it was written": [wrote("a", 2, 3, h.CREATED), read("a", 0, 1)],
-    "effect twice": [FIRST, wrote("b", 2, 3), read("b", 4, 5), read("a", 6, 7)],
+    "lost": [FIRST_WRITE, read(h.MISSING, 2, 3)],
+    "stale": [FIRST_WRITE, write("b", 2, 3), read("a", 4, 5)],
+    "seen, then unseen": [write("a", 0, 9, h.CREATED), read("a", 1, 2), read(h.MISSING, 3, 4)],
+    "unknown, seen, then unseen": [write("a", 0, NEVER), read("a", 1, 2), read(h.MISSING, 3, 4)],
+    "seen before it was written": [write("a", 2, 3, h.CREATED), read("a", 0, 1)],
+    "effect twice": [FIRST_WRITE, write("b", 2, 3), read("b", 4, 5), read("a", 6, 7)],
     "unknown, effect twice": [
-        FIRST,
-        wrote("b", 2, NEVER),
+        FIRST_WRITE,
+        write("b", 2, NEVER),
         read("b", 3, 4),
-        wrote("c", 5, 6),
+        write("c", 5, 6),
         read("c", 7, 8),
         read("b", 9, 10),
     ],
-    "resurrected": [FIRST, op(h.Delete(A), h.DELETED, 2, 3), read("a", 4, 5)],
-    "created twice": [FIRST, op(h.Create(A, "b"), h.CREATED, 2, 3)],
+    "resurrected": [FIRST_WRITE, op(h.Delete(A), h.DELETED, 2, 3), read("a", 4, 5)],
+    "created twice": [FIRST_WRITE, op(h.Create(A, "b"), h.CREATED, 2, 3)],
     "two creators win": [op(h.Create(A, "b"), h.CREATED, 2, 9), op(h.Create(A, "c"), h.CREATED, 2, 9)],
-    "created, says the second": [FIRST, wrote("b", 2, 3, h.CREATED)],
+    "created, says the second": [FIRST_WRITE, write("b", 2, 3, h.CREATED)],
     "both swaps win": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Swap(A, "a", "b"), h.REPLACED, 2, 9),
         op(h.Swap(A, "a", "c"), h.REPLACED, 2, 9),
     ],
-    "swap refused for nothing": [FIRST, op(h.Swap(A, "a", "c"), h.MISMATCH, 3, 4)],
+    "swap refused for nothing": [FIRST_WRITE, op(h.Swap(A, "a", "c"), h.MISMATCH, 3, 4)],
     "rename in halves": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Rename(A, B), h.MOVED, 2, 9),
-        op(h.Names("/d"), h.listing([(A, "a"), (B, "a")]), 3, 4),
+        op(h.Names("/d"), h.format_listing([(A, "a"), (B, "a")]), 3, 4),
     ],
-    "neither here nor there": [FIRST, op(h.Rename(A, B), h.MOVED, 2, 9), op(h.Names("/d"), h.listing([]), 3, 4)],
+    "neither here nor there": [
+        FIRST_WRITE,
+        op(h.Rename(A, B), h.MOVED, 2, 9),
+        op(h.Names("/d"), h.format_listing([]), 3, 4),
+    ],
     "rename twice": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Rename(A, B), h.MOVED, 2, 3),
-        wrote("c", 4, 5, h.CREATED),
+        write("c", 4, 5, h.CREATED),
         read("c", 6, 7, B),
     ],
     "transaction in halves": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Transaction(((A, "a"),), (h.Delete(A), h.Write(B, "b"))), h.DONE, 2, 5),
-        op(h.Names("/d"), h.listing([(A, "a"), (B, "b")]), 3, 4),
+        op(h.Names("/d"), h.format_listing([(A, "a"), (B, "b")]), 3, 4),
     ],
     "transaction done on another state": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Transaction(((A, "b"),), (h.Write(B, "b"),)), h.DONE, 2, 3),
     ],
     "transaction refused, and seen": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Transaction(((A, None),), (h.Write(B, "b"),)), h.MISMATCH, 2, 3),
         read("b", 4, 5, B),
     ],
     "unknown transaction, seen, then unseen": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Transaction(((A, "a"),), (h.Delete(A), h.Write(B, "b"))), None, 2, NEVER),
         read("b", 3, 4, B),
         read("a", 5, 6),
     ],
     "unknown rename, seen, then undone": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Rename(A, B), None, 2, NEVER),
         read("a", 3, 4, B),
         read("a", 5, 6),
     ],
     "unknown swap of what was never there": [
-        FIRST,
+        FIRST_WRITE,
         op(h.Swap(A, "x", "b"), None, 2, NEVER),
         read("b", 3, 4),
     ],
     "order of two clients turned round": [
-        FIRST,
-        wrote("b", 2, 9),
-        wrote("c", 2, 9),
+        FIRST_WRITE,
+        write("b", 2, 9),
+        write("c", 2, 9),
         read("b", 3, 4),
         read("c", 5, 6),
         read("b", 7, 8),
     ],
     "a list that goes back": [
-        FIRST,
-        wrote("b", 2, 9, h.CREATED, B),
-        op(h.Names("/d"), h.listing([(A, "a"), (B, "b")]), 3, 4),
-        op(h.Names("/d"), h.listing([(A, "a")]), 5, 6),
+        FIRST_WRITE,
+        write("b", 2, 9, h.CREATED, B),
+        op(h.Names("/d"), h.format_listing([(A, "a"), (B, "b")]), 3, 4),
+        op(h.Names("/d"), h.format_listing([(A, "a")]), 5, 6),
     ],
 }
 
 
-@pytest.mark.parametrize("history", GOOD.values(), ids=GOOD)
-def test_what_an_order_explains_is_accepted(history: list[Operation]) -> None:
+@pytest.mark.parametrize("history", VALID_HISTORIES.values(), ids=VALID_HISTORIES)
+def test_linearizable_history_is_accepted(history: list[Operation]) -> None:
     assert check(history).linearizable, str(check(history).violations[0])
-    assert histories.explained_slowly(history)
+    assert histories.is_linearizable_brute_force(history)
 
 
-@pytest.mark.parametrize("history", BAD.values(), ids=BAD)
-def test_what_no_order_explains_is_rejected(history: list[Operation]) -> None:
+@pytest.mark.parametrize("history", INVALID_HISTORIES.values(), ids=INVALID_HISTORIES)
+def test_non_linearizable_history_is_rejected(history: list[Operation]) -> None:
     verdict = check(history)
     assert verdict.violations
-    assert not histories.explained_slowly(history)
+    assert not histories.is_linearizable_brute_force(history)
     assert "no order explains" in str(verdict.violations[0])
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_a_stretched_sequential_run_is_accepted(seed: int) -> None:
-    history = histories.made_up(seed, operations=300)
+def test_sequential_run_with_widened_intervals_is_accepted(seed: int) -> None:
+    history = histories.generate_linearizable(seed, operations=300)
     assert check(history).linearizable
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_a_stale_read_among_many_operations_is_rejected(seed: int) -> None:
-    history = histories.made_up(seed, operations=300, registers=True)
+def test_stale_read_in_a_long_history_is_rejected(seed: int) -> None:
+    history = histories.generate_linearizable(seed, operations=300, registers=True)
     assert check(history).linearizable
     stale = histories.with_stale_read(history, seed)
     assert stale is not None
     assert check(stale).violations
 
 
-TAILS: dict[str, list[tuple[Call, str]]] = {
+INVALID_TAILS: dict[str, list[tuple[Call, str]]] = {
     "stale read": [(h.Write("/d/t", "t1"), h.CREATED), (h.Write("/d/t", "t2"), h.REPLACED), (h.Read("/d/t"), "t1")],
     "lost update": [
         (h.Create("/d/t", "t1"), h.CREATED),
@@ -213,64 +217,72 @@ TAILS: dict[str, list[tuple[Call, str]]] = {
 
 
 @pytest.mark.parametrize("seed", range(5))
-@pytest.mark.parametrize("tail", TAILS.values(), ids=TAILS)
-def test_a_fault_after_many_operations_is_rejected(tail: list[tuple[Call, str]], seed: int) -> None:
-    history = histories.made_up(seed, operations=150)
+@pytest.mark.parametrize("tail", INVALID_TAILS.values(), ids=INVALID_TAILS)
+def test_violation_at_the_end_of_a_long_history_is_rejected(tail: list[tuple[Call, str]], seed: int) -> None:
+    history = histories.generate_linearizable(seed, operations=150)
     assert check(histories.with_tail(history, tail[0])).linearizable
     assert check(histories.with_tail(history, *tail)).violations
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_verdicts_are_those_of_trying_every_order(seed: int) -> None:
+def test_verdicts_match_a_brute_force_search(seed: int) -> None:
     for number in range(10):
-        history = histories.muddled(seed * 1000 + number, operations=6)
-        assert check(history).linearizable == histories.explained_slowly(history), "\n".join(map(str, history))
+        history = histories.generate_scrambled(seed * 1000 + number, operations=6)
+        assert check(history).linearizable == histories.is_linearizable_brute_force(history), "\n".join(
+            map(str, history)
+        )
 
 
-def test_the_muddled_histories_are_of_both_kinds() -> None:
-    verdicts = [check(histories.muddled(seed, operations=6)).linearizable for seed in range(400)]
+def test_scrambled_histories_include_both_valid_and_invalid_ones() -> None:
+    verdicts = [check(histories.generate_scrambled(seed, operations=6)).linearizable for seed in range(400)]
     assert 50 < sum(verdicts) < 350
 
 
-def test_paths_that_have_nothing_to_do_with_each_other_are_judged_apart() -> None:
-    history = [FIRST, wrote("b", 0, 1, h.CREATED, "/e/x"), wrote("c", 0, 1, h.CREATED, "/e/y")]
+def test_independent_paths_are_checked_in_separate_partitions() -> None:
+    history = [FIRST_WRITE, write("b", 0, 1, h.CREATED, "/e/x"), write("c", 0, 1, h.CREATED, "/e/y")]
     assert check(history).parts == 3
-    assert check([*history, op(h.Names("/e"), h.listing([("/e/x", "b"), ("/e/y", "c")]), 2, 3)]).parts == 2
+    assert check([*history, op(h.Names("/e"), h.format_listing([("/e/x", "b"), ("/e/y", "c")]), 2, 3)]).parts == 2
     assert check([*history, op(h.Rename(A, "/e/x", replace=True), h.MOVED, 2, 3)]).parts == 2
 
 
-def test_many_unknown_writes_do_not_hide_a_fault_nor_take_for_ever() -> None:
-    lost = [wrote(f"u{number}", number, NEVER) for number in range(200)]
-    good = [*lost, wrote("a", 300, 301), read("u7", 302, 303), read("u150", 304, 305)]
+def test_many_unknown_writes_neither_hide_a_violation_nor_exhaust_the_search() -> None:
+    lost = [write(f"u{number}", number, NEVER) for number in range(200)]
+    good = [*lost, write("a", 300, 301), read("u7", 302, 303), read("u150", 304, 305)]
     assert check(good).linearizable
     assert check([*good, read("u7", 306, 307)]).violations
 
 
-def test_a_search_that_is_too_long_is_given_up_and_not_called_right() -> None:
+def test_search_that_exceeds_its_limit_is_undecided_and_not_linearizable() -> None:
     names = [f"/d/{number}" for number in range(12)]
-    beside = [wrote(f"v{number}", 0, 1, h.CREATED, path) for number, path in enumerate(names)]
-    history = [*beside, op(h.Names("/d"), "/d/0=nobody", 0, 1)]
+    concurrent = [write(f"v{number}", 0, 1, h.CREATED, path) for number, path in enumerate(names)]
+    history = [*concurrent, op(h.Names("/d"), "/d/0=nobody", 0, 1)]
     with pytest.raises(Undecided):
-        search(history, file_model.step, file_model.EMPTY, configurations_max=100)
+        search(history, file_model.apply_call, file_model.EMPTY_STATE, configurations_max=100)
     verdict = check(history, configurations_max=100)
     assert verdict.undecided == 1
     assert not verdict.linearizable
 
 
-def test_a_history_comes_back_from_disk_as_it_was(tmp_path: Path) -> None:
-    history = sorted(histories.made_up(1, operations=100), key=lambda one: one.begin)
+def test_history_is_unchanged_by_saving_and_loading(tmp_path: Path) -> None:
+    history = sorted(histories.generate_linearizable(1, operations=100), key=lambda one: one.begin)
     h.save(history, tmp_path / "history")
     assert h.load(tmp_path / "history") == history
 
 
-def _at(revision: int, call: Call, result: str, begin: float, end: float) -> Operation:
+def _op_with_revision(revision: int, call: Call, result: str, begin: float, end: float) -> Operation:
     return Operation(call, result, begin, end, revision=revision)
 
 
-def test_revisions_on_answers_do_not_go_back() -> None:
-    change = _at(5, h.Write(A, "a"), h.CREATED, 0, 1)
-    assert not revision_faults([change, _at(5, h.Read(B), h.MISSING, 2, 3), _at(6, h.Write(B, "b"), h.CREATED, 2, 3)])
-    assert not revision_faults([change, _at(4, h.Read(B), h.MISSING, 0.5, 3)])  # concurrent read
-    assert revision_faults([change, _at(4, h.Read(B), h.MISSING, 2, 3)])
-    assert revision_faults([change, _at(5, h.Write(B, "b"), h.CREATED, 2, 3)])
-    assert revision_faults([change, _at(5, h.Write(B, "b"), h.CREATED, 0, 1)])
+def test_decreasing_or_duplicate_revisions_in_responses_are_reported() -> None:
+    change = _op_with_revision(5, h.Write(A, "a"), h.CREATED, 0, 1)
+    assert not revision_faults(
+        [
+            change,
+            _op_with_revision(5, h.Read(B), h.MISSING, 2, 3),
+            _op_with_revision(6, h.Write(B, "b"), h.CREATED, 2, 3),
+        ]
+    )
+    assert not revision_faults([change, _op_with_revision(4, h.Read(B), h.MISSING, 0.5, 3)])  # concurrent read
+    assert revision_faults([change, _op_with_revision(4, h.Read(B), h.MISSING, 2, 3)])
+    assert revision_faults([change, _op_with_revision(5, h.Write(B, "b"), h.CREATED, 2, 3)])
+    assert revision_faults([change, _op_with_revision(5, h.Write(B, "b"), h.CREATED, 0, 1)])

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from raftfs.follow.failback_merge import Merge
+from raftfs.follow.failback_merge import FailbackMerge
 from raftfs_cli.main import main
 
 
-async def _run(self, tops):
+async def _run(self, roots):
     pass
 
 
-Merge.run = _run
+FailbackMerge.run = _run
 main()

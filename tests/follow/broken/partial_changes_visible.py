@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from raftfs.follow.target import Target
+from raftfs.follow.target import Standby
 from raftfs_cli.main import main
 
-_commit = Target.commit
+_commit = Standby.commit
 
 
-async def _commit_openly(self, marker, asked=None, **options):
-    await _commit(self, marker, asked, **options | {"is_hidden": False})
+async def _commit_unhidden(self, marker, txn=None, **options):
+    await _commit(self, marker, txn, **options | {"is_hidden": False})
 
 
-Target.commit = _commit_openly
+Standby.commit = _commit_unhidden
 main()

@@ -7,86 +7,89 @@ import time
 
 from raftfs import limits
 from raftfs.models import Entry
-from raftfs.mount.cache.inode_table import Tree
-from raftfs.mount.cache.inodes import Node
-from raftfs.mount.cache.replies import Owner, times
-from raftfs.mount.cache.validation import Freshness
-from raftfs.mount.cache.view import View
-from raftfs.mount.store_client import Seen, Store
+from raftfs.mount.cache.inode_table import InodeTable
+from raftfs.mount.cache.inodes import Inode
+from raftfs.mount.cache.replies import Owner, file_times
+from raftfs.mount.cache.validation import CacheValidator
+from raftfs.mount.cache.view import CachedView
+from raftfs.mount.store_client import MountClient, ObservedEntry
 
 
-def seen(path: str, revision: int, inode: int) -> Seen:
+def observed_entry(path: str, revision: int, inode: int) -> ObservedEntry:
     entry = Entry(
         path=path, name=path.rpartition("/")[2], type="file" if inode else "directory", size=0, revision=revision,
         created_ms=0, modified_ms=0, inode=inode,
     )  # fmt: skip
-    return Seen(entry, revision)
+    return ObservedEntry(entry, revision)
 
 
-def test_the_root_directory_is_not_from_1970() -> None:
-    shown = times(Tree("/", seen("/", 1, 0)).root)
+def test_root_directory_timestamps_are_not_the_epoch() -> None:
+    shown = file_times(InodeTable("/", observed_entry("/", 1, 0)).root)
     assert 0 < shown.atime_ns == shown.mtime_ns == shown.ctime_ns <= time.time_ns()
 
 
-def test_an_open_file_keeps_its_name_when_the_node_that_stands_for_it_is_forgotten() -> None:
+def test_open_duplicate_keeps_its_path_when_its_merge_target_is_forgotten() -> None:
     """The file was looked up at its new name before its move was reported, while it was open at the old name."""
-    tree = Tree("/", seen("/", 1, 0))
-    old, new = tree.adopt(tree.root, "old", seen("/old", 2, 7)), tree.adopt(tree.root, "new", seen("/new", 3, 7))
+    tree = InodeTable("/", observed_entry("/", 1, 0))
+    old, new = (
+        tree.get_or_add(tree.root, "old", observed_entry("/old", 2, 7)),
+        tree.get_or_add(tree.root, "new", observed_entry("/new", 3, 7)),
+    )
     for node in (old, new):
-        node.lookups = node.opened = 1
+        node.lookup_count = node.ref_count = 1
         node.content = object()  # type: ignore[assignment]
     tree.move(old, tree.root, "new", 3)
     assert tree.path(old) == tree.path(new) == "/new"
     old.content = None
-    tree.close(old)
-    tree.forget(old.number, 1)
+    tree.release(old)
+    tree.forget(old.node_id, 1)
     assert tree.path(new) == "/new"
     new.content = None
-    tree.close(new)
-    tree.forget(new.number, 1)
+    tree.release(new)
+    tree.forget(new.node_id, 1)
     assert not tree.root.children
 
 
-def test_only_the_nodes_that_were_used_last_stay_in_memory() -> None:
-    tree, numbers = Tree("/", seen("/", 1, 0)), []
+def test_least_recently_used_inodes_are_spilled_and_restored() -> None:
+    tree, numbers = InodeTable("/", observed_entry("/", 1, 0)), []
     for inode in range(1, 12_001):
-        node = tree.adopt(tree.root, f"{inode}", seen(f"/{inode}", 1, inode))
-        tree.refer(node)
-        node.opened = inode == 1
-        numbers.append(node.number)
-        while tree.crowded.is_set():
-            tree.shelve(busy={numbers[1]})
+        node = tree.get_or_add(tree.root, f"{inode}", observed_entry(f"/{inode}", 1, inode))
+        tree.add_lookup(node)
+        node.ref_count = inode == 1
+        numbers.append(node.node_id)
+        while tree.over_limit.is_set():
+            tree.spill_idle(busy={numbers[1]})
     assert len(tree.root.children) <= limits.MOUNT_NODES_MAX
     assert {"1", "2", "12000"} <= tree.root.children.keys(), "one is open, and a request is about the other"
-    assert tree.adopt(tree.root, "10", seen("/10", 1, 10)).number == numbers[9]
-    assert (tree[numbers[19]].inode, tree.path(tree[numbers[19]])) == (20, "/20")
-    tree.root.note_entry_changed(2)
+    assert tree.get_or_add(tree.root, "10", observed_entry("/10", 1, 10)).node_id == numbers[9]
+    assert (tree[numbers[19]].st_ino, tree.path(tree[numbers[19]])) == (20, "/20")
+    tree.root.note_child_changed(2)
     assert not tree[numbers[29]].is_current, "the change may have been one of this file"
     for number in numbers:
         tree.forget(number, 1)
     assert list(tree.root.children) == ["1"]
-    assert tree.shelf.take_named(tree.root.number, "40") is None
-    tree.shelf.close()
+    assert tree.spill_store.pop_by_name(tree.root.node_id, "40") is None
+    tree.spill_store.close()
 
 
-async def test_no_invalidation_is_in_flight_when_a_file_is_confirmed() -> None:
+async def test_no_invalidation_is_in_flight_after_revalidation() -> None:
     """The watch and a lock both find a new version. A notification after the lock was granted would shorten a read."""
-    in_flight, kernel = list[Node](), asyncio.Lock()
+    in_flight, kernel = list[Inode](), asyncio.Lock()
 
-    async def drop_bytes(node: Node) -> None:
+    async def invalidate_pages(node: Inode) -> None:
         in_flight.append(node)
         async with kernel:
             await asyncio.sleep(0)
         in_flight.pop()
 
-    async def confirm() -> int:
-        await view.drop_old_bytes(node)
+    async def revalidate() -> int:
+        await view.invalidate_old_pages(node)
         return len(in_flight)
 
-    tree = Tree("/", seen("/", 1, 0))
-    node = tree.adopt(tree.root, "f", seen("/f", 2, 7))
-    node.opened = 1
-    async with Store(endpoints="http://127.0.0.1:1") as store:  # no request is sent
-        view = View(store, tree, Owner(0, 0, 0o22), Freshness(store, tree), drop_bytes, print, print)
-        assert await asyncio.gather(confirm(), confirm()) == [0, 0]
-    assert node.cached_revision == 2
+    tree = InodeTable("/", observed_entry("/", 1, 0))
+    node = tree.get_or_add(tree.root, "f", observed_entry("/f", 2, 7))
+    node.ref_count = 1
+    async with MountClient(endpoints="http://127.0.0.1:1") as store:  # no request is sent
+        view = CachedView(store, tree, Owner(0, 0, 0o22), CacheValidator(store, tree), invalidate_pages, print, print)
+        assert await asyncio.gather(revalidate(), revalidate()) == [0, 0]
+    assert node.page_cache_revision == 2

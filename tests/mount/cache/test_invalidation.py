@@ -16,12 +16,12 @@ import pytest
 from raftfs import Client
 from raftfs.limits import WATCH_HEARTBEAT_S
 from raftfs.models import WatchEvent
-from raftfs.mount.store_client import Store
-from tests.mount.conftest import Place, let_kept_end, wait_until_mounted
+from raftfs.mount.store_client import MountClient
+from tests.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry, wait_until_mounted
 
 pytestmark = pytest.mark.cluster
 
-MOUNT = """
+MOUNT_SCRIPT = """
 import asyncio, sys
 from raftfs.mount import Mount
 
@@ -33,32 +33,32 @@ asyncio.run(main())
 """
 
 
-class Door:
+class WatchProxy:
     """A TCP proxy in front of a server that can disconnect or reject watches."""
 
     def __init__(self, server: str) -> None:
         self._port = int(server.rpartition(":")[2])
         self._watching: set[asyncio.StreamWriter] = set()
-        self.refusal: tuple[int, str] | None = None
+        self.rejection: tuple[int, str] | None = None
         self._loop = asyncio.new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever)
 
-    def __enter__(self) -> Door:
+    def __enter__(self) -> WatchProxy:
         self._thread.start()
-        self._server = self._do(asyncio.start_server(self._serve, "127.0.0.1", 0))
+        self._server = self._run_in_loop(asyncio.start_server(self._serve, "127.0.0.1", 0))
         self.url = f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._do(self._end())
+        self._run_in_loop(self._shut_down())
         self._loop.call_soon_threadsafe(self._loop.stop)
         self._thread.join()
         self._loop.close()
 
-    def _do(self, coroutine):  # type: ignore[no-untyped-def]
+    def _run_in_loop(self, coroutine):  # type: ignore[no-untyped-def]
         return asyncio.run_coroutine_threadsafe(coroutine, self._loop).result()
 
-    async def _end(self) -> None:
+    async def _shut_down(self) -> None:
         self._server.close()
         tasks = asyncio.all_tasks() - {asyncio.current_task()}
         for task in tasks:
@@ -66,26 +66,26 @@ class Door:
         await asyncio.gather(*tasks, return_exceptions=True)
         await asyncio.sleep(0)  # closed transports finish in the next loop iteration
 
-    def cut(self, refusal: tuple[int, str] | None = None) -> None:
+    def disconnect_watches(self, rejection: tuple[int, str] | None = None) -> None:
         """Disconnect all watches. With ``rejection``, respond to new ones with that status and error code."""
-        self.refusal = refusal
+        self.rejection = rejection
         self._loop.call_soon_threadsafe(lambda: [writer.close() for writer in self._watching])
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         there_reader, there_writer = await asyncio.open_connection("127.0.0.1", self._port)
         with suppress(OSError, asyncio.CancelledError):
-            await asyncio.gather(self._pass_on(reader, there_writer, writer), _copy(there_reader, writer))
+            await asyncio.gather(self._forward_requests(reader, there_writer, writer), _copy(there_reader, writer))
         self._watching.discard(writer)
         for one in (writer, there_writer):
             one.close()
 
-    async def _pass_on(
+    async def _forward_requests(
         self, reader: asyncio.StreamReader, server: asyncio.StreamWriter, client: asyncio.StreamWriter
     ) -> None:
         while data := await reader.read(1 << 16):
             if data.startswith(b"GET /v1/watch"):
-                if self.refusal is not None:
-                    status, code = self.refusal
+                if self.rejection is not None:
+                    status, code = self.rejection
                     body = json.dumps({"type": "about:blank", "title": code, "status": status, "code": code}).encode()
                     head = (
                         f"HTTP/1.1 {status} No\r\nContent-Type: application/problem+json\r\nContent-Length: {len(body)}"
@@ -104,23 +104,25 @@ async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 @pytest.fixture
-def door(store: Client) -> Iterator[Door]:
-    with Door(store.options.endpoints[0]) as door:
+def door(store: Client) -> Iterator[WatchProxy]:
+    with WatchProxy(store.options.endpoints[0]) as door:
         yield door
 
 
 @pytest.fixture
-def behind(door: Door, tmp_path: Path) -> Iterator[Path]:
+def behind(door: WatchProxy, tmp_path: Path) -> Iterator[Path]:
     """A mount that connects through the proxy."""
     (tmp_path / "mount").mkdir()
-    with subprocess.Popen([sys.executable, "-c", MOUNT, door.url, str(tmp_path / "mount")]) as process:
+    with subprocess.Popen([sys.executable, "-c", MOUNT_SCRIPT, door.url, str(tmp_path / "mount")]) as process:
         wait_until_mounted(tmp_path / "mount", process)
         yield tmp_path / "mount"
         subprocess.run(["umount", "--lazy", tmp_path / "mount"], check=True)  # the process then exits
 
 
 @pytest.mark.parametrize("refusal", [None, (410, "pruned"), (503, "unavailable")])
-def test_a_watch_that_ends(place: Place, door: Door, behind: Path, refusal: tuple[int, str] | None) -> None:
+def test_mount_stays_current_when_its_watch_is_disconnected(
+    place: SharedDirectory, door: WatchProxy, behind: Path, refusal: tuple[int, str] | None
+) -> None:
     seen = behind / place.path[1:]
     (place.here / "folder").mkdir()
     for number in range(3):
@@ -129,31 +131,31 @@ def test_a_watch_that_ends(place: Place, door: Door, behind: Path, refusal: tupl
         assert (seen / f"{number}").read_text() == "old"
         assert (seen / "folder" / "file").read_text() == f"{number}"
         assert not (seen / "new").exists()
-        door.cut(refusal)
+        door.disconnect_watches(refusal)
         (place.here / f"{number}").write_text("new")
         (place.here / "folder").rename(place.here / "moved")
         (place.here / "new").touch()
         assert (seen / f"{number}").read_text() == "new"
         assert (seen / "new").exists()
-        let_kept_end()
+        wait_for_kernel_cache_expiry()
         assert not (seen / "folder").exists()
         assert (seen / "moved" / "file").read_text() == f"{number}"
         (place.here / "moved").rename(place.here / "folder")
         (place.here / "new").unlink()
-        let_kept_end()
-        door.cut()
+        wait_for_kernel_cache_expiry()
+        door.disconnect_watches()
 
 
-def test_a_part_hears_at_once_that_nothing_of_it_has_changed(store: Client) -> None:
+def test_subtree_watch_reports_progress_for_changes_elsewhere(store: Client) -> None:
     """Otherwise the mount would have to refetch each of its files while other clients write elsewhere."""
     store.mkdir("/part", exist_ok=True)
     reached = store.write("/elsewhere", b"x").revision
 
-    async def hear() -> tuple[int, list[WatchEvent]]:
-        async with Store(store.options.endpoints) as mount, asyncio.timeout(WATCH_HEARTBEAT_S / 2):
-            async for revision, events in mount.changes("/part", reached - 1):
+    async def wait_for_progress() -> tuple[int, list[WatchEvent]]:
+        async with MountClient(store.options.endpoints) as mount, asyncio.timeout(WATCH_HEARTBEAT_S / 2):
+            async for revision, events in mount.watch_with_progress("/part", reached - 1):
                 if revision >= reached:
                     return revision, events
         raise AssertionError("the stream ended")
 
-    assert asyncio.run(hear()) == (reached, [])
+    assert asyncio.run(wait_for_progress()) == (reached, [])

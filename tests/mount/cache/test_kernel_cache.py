@@ -13,11 +13,11 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.mount.conftest import Place, wait_until_mounted
+from tests.mount.conftest import SharedDirectory, wait_until_mounted
 
 pytestmark = pytest.mark.cluster
 
-MOUNT = """
+MOUNT_SCRIPT = """
 import asyncio, sys
 from raftfs import limits
 from raftfs.mount import Mount, freshness, keptnames
@@ -34,26 +34,28 @@ asyncio.run(main())
 """
 
 
-def mounted(place: Place, at: Path, nodes_max: int) -> Iterator[Path]:
+def run_mount(place: SharedDirectory, at: Path, nodes_max: int) -> Iterator[Path]:
     at.mkdir()
-    with subprocess.Popen([sys.executable, "-c", MOUNT, place.fs.options.endpoints[0], at, str(nodes_max)]) as process:
+    with subprocess.Popen(
+        [sys.executable, "-c", MOUNT_SCRIPT, place.fs.options.endpoints[0], at, str(nodes_max)]
+    ) as process:
         wait_until_mounted(at, process)
         yield at / place.path[1:]
         subprocess.run(["umount", "--lazy", at], check=True)
 
 
 @pytest.fixture
-def keeping(place: Place, tmp_path: Path) -> Iterator[Path]:
-    yield from mounted(place, tmp_path / "mount", 10_000)
+def keeping(place: SharedDirectory, tmp_path: Path) -> Iterator[Path]:
+    yield from run_mount(place, tmp_path / "mount", 10_000)
 
 
 @pytest.fixture
-def small(place: Place, tmp_path: Path) -> Iterator[Path]:
+def small(place: SharedDirectory, tmp_path: Path) -> Iterator[Path]:
     """A mount that holds only a few inodes in memory."""
-    yield from mounted(place, tmp_path / "mount", 20)
+    yield from run_mount(place, tmp_path / "mount", 20)
 
 
-def read(path: Path) -> bytes:
+def read_once(path: Path) -> bytes:
     """Read with a single call, which the kernel ends at the size that it has cached."""
     file = os.open(path, os.O_RDONLY)
     try:
@@ -62,22 +64,22 @@ def read(path: Path) -> bytes:
         os.close(file)
 
 
-def requests(fs: Client) -> int:
-    with urllib.request.urlopen(f"{fs.cluster_status().members[0].url}/metrics") as answer:
-        lines = answer.read().decode().splitlines()
+def count_head_requests(fs: Client) -> int:
+    with urllib.request.urlopen(f"{fs.cluster_status().members[0].url}/metrics") as response:
+        lines = response.read().decode().splitlines()
     return sum(
         int(float(line.split()[-1])) for line in lines if "_count{" in line and 'method="HEAD",route="files"' in line
     )
 
 
-def fill(place: Place, folder: str, count: int) -> list[str]:
-    with place.fs.transaction() as asked:
+def create_files(place: SharedDirectory, folder: str, count: int) -> list[str]:
+    with place.fs.transaction() as transaction:
         for number in range(count):
-            asked.write(f"{place.path}/{folder}/{number:03}", b"%d" % number, parents=True)
+            transaction.write(f"{place.path}/{folder}/{number:03}", b"%d" % number, parents=True)
     return [f"{number:03}" for number in range(count)]
 
 
-def test_the_kernel_keeps_what_it_was_told(place: Place, keeping: Path) -> None:
+def test_kernel_serves_stale_attributes_from_its_cache(place: SharedDirectory, keeping: Path) -> None:
     """Otherwise the other tests in this module would prove nothing."""
     sizes = set()
     for size in range(1, 30):
@@ -88,7 +90,9 @@ def test_the_kernel_keeps_what_it_was_told(place: Place, keeping: Path) -> None:
 
 @pytest.mark.parametrize("size", [10, 100_000])
 @pytest.mark.parametrize("how", ["written anew", "appended", "renamed over", "put", "rotated"])
-def test_an_open_gets_what_was_closed(place: Place, keeping: Path, how: str, size: int) -> None:
+def test_open_sees_the_last_closed_version_despite_the_kernel_cache(
+    place: SharedDirectory, keeping: Path, how: str, size: int
+) -> None:
     file, expected = place.here / "file", b"first"
     file.write_bytes(expected)
     for number in range(1, 6):
@@ -108,12 +112,14 @@ def test_an_open_gets_what_was_closed(place: Place, keeping: Path, how: str, siz
                 os.listdir(keeping)  # gives the watch time to report
             file.write_bytes(new)
         expected = expected + new if how == "appended" else new
-        assert read(keeping / "file")[: 1 << 20] == expected[: 1 << 20]
+        assert read_once(keeping / "file")[: 1 << 20] == expected[: 1 << 20]
 
 
 @pytest.mark.parametrize("how", ["moved", "removed"])
 @pytest.mark.parametrize("call", ["open", "stat", "list"])
-def test_a_new_directory_of_a_kept_name(place: Place, keeping: Path, how: str, call: str) -> None:
+def test_cached_directory_name_resolves_to_its_replacement(
+    place: SharedDirectory, keeping: Path, how: str, call: str
+) -> None:
     (place.here / "folder").mkdir()
     (place.here / "folder" / "file").write_text("old")
     (keeping / "folder" / "file").stat()
@@ -123,9 +129,9 @@ def test_a_new_directory_of_a_kept_name(place: Place, keeping: Path, how: str, c
         place.fs.remove(f"{place.path}/folder", recursive=True)
     for name in ("file", "other"):
         place.fs.write(f"{place.path}/folder/{name}", b"new", parents=True)
-    let_the_watch_report(place, keeping)
+    wait_for_watch(place, keeping)
     if call == "open":
-        assert read(keeping / "folder" / "file") == b"new"
+        assert read_once(keeping / "folder" / "file") == b"new"
     elif call == "stat":
         assert (keeping / "folder" / "other").exists()
     else:
@@ -134,20 +140,22 @@ def test_a_new_directory_of_a_kept_name(place: Place, keeping: Path, how: str, c
 
 @pytest.mark.parametrize("call", ["mkdir", "create"])
 @pytest.mark.parametrize("by", ["folder", "moved"])
-def test_a_name_is_created_where_the_path_leads_now(place: Place, keeping: Path, by: str, call: str) -> None:
+def test_create_resolves_a_cached_path_to_its_current_directory(
+    place: SharedDirectory, keeping: Path, by: str, call: str
+) -> None:
     place.fs.mkdir(f"{place.path}/folder")
-    let_the_watch_report(place, keeping)
+    wait_for_watch(place, keeping)
     (keeping / "folder").stat()
-    with place.fs.transaction() as asked:
-        asked.rename(f"{place.path}/folder", f"{place.path}/moved")
-        asked.mkdir(f"{place.path}/folder")
+    with place.fs.transaction() as transaction:
+        transaction.rename(f"{place.path}/folder", f"{place.path}/moved")
+        transaction.mkdir(f"{place.path}/folder")
         if by == "moved":
-            asked.mkdir(f"{place.path}/folder/new")
+            transaction.mkdir(f"{place.path}/folder/new")
     (keeping / by / "new").mkdir() if call == "mkdir" else (keeping / by / "new").touch(exist_ok=False)
     assert place.fs.exists(f"{place.path}/{by}/new")
 
 
-def let_the_watch_report(place: Place, mount: Path) -> None:
+def wait_for_watch(place: SharedDirectory, mount: Path) -> None:
     (place.here / "mark").write_text("")
     with (mount / "mark").open("rb", buffering=0) as mark:
         (place.here / "mark").write_text("x")
@@ -155,7 +163,7 @@ def let_the_watch_report(place: Place, mount: Path) -> None:
             pass
 
 
-def test_a_change_by_name_goes_to_the_file_that_has_it(place: Place, keeping: Path) -> None:
+def test_truncate_by_path_applies_to_the_file_that_replaced_a_cached_one(place: SharedDirectory, keeping: Path) -> None:
     (place.here / "file").write_text("old")
     (keeping / "file").stat()
     (place.here / "new").write_text("new")
@@ -164,28 +172,28 @@ def test_a_change_by_name_goes_to_the_file_that_has_it(place: Place, keeping: Pa
     assert place.fs.read(f"{place.path}/file") == b"n"
 
 
-def test_a_file_that_was_changed_just_before_it_is_moved_here(place: Place, keeping: Path) -> None:
+def test_remote_write_just_before_a_local_rename_is_visible(place: SharedDirectory, keeping: Path) -> None:
     """The watch reports the change under a path that no longer exists."""
     for number in range(5):
         place.fs.write(f"{place.path}/{number}/file", b"old", parents=True)
-        assert read(keeping / f"{number}" / "file") == b"old"
+        assert read_once(keeping / f"{number}" / "file") == b"old"
         place.fs.write(f"{place.path}/{number}/file", b"new")
         (keeping / f"{number}").rename(keeping / f"moved-{number}")
-        let_the_watch_report(place, keeping)
-        assert read(keeping / f"moved-{number}" / "file") == b"new"
+        wait_for_watch(place, keeping)
+        assert read_once(keeping / f"moved-{number}" / "file") == b"new"
 
 
-def test_many_lookups_in_a_directory_list_it(place: Place, keeping: Path) -> None:
-    names = fill(place, "many", 300)
-    let_the_watch_report(place, keeping)
-    before = requests(place.fs)
+def test_many_lookups_in_a_directory_trigger_a_listing(place: SharedDirectory, keeping: Path) -> None:
+    names = create_files(place, "many", 300)
+    wait_for_watch(place, keeping)
+    before = count_head_requests(place.fs)
     assert [(keeping / "many" / name).stat().st_size for name in names] == [len(str(int(name))) for name in names]
-    assert 0 < requests(place.fs) - before < 30
+    assert 0 < count_head_requests(place.fs) - before < 30
 
 
-def test_files_that_are_out_of_memory_stay_the_same_and_current(place: Place, small: Path) -> None:
-    names = fill(place, "a", 10)
-    fill(place, "b", 600)
+def test_spilled_inodes_keep_their_numbers_and_see_remote_changes(place: SharedDirectory, small: Path) -> None:
+    names = create_files(place, "a", 10)
+    create_files(place, "b", 600)
     numbers = [(small / "a" / name).stat().st_ino for name in names]
     folder, path = os.open(small / "a", os.O_PATH), os.open(small / "a" / "003", os.O_PATH)
     try:
@@ -193,18 +201,18 @@ def test_files_that_are_out_of_memory_stay_the_same_and_current(place: Place, sm
         place.fs.write(f"{place.path}/a/001", b"changed")
         place.fs.remove(f"{place.path}/a/002")
         place.fs.rename(f"{place.path}/a", f"{place.path}/moved")
-        let_the_watch_report(place, small)
-        assert read(Path(f"/proc/self/fd/{path}")) == b"3"
-        assert read(Path(f"/proc/self/fd/{folder}/001")) == b"changed"
+        wait_for_watch(place, small)
+        assert read_once(Path(f"/proc/self/fd/{path}")) == b"3"
+        assert read_once(Path(f"/proc/self/fd/{folder}/001")) == b"changed"
         with pytest.raises(FileNotFoundError):
-            read(small / "moved" / "002")
+            read_once(small / "moved" / "002")
         assert [(small / "moved" / name).stat().st_ino for name in names[3:]] == numbers[3:]
     finally:
         os.close(folder)
         os.close(path)
 
 
-def test_a_label_for_selinux_is_not_supported(place: Place) -> None:
+def test_selinux_label_is_reported_as_unsupported(place: SharedDirectory) -> None:
     """After this error, `ls -l` stops requesting the label."""
     with pytest.raises(OSError, match="not supported"):
         os.getxattr(place.here, "security.selinux")

@@ -8,20 +8,20 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.mount.content.unsaved_files import unsaved_in
-from tests.mount.conftest import Mounted, Place
+from raftfs.mount.content.unsaved_files import list_unsaved
+from tests.mount.conftest import MountProcess, SharedDirectory
 
 pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.parametrize("moved", ["top/d/f", "top/d", "top"])
-def test_writes_to_a_file_that_left_the_mount_are_reported_and_kept(
-    place: Place, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moved: str
+def test_write_to_a_file_moved_out_of_the_mount_fails_and_is_copied_locally(
+    place: SharedDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, moved: str
 ) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     fs = place.fs
     fs.write(f"{place.path}/top/d/f", b"old", parents=True)
-    mounted = Mounted(tmp_path / "mount", f"{fs.options.endpoints[0]}:{place.path}/top")
+    mounted = MountProcess(tmp_path / "mount", f"{fs.options.endpoints[0]}:{place.path}/top")
     try:
         file = os.open(mounted.directory / "d/f", os.O_WRONLY)
         fs.rename(f"{place.path}/{moved}", f"{place.path}/archived")
@@ -31,6 +31,6 @@ def test_writes_to_a_file_that_left_the_mount_are_reported_and_kept(
                 call(file)
             assert rejected.value.errno in ((errno.ESTALE, errno.ENOENT) if moved == "top" else (errno.ESTALE,))
     finally:
-        assert mounted.end() == 0
+        assert mounted.stop() == 0
     assert fs.read(f"{place.path}/archived{'top/d/f'.removeprefix(moved)}") == b"old"
-    assert [one.file.read_bytes() for one in unsaved_in(tmp_path / "state/raftfs/unsaved")] == [b"new"]
+    assert [one.file.read_bytes() for one in list_unsaved(tmp_path / "state/raftfs/unsaved")] == [b"new"]

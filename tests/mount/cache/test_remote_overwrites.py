@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import stat
 
-from tests.mount.conftest import Place
+from tests.mount.conftest import SharedDirectory
 
 
-def test_a_put_keeps_mode_and_owner_but_not_the_time(place: Place) -> None:
+def test_put_preserves_mode_and_owner_but_updates_mtime(place: SharedDirectory) -> None:
     file = place.here / "private"
     file.write_bytes(b"old")
     file.chmod(0o600)

@@ -13,13 +13,13 @@ import pytest
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.mount.content.unsaved_files import unsaved_in
-from tests.mount.conftest import Mounted, check_can_mount
+from raftfs.mount.content.unsaved_files import list_unsaved
+from tests.mount.conftest import MountProcess, skip_unless_mountable
 
 pytestmark = pytest.mark.cluster
 
 # A separate process: the test's children would close an inherited descriptor, and block on the frozen mount.
-WRITER = """
+WRITER_SCRIPT = """
 import errno, os, sys
 file = os.open(sys.argv[1], os.O_WRONLY)
 os.write(file, b"unsaved data")
@@ -33,20 +33,20 @@ except OSError as error:
 
 
 def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    check_can_mount()
+    skip_unless_mountable()
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
         while fs.cluster_status().format != FORMAT_VERSION:
             pass
         fs.write("/before", b"")
-        mounted = Mounted(tmp_path / "mount", cluster.url)
+        mounted = MountProcess(tmp_path / "mount", cluster.url)
         try:
             cluster.stop("n1")
             shutil.copytree(cluster.data_dir("n1"), tmp_path / "copy")
             cluster.start("n1")
             revisions = [fs.write(f"/{name}", b"lost history").revision for name in ("read", "written")]
             assert (mounted.directory / "read").read_bytes() == b"lost history", "a restart is no rollback"
-            command = [sys.executable, "-c", WRITER, str(mounted.directory / "written")]
+            command = [sys.executable, "-c", WRITER_SCRIPT, str(mounted.directory / "written")]
             writer = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
             assert writer.stdout is not None
             assert writer.stdout.readline() == "\n"
@@ -65,7 +65,7 @@ def test_a_mount_neither_reads_nor_writes_after_a_rollback(tmp_path: Path, monke
             assert rejected.value.errno == errno.ESTALE
         finally:
             mounted.process.send_signal(signal.SIGCONT)
-            assert mounted.end() == 0
+            assert mounted.stop() == 0
         assert fs.read("/written") == b"new history!"
-        kept = [(one.path, one.file.read_bytes()) for one in unsaved_in(tmp_path / "state/raftfs/unsaved")]
-        assert kept == [("/written", b"unsaved data")]
+        copies = [(one.path, one.file.read_bytes()) for one in list_unsaved(tmp_path / "state/raftfs/unsaved")]
+        assert copies == [("/written", b"unsaved data")]

@@ -11,25 +11,25 @@ from pathlib import Path
 
 import pytest
 
-from tests.mount.conftest import Place
-from tests.mount.model_checking.single_mount import allocate
+from tests.mount.conftest import SharedDirectory
+from tests.mount.model_checking.single_mount import fallocate
 
 pytestmark = pytest.mark.cluster
 
 ROUNDS = 10
 
 
-def at_once(*calls: Callable[[], object]) -> list[object]:
+def run_concurrently(*calls: Callable[[], object]) -> list[object]:
     """Return each call's result, or the OSError that it raised."""
 
-    def answer(call: Callable[[], object]) -> object:
+    def result_or_error(call: Callable[[], object]) -> object:
         try:
             return call()
         except OSError as error:
             return error
 
     with ThreadPoolExecutor(len(calls)) as pool:
-        return list(pool.map(answer, calls))
+        return list(pool.map(result_or_error, calls))
 
 
 def append(path: Path, line: str) -> None:
@@ -37,14 +37,14 @@ def append(path: Path, line: str) -> None:
         file.write(line)
 
 
-def test_all_may_create_a_file(place: Place) -> None:
+def test_concurrent_creates_without_o_excl_all_succeed(place: SharedDirectory) -> None:
     for number in range(ROUNDS):
         files = [folder / f"{number}" for folder in (place.here, place.there)] * 2
-        assert at_once(*(partial(append, file, "x") for file in files)) == [None] * 4
+        assert run_concurrently(*(partial(append, file, "x") for file in files)) == [None] * 4
         assert files[0].read_text() == "xxxx"
 
 
-def test_a_log_that_is_rotated_elsewhere(place: Place) -> None:
+def test_open_log_follows_a_remote_rotation(place: SharedDirectory) -> None:
     with (place.here / "log").open("a") as log:
         for number in range(ROUNDS):
             log.write(f"{number}\n")
@@ -59,7 +59,7 @@ def test_a_log_that_is_rotated_elsewhere(place: Place) -> None:
             (place.there / f"log.{number}").replace(place.there / "log")
 
 
-def test_a_directory_that_moves_with_those_who_are_in_it(place: Place) -> None:
+def test_working_directory_follows_a_remote_rename(place: SharedDirectory) -> None:
     (place.here / "a" / "deep").mkdir(parents=True)
     before = os.getcwd()
     try:
@@ -78,24 +78,26 @@ def test_a_directory_that_moves_with_those_who_are_in_it(place: Place) -> None:
         os.chdir(before)
 
 
-def fill(folder: Path) -> None:
+def create_nonempty_directory(folder: Path) -> None:
     folder.mkdir()
     (folder / "only copy").touch()
 
 
-def test_nothing_that_just_came_is_replaced_by_a_directory(place: Place) -> None:
+def test_rename_never_replaces_a_concurrently_filled_directory(place: SharedDirectory) -> None:
     for number in range(ROUNDS):
         source, target = place.there / f"source-{number}", place.there / f"{number}"
         source.mkdir()
-        filled, _ = at_once(partial(fill, place.here / target.name), partial(os.rename, source, target))
+        filled, _ = run_concurrently(
+            partial(create_nonempty_directory, place.here / target.name), partial(os.rename, source, target)
+        )
         assert filled is not None or (target / "only copy").exists()
 
 
-def test_who_writes_a_file_anew_writes_all_of_it(place: Place) -> None:
+def test_concurrent_overwrites_leave_one_complete_version(place: SharedDirectory) -> None:
     (place.here / "file").write_bytes(b"old" * 100)
     contents = [b"long" * 50_000, b"short"]
     for _ in range(ROUNDS):
-        at_once(
+        run_concurrently(
             lambda: (place.here / "file").write_bytes(contents[0]),
             lambda: (place.there / "file").write_bytes(contents[1]),
         )
@@ -104,7 +106,7 @@ def test_who_writes_a_file_anew_writes_all_of_it(place: Place) -> None:
 
 
 @pytest.mark.parametrize("how", ["rename", "other door"])
-def test_a_file_that_is_replaced_while_somebody_writes(place: Place, how: str) -> None:
+def test_open_writer_is_detached_by_a_rename_and_rebased_by_a_put(place: SharedDirectory, how: str) -> None:
     (place.here / "file").write_bytes(b"old bytes")
     with (place.here / "file").open("r+b") as file:
         file.write(b"OLD")
@@ -117,7 +119,7 @@ def test_a_file_that_is_replaced_while_somebody_writes(place: Place, how: str) -
     assert (place.there / "file").read_bytes() == expected
 
 
-def test_readers_follow_what_is_changed_in_place(place: Place) -> None:
+def test_open_readers_see_remote_in_place_changes(place: SharedDirectory) -> None:
     size = 300_000
     (place.here / "file").write_bytes(b"\0" * size)
     with (place.there / "file").open("rb", buffering=0) as reader:
@@ -128,8 +130,8 @@ def test_readers_follow_what_is_changed_in_place(place: Place) -> None:
             assert set(os.pread(reader.fileno(), size, 0)) == {value}
 
 
-def punch(file: int) -> None:
-    allocate(file, 1 | 2, 4096, 4096)
+def punch_hole(file: int) -> None:
+    fallocate(file, 1 | 2, 4096, 4096)
 
 
 @pytest.mark.parametrize(
@@ -137,14 +139,14 @@ def punch(file: int) -> None:
     [
         (lambda file: os.ftruncate(file, 20_000), b"a" * 12_288 + b"\0" * 7712),
         (lambda file: os.ftruncate(file, 5), b"a" * 5),
-        (punch, b"a" * 4096 + b"\0" * 4096 + b"a" * 4096),
+        (punch_hole, b"a" * 4096 + b"\0" * 4096 + b"a" * 4096),
         (lambda file: os.pwrite(file, b"X", 10), b"a" * 10 + b"X" + b"a" * 12_277),
     ],
     ids=["longer", "shorter", "hole", "byte"],
 )
 @pytest.mark.parametrize("other", ["mode", "times", "append"])
-def test_what_is_not_saved_yet_outlives_changes_by_others(
-    place: Place, change: Callable[[int], object], expected: bytes, other: str
+def test_unsaved_changes_survive_remote_changes(
+    place: SharedDirectory, change: Callable[[int], object], expected: bytes, other: str
 ) -> None:
     path, same = place.here / "file", place.there / "file"
     path.write_bytes(b"a" * 12_288)
@@ -164,7 +166,7 @@ def test_what_is_not_saved_yet_outlives_changes_by_others(
     assert path.read_bytes() == same.read_bytes() == expected
 
 
-def test_pages_that_two_machines_change_at_once(place: Place) -> None:
+def test_concurrent_writes_to_different_pages_are_merged(place: SharedDirectory) -> None:
     """Neither kernel may continue to use its cached copy of the page that the other one changed."""
     (place.here / "file").write_bytes(b"." * 12_288)
     for number in range(40):
@@ -173,13 +175,13 @@ def test_pages_that_two_machines_change_at_once(place: Place) -> None:
         for file, start in zip(files, (8192, 0), strict=True):
             os.pread(file, 12_288, 0)
             os.pwrite(file, mark, start)
-        assert at_once(*(partial(os.close, file) for file in files)) == [None, None]
+        assert run_concurrently(*(partial(os.close, file) for file in files)) == [None, None]
         for folder in (place.here, place.there):
             found = (folder / "file").read_bytes()
             assert (found[:6], found[8192:8198]) == (mark, mark), number
 
 
-def test_a_file_gets_its_length_when_it_was_closed_a_moment_ago(place: Place) -> None:
+def test_truncate_right_after_close_sets_the_length(place: SharedDirectory) -> None:
     for number in range(40):
         path = place.here / f"{number}"
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL))
@@ -187,14 +189,14 @@ def test_a_file_gets_its_length_when_it_was_closed_a_moment_ago(place: Place) ->
         assert path.stat().st_size == (place.there / f"{number}").stat().st_size == 1_234_567
 
 
-def test_a_file_that_is_renamed_while_others_change_it(place: Place) -> None:
+def test_rename_during_a_remote_chmod_loses_no_writes(place: SharedDirectory) -> None:
     """A failed request for the old name must not affect the file under its new name."""
     (place.here / "0").write_bytes(b"")
     written = b""
     for number in range(60):
         with (place.here / f"{number}").open("ab", buffering=0) as file:
             file.write(b"x")
-            at_once(
+            run_concurrently(
                 partial((place.there / f"{number}").chmod, 0o600 + number % 2 * 0o40),
                 partial(os.rename, place.here / f"{number}", place.here / f"{number + 1}"),
             )
@@ -204,7 +206,7 @@ def test_a_file_that_is_renamed_while_others_change_it(place: Place) -> None:
 
 
 @pytest.mark.parametrize("how", ["removed", "replaced"])
-def test_a_name_that_others_keep_changing_can_be_opened(place: Place, how: str) -> None:
+def test_open_succeeds_while_the_name_is_repeatedly_deleted_or_replaced(place: SharedDirectory, how: str) -> None:
     """As with a lock file, each open finds a complete file or creates one."""
     changing = 2
 
@@ -221,24 +223,24 @@ def test_a_name_that_others_keep_changing_can_be_opened(place: Place, how: str) 
         finally:
             changing -= 1
 
-    def open_it(folder: Path) -> None:
+    def open_repeatedly(folder: Path) -> None:
         while changing:
             with (folder / "file").open("a+") as file:
                 file.seek(0)
                 assert len(set(file.read().split())) <= 1
 
-    calls = [partial(work, folder) for work in (change, open_it) for folder in (place.here, place.there)]
-    assert at_once(*calls) == [None] * 4
+    calls = [partial(work, folder) for work in (change, open_repeatedly) for folder in (place.here, place.there)]
+    assert run_concurrently(*calls) == [None] * 4
 
 
-def test_a_removed_file_is_opened_again_by_its_descriptor(place: Place) -> None:
+def test_deleted_file_can_be_reopened_through_proc(place: SharedDirectory) -> None:
     (place.here / "file").write_text("text")
     with (place.here / "file").open() as file:
         (place.there / "file").unlink()
         assert Path(f"/proc/self/fd/{file.fileno()}").read_text() == "text"
 
 
-def test_what_is_done_to_an_open_file_that_others_removed(place: Place) -> None:
+def test_attributes_of_a_remotely_deleted_open_file_can_be_changed(place: SharedDirectory) -> None:
     with (place.here / "file").open("w+") as file:
         (place.there / "file").unlink()
         os.fchmod(file.fileno(), 0o600)
@@ -249,7 +251,7 @@ def test_what_is_done_to_an_open_file_that_others_removed(place: Place) -> None:
     assert not (place.here / "file").exists()
 
 
-def test_what_is_in_a_directory_that_others_have_just_renamed(place: Place) -> None:
+def test_files_in_a_just_renamed_directory_can_be_read_and_written(place: SharedDirectory) -> None:
     for number in range(2 * ROUNDS):
         (place.here / f"old-{number}").mkdir()
         (place.here / f"old-{number}" / "file").write_text("text")
@@ -261,7 +263,7 @@ def test_what_is_in_a_directory_that_others_have_just_renamed(place: Place) -> N
         assert (place.here / f"new-{number}" / "file").read_text() == "text and more"
 
 
-def test_a_file_that_others_have_just_renamed_is_written(place: Place) -> None:
+def test_file_can_be_written_right_after_a_remote_rename(place: SharedDirectory) -> None:
     """Programs that opened the file before the rename can write it too."""
     for number in range(2 * ROUNDS):
         old, new = f"old-{number}", f"new-{number}"
@@ -275,7 +277,7 @@ def test_a_file_that_others_have_just_renamed_is_written(place: Place) -> None:
         assert (place.here / new).read_text() == "TEXT" + "." * (number % 2)
 
 
-def test_an_append_is_saved_whole(place: Place) -> None:
+def test_append_is_saved_atomically(place: SharedDirectory) -> None:
     """The kernel splits the append at a page boundary, and may block on the source data between the two parts."""
     for number in range(ROUNDS):
         name, record = f"log-{number}", os.urandom(5000)

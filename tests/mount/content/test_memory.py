@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.mount.conftest import Mounted, Place
+from tests.mount.conftest import MountProcess, SharedDirectory
 
 pytestmark = pytest.mark.cluster
 
@@ -19,26 +19,28 @@ MIB = 1 << 20
 
 
 @pytest.fixture
-def mount(place: Place, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Mounted]:
+def mount(place: SharedDirectory, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[MountProcess]:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
-    mounted = Mounted(tmp_path / "mount", f"{place.fs.options.endpoints[0]}:{place.path}")
+    mounted = MountProcess(tmp_path / "mount", f"{place.fs.options.endpoints[0]}:{place.path}")
     yield mounted
-    assert mounted.end() == 0
+    assert mounted.stop() == 0
 
 
-def peak_mib(mount: Mounted) -> int:
+def peak_mib(mount: MountProcess) -> int:
     lines = Path(f"/proc/{mount.process.pid}/status").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("VmHWM")) // 1024
 
 
-def make_sparse(file: Path, mib: int) -> None:
+def create_sparse_file(file: Path, mib: int) -> None:
     with file.open("wb") as opened:
         opened.truncate(mib * MIB)
 
 
 @pytest.mark.parametrize("order", ["backwards", pytest.param("shuffled", marks=pytest.mark.deep)])
-def test_short_runs_in_a_large_file(place: Place, mount: Mounted, order: str) -> None:
-    make_sparse(place.here / "large", 320)
+def test_short_reads_across_a_large_file_use_bounded_memory(
+    place: SharedDirectory, mount: MountProcess, order: str
+) -> None:
+    create_sparse_file(place.here / "large", 320)
     starts = list(range(312, -1, -8))
     if order == "shuffled":
         random.Random(1).shuffle(starts)
@@ -51,8 +53,8 @@ def test_short_runs_in_a_large_file(place: Place, mount: Mounted, order: str) ->
 
 
 @pytest.mark.deep
-def test_many_files_that_are_read_sequentially(place: Place, mount: Mounted) -> None:
-    make_sparse(place.here / "0", 20)
+def test_sequential_reads_of_many_files_use_bounded_memory(place: SharedDirectory, mount: MountProcess) -> None:
+    create_sparse_file(place.here / "0", 20)
     for number in range(1, 50):
         place.fs.copy(f"{place.path}/0", f"{place.path}/{number}")
     before = peak_mib(mount)
@@ -63,7 +65,7 @@ def test_many_files_that_are_read_sequentially(place: Place, mount: Mounted) -> 
     assert peak_mib(mount) - before < 450
 
 
-def test_a_deleted_log_blocks_nobody(place: Place, mount: Mounted) -> None:
+def test_writes_to_a_deleted_log_do_not_block_other_files(place: SharedDirectory, mount: MountProcess) -> None:
     before = peak_mib(mount)
     with (mount.directory / "log").open("ab+", buffering=0) as log:
         (mount.directory / "log").unlink()
@@ -75,18 +77,18 @@ def test_a_deleted_log_blocks_nobody(place: Place, mount: Mounted) -> None:
     assert peak_mib(mount) - before < 64
 
 
-def test_a_deleted_file_behaves_like_a_local_one(place: Place, tmp_path: Path) -> None:
+def test_a_deleted_file_behaves_like_a_local_one(place: SharedDirectory, tmp_path: Path) -> None:
     rng = random.Random(1)
     for folder in (place.here, tmp_path):
         (folder / "file").write_bytes(b"stored" * MIB)
     files = [os.open(folder / "file", os.O_RDWR) for folder in (place.here, tmp_path)]
     try:
         (place.here / "file").unlink()
-        for turn in range(60):
+        for step in range(60):
             start, data = rng.randrange(12 * MIB), rng.randbytes(rng.randrange(MIB))
             for file in files:
-                os.ftruncate(file, start) if turn % 16 == 15 else os.pwrite(file, data, start)
-            if turn % 10 == 9:
+                os.ftruncate(file, start) if step % 16 == 15 else os.pwrite(file, data, start)
+            if step % 10 == 9:
                 os.posix_fadvise(files[0], 0, 0, os.POSIX_FADV_DONTNEED)
                 assert len({os.pread(file, 14 * MIB, 0) for file in files}) == 1
     finally:
@@ -95,7 +97,9 @@ def test_a_deleted_file_behaves_like_a_local_one(place: Place, tmp_path: Path) -
 
 
 @pytest.mark.parametrize("flags", [0, pytest.param(os.O_APPEND, marks=pytest.mark.deep)], ids=["write", "append"])
-def test_files_over_a_quota_block_nobody(place: Place, mount: Mounted, flags: int) -> None:
+def test_files_over_their_quota_do_not_block_other_files(
+    place: SharedDirectory, mount: MountProcess, flags: int
+) -> None:
     place.fs.mkdir(f"{place.path}/full")
     place.fs.set_quota(f"{place.path}/full", bytes_max=1)
     files = [os.open(mount.directory / f"full/{n}", os.O_WRONLY | os.O_CREAT | flags) for n in range(90)]

@@ -10,12 +10,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from tests.mount.conftest import Place, let_kept_end
+from tests.mount.conftest import SharedDirectory, wait_for_kernel_cache_expiry
 
-LARGE = os.urandom(5_000_000)
+LARGE_DATA = os.urandom(5_000_000)
 
 
-def test_what_is_closed_is_read_elsewhere_at_once(place: Place) -> None:
+def test_closed_file_is_immediately_readable_on_other_mounts(place: SharedDirectory) -> None:
     for number in range(20):
         (place.here / "file").write_bytes(b"%d" % number * 100)
         assert (place.there / "file").read_bytes() == b"%d" % number * 100
@@ -24,7 +24,7 @@ def test_what_is_closed_is_read_elsewhere_at_once(place: Place) -> None:
     assert place.fs.read(f"{place.path}/file") == b"back"
 
 
-def test_what_is_synced_is_read_by_who_has_it_open(place: Place) -> None:
+def test_synced_data_is_visible_to_open_readers(place: SharedDirectory) -> None:
     with (place.here / "log").open("wb") as written, (place.there / "log").open("rb") as read:
         for number in range(5):
             written.write(b"line %d\n" % number)
@@ -34,9 +34,9 @@ def test_what_is_synced_is_read_by_who_has_it_open(place: Place) -> None:
         assert read.read().count(b"\n") == 5
 
 
-def test_a_change_in_the_middle_of_a_large_file(place: Place) -> None:
-    expected = bytearray(LARGE)
-    (place.here / "large").write_bytes(LARGE)
+def test_random_writes_to_a_large_file_are_saved(place: SharedDirectory) -> None:
+    expected = bytearray(LARGE_DATA)
+    (place.here / "large").write_bytes(LARGE_DATA)
     with (place.there / "large").open("r+b") as file:
         for at in (4_999_990, 0, 1_000_000, 999_990):
             file.seek(at)
@@ -48,7 +48,7 @@ def test_a_change_in_the_middle_of_a_large_file(place: Place) -> None:
     assert place.fs.read(f"{place.path}/large") == expected
 
 
-def test_truncate_and_holes(place: Place) -> None:
+def test_truncate_and_seek_create_zero_filled_holes(place: SharedDirectory) -> None:
     (place.here / "file").write_bytes(b"0123456789")
     os.truncate(place.here / "file", 4)
     assert (place.there / "file").read_bytes() == b"0123"
@@ -60,7 +60,7 @@ def test_truncate_and_holes(place: Place) -> None:
     assert (place.there / "file").read_bytes() == b"0123" + bytes(4_999_996) + b"end"
 
 
-def test_only_one_creates(place: Place) -> None:
+def test_o_excl_create_succeeds_on_only_one_mount(place: SharedDirectory) -> None:
     def create(folder: object) -> bool:
         try:
             os.close(os.open(f"{folder}/lock", os.O_CREAT | os.O_EXCL))
@@ -74,7 +74,7 @@ def test_only_one_creates(place: Place) -> None:
             (place.here / "lock").unlink()
 
 
-def test_appending_loses_no_line(place: Place) -> None:
+def test_concurrent_appends_lose_no_line(place: SharedDirectory) -> None:
     (place.here / "log").touch()
 
     def append(number: int) -> None:
@@ -90,7 +90,7 @@ def test_appending_loses_no_line(place: Place) -> None:
 
 
 @pytest.mark.parametrize("how", ["wb", "r+b"])
-def test_checksums_go_with_the_bytes_that_they_are_of(place: Place, how: str) -> None:
+def test_write_removes_outdated_s3_checksums(place: SharedDirectory, how: str) -> None:
     """Only the checksums for S3 clients are removed; all other metadata stays."""
     place.fs.write(f"{place.path}/file", b"aaaa\n", metadata={"s3:sums": f"5 {32 * 'a'}", "colour": "red"})
     with (place.here / "file").open(how) as file:
@@ -100,7 +100,7 @@ def test_checksums_go_with_the_bytes_that_they_are_of(place: Place, how: str) ->
     assert "s3:sums" not in metadata
 
 
-def test_what_is_open_outlives_its_name(place: Place) -> None:
+def test_open_file_stays_usable_after_it_is_replaced_or_deleted(place: SharedDirectory) -> None:
     (place.here / "file").write_bytes(b"old")
     with (place.here / "file").open("rb") as mine, (place.there / "file").open("rb") as other:
         (place.here / "new").write_bytes(b"new bytes")
@@ -117,7 +117,7 @@ def test_what_is_open_outlives_its_name(place: Place) -> None:
     assert os.listdir(place.here) == []
 
 
-def test_a_file_that_moves_while_it_is_written(place: Place) -> None:
+def test_open_file_follows_a_remote_rename(place: SharedDirectory) -> None:
     (place.here / "folder").mkdir()
     with (place.there / "file").open("wb") as file:
         file.write(b"first ")
@@ -130,7 +130,7 @@ def test_a_file_that_moves_while_it_is_written(place: Place) -> None:
     assert (place.here / "folder" / "moved").read_bytes() == b"first second"
 
 
-def test_modes_owners_and_times(place: Place) -> None:
+def test_modes_owners_and_times_are_visible_on_other_mounts(place: SharedDirectory) -> None:
     file = place.here / "tool"
     file.write_bytes(b"#!/bin/sh\necho works\n")
     file.chmod(0o750)
@@ -140,13 +140,13 @@ def test_modes_owners_and_times(place: Place) -> None:
     assert (seen.st_atime_ns, seen.st_mtime_ns) == (1_000_000_001, 1_234_567_890_123_456_789)
     with file.open("ab") as open_file:
         open_file.write(b"exit\n")
-    let_kept_end()
+    wait_for_kernel_cache_expiry()
     assert (place.there / "tool").stat().st_mtime_ns > seen.st_mtime_ns
     assert stat.S_IMODE((place.there / "tool").stat().st_mode) == 0o750
     assert place.fs.stat(f"{place.path}/tool").metadata["mode"] == "0100750"
 
 
-def test_owners_and_times_that_no_machine_has(place: Place) -> None:
+def test_invalid_owner_mode_and_time_metadata_is_ignored(place: SharedDirectory) -> None:
     """Clients can write arbitrary values into a file's metadata."""
     metadata = {"uid": "9999999999", "gid": "4294967295", "mode": "9999999999", "rdev": "9999999999", "mtime": "soon"}
     place.fs.write(f"{place.path}/file", b"bytes", metadata=metadata)
@@ -155,7 +155,7 @@ def test_owners_and_times_that_no_machine_has(place: Place) -> None:
     assert (seen.st_uid, seen.st_gid, seen.st_size) == (os.getuid(), os.getgid(), 5)
 
 
-def test_links_and_special_files(place: Place) -> None:
+def test_symlinks_and_fifos_work_but_hard_links_are_rejected(place: SharedDirectory) -> None:
     (place.here / "file").write_bytes(b"bytes")
     (place.here / "link").symlink_to("file")
     (place.here / "broken").symlink_to("/nothing/here")
@@ -170,7 +170,7 @@ def test_links_and_special_files(place: Place) -> None:
         os.link(place.here / "file", place.here / "second")
 
 
-def test_extended_attributes_are_metadata(place: Place) -> None:
+def test_extended_attributes_map_to_metadata(place: SharedDirectory) -> None:
     place.fs.write(f"{place.path}/file", b"", metadata={"owner": "Ada"})
     file = place.here / "file"
     assert os.getxattr(file, "user.owner") == b"Ada"
@@ -178,39 +178,39 @@ def test_extended_attributes_are_metadata(place: Place) -> None:
     assert os.getxattr(place.there / "file", "user.sum") == b"\xff\0"
     assert sorted(os.listxattr(file)) == ["user.owner", "user.sum"]
     os.removexattr(file, "user.sum")
-    let_kept_end()
-    with pytest.raises(OSError) as refused:
+    wait_for_kernel_cache_expiry()
+    with pytest.raises(OSError) as rejected:
         os.getxattr(place.there / "file", "user.sum")
-    assert refused.value.errno == errno.ENODATA
+    assert rejected.value.errno == errno.ENODATA
 
 
-def test_mapped_files(place: Place) -> None:
-    (place.here / "large").write_bytes(LARGE)
+def test_mmap_reads_and_writes_a_large_file(place: SharedDirectory) -> None:
+    (place.here / "large").write_bytes(LARGE_DATA)
     with (place.there / "large").open("r+b") as file, mmap.mmap(file.fileno(), 0) as mapped:
-        assert mapped[4_000_000:4_000_100] == LARGE[4_000_000:4_000_100]
+        assert mapped[4_000_000:4_000_100] == LARGE_DATA[4_000_000:4_000_100]
         mapped[100:103] = b"abc"
         mapped.flush()
-    assert (place.here / "large").read_bytes()[98:105] == LARGE[98:100] + b"abc" + LARGE[103:105]
+    assert (place.here / "large").read_bytes()[98:105] == LARGE_DATA[98:100] + b"abc" + LARGE_DATA[103:105]
 
 
-def test_names(place: Place) -> None:
+def test_unusual_names_work_and_overlong_names_are_rejected(place: SharedDirectory) -> None:
     names = ["a b", "ä", "a\u0308", "%41", "#?&", "'\"", "\\", "-rf", "名前", "\U0001f600", "x" * 255, "a\nb"]
     for name in names:
         (place.here / name).write_text(name)
     assert sorted(os.listdir(place.there)) == sorted(names)
     assert [(place.there / name).read_text() for name in names] == names
-    with pytest.raises(OSError) as refused:
+    with pytest.raises(OSError) as rejected:
         (place.here / ("x" * 256)).touch()
-    assert refused.value.errno == errno.ENAMETOOLONG
+    assert rejected.value.errno == errno.ENAMETOOLONG
 
 
-def test_space(place: Place) -> None:
+def test_statvfs_reports_free_space_and_the_name_limit(place: SharedDirectory) -> None:
     found = os.statvfs(place.here)
     assert 0 < found.f_bavail <= found.f_blocks
     assert found.f_namemax == 255
 
 
-def test_copying_into_a_file_without_a_name(place: Place) -> None:
+def test_copy_file_range_into_an_unlinked_file_works(place: SharedDirectory) -> None:
     data = os.urandom(9_000_000)
     (place.here / "source").write_bytes(data)
     with (place.here / "source").open("rb") as source, (place.here / "removed").open("w+b") as target:

@@ -11,23 +11,23 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.mount.conftest import Mounted, Place
+from tests.mount.conftest import MountProcess, SharedDirectory
 
 pytestmark = pytest.mark.cluster
 
 
-def bind(at: Path) -> None:
+def bind_socket(at: Path) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(str(at / "made"))
 
 
-def missing(at: Path) -> None:
+def assert_missing(at: Path) -> None:
     with pytest.raises(FileNotFoundError):
         (at / "made").stat()
 
 
-def expect(found: object, wanted: object) -> None:
-    assert found == wanted
+def assert_equal(found: object, expected: object) -> None:
+    assert found == expected
 
 
 # Each call, and the names in the directory afterwards.
@@ -36,29 +36,31 @@ CALLS: dict[str, tuple[Callable[[Path], object], set[str]]] = {
     "create": (lambda at: (at / "made").write_text("new"), {"file", "made"}),
     "symlink": (lambda at: (at / "made").symlink_to("file"), {"file", "made"}),
     "mkfifo": (lambda at: os.mkfifo(at / "made"), {"file", "made"}),
-    "bind": (bind, {"file", "made"}),
+    "bind": (bind_socket, {"file", "made"}),
     "link": (lambda at: os.link(at / "file", at / "made"), {"file", "made"}),
     "unlink": (lambda at: (at / "file").unlink(), set()),
     "rename": (lambda at: (at / "file").rename(at / "made"), {"made"}),
     "chmod": (lambda at: (at / "file").chmod(0o600), {"file"}),
     "setxattr": (lambda at: os.setxattr(at / "file", "user.colour", b"red"), {"file"}),
     "truncate": (lambda at: os.truncate(at / "file", 1), {"file"}),
-    "read": (lambda at: expect((at / "file").read_text(), "old"), {"file"}),
-    "list": (lambda at: expect(os.listdir(at), ["file"]), {"file"}),
-    "missing": (missing, {"file"}),
+    "read": (lambda at: assert_equal((at / "file").read_text(), "old"), {"file"}),
+    "list": (lambda at: assert_equal(os.listdir(at), ["file"]), {"file"}),
+    "missing": (assert_missing, {"file"}),
 }
 
 
 @pytest.fixture(scope="module", params=["link=copy", pytest.param("link=copy,writeback", marks=pytest.mark.deep)])
 def mount(request: pytest.FixtureRequest, store: Client, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
-    mounted = Mounted(tmp_path_factory.mktemp("renamed") / "mount", store.options.endpoints[0], "-o", request.param)
+    mounted = MountProcess(
+        tmp_path_factory.mktemp("renamed") / "mount", store.options.endpoints[0], "-o", request.param
+    )
     yield mounted.directory
-    assert mounted.end() == 0
+    assert mounted.stop() == 0
 
 
 @pytest.mark.parametrize("renamer", ["this mount", "another client", "another client that reuses the name"])
 @pytest.mark.parametrize("by", ["new path", "descriptor", "working directory"])
-def test_calls_go_to_the_renamed_directory(place: Place, mount: Path, renamer: str, by: str) -> None:
+def test_calls_reach_a_just_renamed_directory(place: SharedDirectory, mount: Path, renamer: str, by: str) -> None:
     fs, top = place.fs, mount / place.path[1:]
     for name, (call, names) in CALLS.items():
         old, new = f"{place.path}/{name}", f"{place.path}/{name}-renamed"
@@ -70,11 +72,11 @@ def test_calls_go_to_the_renamed_directory(place: Place, mount: Path, renamer: s
             if renamer == "this mount":
                 (top / name).rename(top / f"{name}-renamed")
             else:
-                with fs.transaction() as asked:
-                    asked.rename(old, new)
+                with fs.transaction() as transaction:
+                    transaction.rename(old, new)
                     if "reuses" in renamer:
-                        asked.write(f"{old}/file", b"other", parents=True)
-                        asked.write(f"{old}/made", b"other")
+                        transaction.write(f"{old}/file", b"other", parents=True)
+                        transaction.write(f"{old}/made", b"other")
             ways = {"new path": top / f"{name}-renamed", "descriptor": Path(f"/proc/self/fd/{descriptor}")}
             try:
                 call(Path() if name == "bind" else ways.get(by, Path()))  # the path of a socket must be short

@@ -25,81 +25,81 @@ from types import FrameType
 from typing import Final, NamedTuple
 
 from raftfs import Client, LocalCluster
-from tests.mount.conftest import Mounted
-from tests.mount.model_checking.frozen_lock_holder import Frozen
-from tests.mount.model_checking.single_mount import Alone
-from tests.mount.model_checking.trace import Difference, sync
-from tests.mount.model_checking.two_mounts import Together
+from tests.mount.conftest import MountProcess
+from tests.mount.model_checking.frozen_lock_holder import FrozenHolderCheck
+from tests.mount.model_checking.single_mount import SingleMountCheck
+from tests.mount.model_checking.trace import Difference, fsync_directory
+from tests.mount.model_checking.two_mounts import TwoMountCheck
 
-_HANGS_S: Final = 300
+_HANG_TIMEOUT_S: Final = 300
 
 
-class Machines(NamedTuple):
+class MountPoints(NamedTuple):
     """The mount points: two ordinary mounts, and one with ``-o writeback``."""
 
     here: Path
     there: Path
-    late: Path
+    writeback: Path
 
 
-def check(kind: str, seed: int, machines: Machines, local: Path) -> None:
+def run_check(kind: str, seed: int, machines: MountPoints, local: Path) -> None:
     """Run one seed of a check, and raise Difference if it fails. ``local`` is a directory on a local disk."""
     name = f"{kind}-{seed}-{os.getpid()}-{time.monotonic_ns()}"
-    here, there = (machines.late if kind == "writeback" else machines.here) / name, machines.there / name
+    here, there = (machines.writeback if kind == "writeback" else machines.here) / name, machines.there / name
     here.mkdir()
     (local / name).mkdir()
     if kind == "together":
-        Together([str(here), str(there)], seed).run()
+        TwoMountCheck([str(here), str(there)], seed).run()
     else:
-        settle: Callable[[], None] = (lambda: sync(here)) if kind == "writeback" else (lambda: None)
-        Alone(str(here), str(there), str(local / name), seed, settle).run()
+        settle: Callable[[], None] = (lambda: fsync_directory(here)) if kind == "writeback" else (lambda: None)
+        SingleMountCheck(str(here), str(there), str(local / name), seed, settle).run()
     shutil.rmtree(local / name)
     shutil.rmtree(here)
 
 
-def check_frozen(seed: int, fs: Client, mounted: Mounted, other: Path, *, slow: bool = False) -> None:
+def run_frozen_holder_check(seed: int, fs: Client, mounted: MountProcess, other: Path, *, slow: bool = False) -> None:
     """Freeze ``mounted`` while programs hold locks, and raise Difference if a guarantee is violated. ``other`` is
     another mount of the store."""
     name = f"frozen-{seed}-{os.getpid()}-{time.monotonic_ns()}"
     (mounted.directory / name).mkdir()
-    Frozen(fs, mounted, mounted.directory / name, other / name, seed, slow=slow).run()
+    FrozenHolderCheck(fs, mounted, mounted.directory / name, other / name, seed, slow=slow).run()
     shutil.rmtree(other / name)
 
 
-KINDS: Final = ("alone", "together", "writeback")
-_ALL_KINDS: Final = (*KINDS, "frozen")
+CHECK_KINDS: Final = ("alone", "together", "writeback")
+_ALL_KINDS: Final = (*CHECK_KINDS, "frozen")
 
 
-def main(words: Sequence[str]) -> int:
+def main(argv: Sequence[str]) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.mount.model_checking.checker", description=__doc__)
     parser.add_argument("--minutes", type=float, default=1.0)
     parser.add_argument("--seed", type=int, help="try only this one, for as long")
     parser.add_argument("--kind", choices=_ALL_KINDS, action="append", help="(default: all)")
-    asked = parser.parse_args(words)
-    first = asked.seed if asked.seed is not None else random.randrange(10**6)
-    end_s, tried, failed = time.monotonic() + 60 * asked.minutes, 0, 0
-    signal.signal(signal.SIGALRM, _hangs)
+    arguments = parser.parse_args(argv)
+    first = arguments.seed if arguments.seed is not None else random.randrange(10**6)
+    end_s, tried, failed = time.monotonic() + 60 * arguments.minutes, 0, 0
+    signal.signal(signal.SIGALRM, _raise_on_hang)
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="checker-")))
         cluster = stack.enter_context(LocalCluster(nodes=1, collect_period_s=0.2))  # compacts patches constantly
         fs = stack.enter_context(cluster.client())
         os.environ["XDG_STATE_HOME"] = str(folder / "state")  # for the local copies of discarded writes
         options = {"here": (), "there": (), "late": ("-o", "writeback")}
-        mounts = [Mounted(folder / name, cluster.url, *given) for name, given in options.items()]
+        mounts = [MountProcess(folder / name, cluster.url, *given) for name, given in options.items()]
         for mounted in mounts:
-            stack.callback(mounted.end)
-        machines = Machines(*(mounted.directory for mounted in mounts))
+            stack.callback(mounted.stop)
+        machines = MountPoints(*(mounted.directory for mounted in mounts))
         (folder / "local").mkdir()
         stack.enter_context(suppress(KeyboardInterrupt))
         while not tried or time.monotonic() < end_s:
-            seed = first if asked.seed is not None else first + tried
-            for kind in asked.kind or _ALL_KINDS:
-                signal.alarm(_HANGS_S)
+            seed = first if arguments.seed is not None else first + tried
+            for kind in arguments.kind or _ALL_KINDS:
+                signal.alarm(_HANG_TIMEOUT_S)
                 try:
                     if kind == "frozen":
-                        check_frozen(seed, fs, mounts[2 * (seed % 2)], machines.there, slow=True)
+                        run_frozen_holder_check(seed, fs, mounts[2 * (seed % 2)], machines.there, slow=True)
                     else:
-                        check(kind, seed, machines, folder / "local")
+                        run_check(kind, seed, machines, folder / "local")
                 except (Difference, OSError, sqlite3.Error) as error:
                     failed += 1
                     print(f"\n--kind {kind} --seed {seed}: {type(error).__name__}: {error}", flush=True)
@@ -109,8 +109,8 @@ def main(words: Sequence[str]) -> int:
     return min(failed, 100)
 
 
-def _hangs(number: int, frame: FrameType | None) -> None:
-    raise TimeoutError(f"no end after {_HANGS_S} s")
+def _raise_on_hang(number: int, frame: FrameType | None) -> None:
+    raise TimeoutError(f"no end after {_HANG_TIMEOUT_S} s")
 
 
 if __name__ == "__main__":

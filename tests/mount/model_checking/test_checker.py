@@ -7,17 +7,19 @@ from pathlib import Path
 
 import pytest
 
-from tests.mount.model_checking.checker import KINDS, Machines, check
-from tests.mount.model_checking.single_mount import Alone
+from tests.mount.model_checking.checker import CHECK_KINDS, MountPoints, run_check
+from tests.mount.model_checking.single_mount import SingleMountCheck
 from tests.mount.model_checking.trace import Difference
-from tests.mount.model_checking.two_mounts import Together
-from tests.support.stages import first
+from tests.mount.model_checking.two_mounts import TwoMountCheck
+from tests.support.stages import quick_first
 
 
-@pytest.mark.parametrize("seed", first(2, range(40)))
-@pytest.mark.parametrize("kind", KINDS)
-def test_any_operations(mounts: tuple[Path, Path], late_mount: Path, tmp_path: Path, kind: str, seed: int) -> None:
-    check(kind, seed, Machines(*mounts, late_mount), tmp_path)
+@pytest.mark.parametrize("seed", quick_first(2, range(40)))
+@pytest.mark.parametrize("kind", CHECK_KINDS)
+def test_random_operations_on_mounts_match_the_model(
+    mounts: tuple[Path, Path], late_mount: Path, tmp_path: Path, kind: str, seed: int
+) -> None:
+    run_check(kind, seed, MountPoints(*mounts, late_mount), tmp_path)
 
 
 @pytest.fixture
@@ -28,13 +30,13 @@ def folders(tmp_path: Path) -> tuple[str, str]:
 
 
 @pytest.mark.parametrize("seed", range(10))
-def test_a_disk_is_right(folders: tuple[str, str], seed: int) -> None:
+def test_checker_accepts_a_local_disk(folders: tuple[str, str], seed: int) -> None:
     one, other = folders
-    Alone(one, one, other, seed).run()
-    Together([one, one], seed).run()
+    SingleMountCheck(one, one, other, seed).run()
+    TwoMountCheck([one, one], seed).run()
 
 
-class Forgetful(Alone):
+class ByteLosingCheck(SingleMountCheck):
     """Shortens every file by one byte after each fsync, in only one of the two directories."""
 
     def _sync(self) -> None:
@@ -44,13 +46,13 @@ class Forgetful(Alone):
                 opened.truncate(max(0, file.stat().st_size - 1))
 
 
-def test_a_lost_byte_is_found(folders: tuple[str, str]) -> None:
+def test_checker_detects_a_lost_byte(folders: tuple[str, str]) -> None:
     one, other = folders
     with pytest.raises(Difference, match=r"(?s)seed 1, one mount.*expected"):
-        Forgetful(one, one, other, 1).run()
+        ByteLosingCheck(one, one, other, 1).run()
 
 
-class Overwriting(Together):
+class HalfLosingCheck(TwoMountCheck):
     """Loses the second half of the file after all machines have closed it."""
 
     def _close(self, *files: int) -> None:
@@ -60,6 +62,6 @@ class Overwriting(Together):
         path.write_bytes(before[: len(before) // 2])
 
 
-def test_bytes_of_another_machine_that_are_lost_are_found(folders: tuple[str, str]) -> None:
+def test_checker_detects_lost_writes_of_another_machine(folders: tuple[str, str]) -> None:
     with pytest.raises(Difference, match=r"(?s)seed 1, two mounts.*expected"):
-        Overwriting([folders[0], folders[0]], 1).run()
+        HalfLosingCheck([folders[0], folders[0]], 1).run()

@@ -14,7 +14,7 @@ class Difference(AssertionError):
     """The mount deviated from the model. The message lists the operations that led there."""
 
 
-class Trace:
+class OperationTrace:
     """The most recent operations of a check. ``title`` says how to reproduce the run."""
 
     def __init__(self, title: str) -> None:
@@ -22,18 +22,18 @@ class Trace:
         self._lines: list[str] = []
         self._number = 0
 
-    def note(self, text: str) -> None:
+    def record(self, text: str) -> None:
         self._number += 1
         self._lines = [*self._lines[-_LINES_MAX:], f"{self._number:5} {text}"]
 
-    def same(self, what: str, found: Any, expected: Any) -> None:
+    def assert_equal(self, what: str, found: Any, expected: Any) -> None:
         """Raise Difference if ``found`` differs from ``expected``."""
         if found != expected:
             lines = "\n".join(self._lines)
-            raise Difference(f"{self._title}\n{lines}\n{what}: {_described(found, expected)}")
+            raise Difference(f"{self._title}\n{lines}\n{what}: {_describe_mismatch(found, expected)}")
 
 
-def _described(found: Any, expected: Any) -> str:
+def _describe_mismatch(found: Any, expected: Any) -> str:
     if not isinstance(found, bytes) or not isinstance(expected, bytes):
         return f"{found!r}, expected {expected!r}"
     both = zip(found, expected, strict=False)
@@ -44,7 +44,7 @@ def _described(found: Any, expected: Any) -> str:
     )
 
 
-def answer(call: Callable[[], Any]) -> Any:
+def result_or_errno(call: Callable[[], Any]) -> Any:
     """Return the result of a call, or the name of its errno."""
     try:
         return call()
@@ -53,10 +53,10 @@ def answer(call: Callable[[], Any]) -> Any:
 
 
 def read_all(descriptor: int) -> bytes:
-    parts, place = [], 0
-    while part := os.pread(descriptor, 1 << 20, place):
+    parts, offset = [], 0
+    while part := os.pread(descriptor, 1 << 20, offset):
         parts.append(part)
-        place += len(part)
+        offset += len(part)
     return b"".join(parts)
 
 
@@ -68,7 +68,7 @@ def read_path(path: str) -> bytes:
         os.close(descriptor)
 
 
-def sync(folder: str | os.PathLike[str]) -> None:
+def fsync_directory(folder: str | os.PathLike[str]) -> None:
     """Fsync a directory. With ``-o writeback``, this waits until all new files below it are in the store."""
     descriptor = os.open(folder, os.O_RDONLY)
     try:

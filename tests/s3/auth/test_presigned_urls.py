@@ -15,23 +15,23 @@ def signing(request: pytest.FixtureRequest, endpoint: Endpoint) -> Any:
     return endpoint.client(signature_version=request.param)
 
 
-def test_urls(signing: Any, bucket: str) -> None:
-    def ask(call: str, method: str = "GET", body: bytes | None = None, **arguments: Any) -> tuple[int, bytes]:
+def test_presigned_urls_work_and_are_rejected_when_altered(signing: Any, bucket: str) -> None:
+    def send(call: str, method: str = "GET", body: bytes | None = None, **arguments: Any) -> tuple[int, bytes]:
         url = signing.generate_presigned_url(call, Params={"Bucket": bucket, **arguments})
-        answer = urllib3.request(method, url, body=body)
+        response = urllib3.request(method, url, body=body)
         altered = urllib3.request(method, url.replace(bucket, f"{bucket}0", 1), body=body)
         assert altered.status == 403
-        return answer.status, answer.data
+        return response.status, response.data
 
-    assert ask("put_object", "PUT", b"hello", Key="a b+") == (200, b"")
-    assert ask("get_object", Key="a b+") == (200, b"hello")
-    assert ask("get_object", Key="a b+", ResponseContentType="text/x") == (200, b"hello")
-    assert b"<Key>a%20b%2B</Key>" in ask("list_objects_v2")[1]
-    assert b"LocationConstraint" in ask("get_bucket_location")[1]
-    assert ask("delete_object", "DELETE", Key="a b+") == (204, b"")
+    assert send("put_object", "PUT", b"hello", Key="a b+") == (200, b"")
+    assert send("get_object", Key="a b+") == (200, b"hello")
+    assert send("get_object", Key="a b+", ResponseContentType="text/x") == (200, b"hello")
+    assert b"<Key>a%20b%2B</Key>" in send("list_objects_v2")[1]
+    assert b"LocationConstraint" in send("get_bucket_location")[1]
+    assert send("delete_object", "DELETE", Key="a b+") == (204, b"")
 
 
-def test_forms(signing: Any, s3: Any, bucket: str) -> None:
+def test_presigned_post_form_enforces_its_policy(signing: Any, s3: Any, bucket: str) -> None:
     form = signing.generate_presigned_post(bucket, "in/${filename}", Conditions=[["content-length-range", 1, 5]])
 
     def post(body: bytes, **other: str) -> int:

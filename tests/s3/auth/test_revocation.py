@@ -16,18 +16,18 @@ from raftfs.client.options import Options
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import AuthConfig, MemberConfig, RaftTimes
 from raftfs.net.tokens import digest_of, make_token
-from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config
 from raftfs.testing.ports import free_ports
-from tests.s3.auth.test_scope import call_all
+from tests.s3.auth.test_scope import call_all_operations
 from tests.s3.conftest import Endpoint
-from tests.s3.test_fast_path import WatchedServer, Ways, exchange, signed
-from tests.s3.test_notifications import wait_for
-from tests.server.api.test_fast_path import open_lane
+from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import wait_for
+from tests.s3.test_fast_path import CountingServer, GatewayPair, exchange, signed
+from tests.server.api.test_fast_path import requires_fast_path
 
 
 @pytest.fixture(scope="module", params=["access control", "no access control", "a token that the nodes ignore"])
-def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Ways]:
+def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[GatewayPair]:
     (http, peer), root = free_ports(2), make_token()
     digest = digest_of(root)
     assert digest is not None
@@ -42,7 +42,9 @@ def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
     with ExitStack() as stack:
         thread, node = LoopThread(), Node(config)
         stack.callback(thread.stop)
-        server = WatchedServer(S3Config("127.0.0.1:0"), Keys(Options((f"http://127.0.0.1:{http}",), token=token)))
+        server = CountingServer(
+            S3Config("127.0.0.1:0"), AccessKeys(Options((f"http://127.0.0.1:{http}",), token=token))
+        )
         for one in (node, server):
             thread.run(one.__aenter__())
             stack.callback(lambda one=one: thread.run(one.__aexit__(None, None, None)))
@@ -50,15 +52,15 @@ def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         while fs.cluster_status().format != FORMAT_VERSION:
             pass
         fs.write("/bucket/k", b"kept", parents=True)
-        yield Ways(Endpoint(server.url, fs, "", ""), server, server, root)
+        yield GatewayPair(Endpoint(server.url, fs, "", ""), server, server, root)
 
 
-def new_key(ways: Ways, name: str, expires_s: float | None = None) -> Endpoint:
+def new_key(ways: GatewayPair, name: str, expires_s: float | None = None) -> Endpoint:
     secret = ways.endpoint.fs.token_create(name, ["writer:/"], s3=True, expires_s=expires_s)
     return ways.endpoint._replace(key=name, secret=secret)
 
 
-def test_every_operation(ways: Ways) -> None:
+def test_revoked_key_is_rejected_by_every_operation(ways: GatewayPair) -> None:
     key = new_key(ways, "every")
     s3 = key.client()
     upload = s3.create_multipart_upload(Bucket="bucket", Key="k")["UploadId"]
@@ -67,16 +69,18 @@ def test_every_operation(ways: Ways) -> None:
     key.fs.token_revoke("every")
     assert urllib3.request("POST", form["url"], fields={**form["fields"], "file": ("f", b"x")}).status == 403
     assert urllib3.request("GET", old_url).status == 403
-    assert {(name, status) for name, status, _ in call_all(s3, "bucket", "k", upload) if status != 403} == set()
+    assert {
+        (name, status) for name, status, _ in call_all_operations(s3, "bucket", "k", upload) if status != 403
+    } == set()
     assert key.fs.read("/bucket/k") == b"kept"
 
 
-@open_lane
+@requires_fast_path
 @pytest.mark.parametrize("url", [False, True])
-def test_the_fast_path(ways: Ways, url: bool) -> None:
+def test_revoked_key_is_rejected_on_the_fast_path(ways: GatewayPair, url: bool) -> None:
     key = new_key(ways, "fast")
     request = signed(key, "/bucket/k", url=url)
-    assert ways.in_lane(partial(bytes, request)).endswith(b"kept")
+    assert ways.via_fast_path(partial(bytes, request)).endswith(b"kept")
     with ThreadPoolExecutor(4) as pool:  # reads of the secret are in flight while the key is revoked
         earlier = [pool.submit(exchange, key.url, request) for _ in range(20)]
         key.fs.token_revoke("fast")
@@ -84,12 +88,12 @@ def test_the_fast_path(ways: Ways, url: bool) -> None:
     assert {one.result().split()[1] for one in earlier} <= {b"200", b"403"}
 
 
-def test_an_expired_key(ways: Ways) -> None:
+def test_expired_key_is_rejected(ways: GatewayPair) -> None:
     key = new_key(ways, "expiring", expires_s=0.001)
     wait_for(lambda: b"InvalidAccessKeyId" in exchange(key.url, signed(key, "/bucket/k")))
 
 
-def test_a_replaced_key_works_at_once(ways: Ways) -> None:
+def test_replaced_key_works_immediately_and_its_old_secret_does_not(ways: GatewayPair) -> None:
     old = new_key(ways, "replaced")
     assert exchange(old.url, signed(old, "/bucket/k")).endswith(b"kept")
     old.fs.token_revoke("replaced")

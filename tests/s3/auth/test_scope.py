@@ -13,9 +13,11 @@ from tests.s3.conftest import Endpoint
 from tests.s3.protocol.test_parameters import MODEL
 
 SECRET = "planted"
-UNSET = ("GetBucketLifecycleConfiguration", "GetBucketLogging", "DeleteBucketPolicy")
-TABLES = (operations._SERVICE, operations._BUCKET, operations._OBJECT)
-NAMES = sorted({one.name for table in TABLES for one in table.values()} & set(MODEL.operation_names) | set(UNSET))
+UNSUPPORTED_SETTINGS = ("GetBucketLifecycleConfiguration", "GetBucketLogging", "DeleteBucketPolicy")
+TABLES = (operations._SERVICE_OPERATIONS, operations._BUCKET_OPERATIONS, operations._OBJECT_OPERATIONS)
+OPERATION_NAMES = sorted(
+    {one.name for table in TABLES for one in table.values()} & set(MODEL.operation_names) | set(UNSUPPORTED_SETTINGS)
+)
 DOCUMENTS: dict[str, Any] = {
     "AccelerateConfiguration": {}, "BucketLoggingStatus": {}, "NotificationConfiguration": {},
     "CORSConfiguration": {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]},
@@ -25,7 +27,7 @@ DOCUMENTS: dict[str, Any] = {
 }  # fmt: skip
 
 
-def call_all(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str, int, str]]:
+def call_all_operations(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str, int, str]]:
     """Call every operation, and yield its name with the status and text of its response."""
     responses: list[Any] = []
     s3.meta.events.register("after-call.s3", lambda http_response, **_: responses.append(http_response))
@@ -33,7 +35,7 @@ def call_all(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str,
         **DOCUMENTS, "Bucket": bucket, "Key": key, "UploadId": upload, "PartNumber": 1,
         "CopySource": {"Bucket": bucket, "Key": key}, "Delete": {"Objects": [{"Key": key}]},
     }  # fmt: skip
-    for name in NAMES:
+    for name in OPERATION_NAMES:
         shape = MODEL.operation_model(name).input_shape
         arguments = {member: values[member] for member in {*shape.required_members, *DOCUMENTS} & set(shape.members)}
         if name in ("PutObject", "CopyObject", "CreateMultipartUpload"):
@@ -48,7 +50,7 @@ def call_all(s3: Any, bucket: str, key: str, upload: str) -> Iterator[tuple[str,
                 yield name, responses[-1].status_code, f"{responses[-1].headers}{text}"
 
 
-def test_responses_name_nothing_outside_the_scope(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_responses_reveal_nothing_outside_the_scope_of_a_key(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     fs = endpoint.fs
     s3.create_bucket(Bucket=f"{SECRET}-bucket")
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
@@ -63,7 +65,7 @@ def test_responses_name_nothing_outside_the_scope(endpoint: Endpoint, s3: Any, b
     scoped = endpoint.client(name, fs.token_create(name, [f"writer:/{bucket}/mine"], s3=True))
     successes = set()
     for key in ("mine/k", "mine", "other/k", "other/", "other"):
-        for operation, status, text in call_all(scoped, bucket, key, upload):
+        for operation, status, text in call_all_operations(scoped, bucket, key, upload):
             assert SECRET not in text, (operation, key)
             successes |= {operation} if status == 200 else set()
     assert {"ListBuckets", "ListObjectsV2", "PutObject"} <= successes

@@ -10,10 +10,10 @@ from multidict import CIMultiDict
 
 from raftfs import http
 from raftfs.s3.auth import signature_v4
-from raftfs.s3.auth.signature_v4 import EMPTY
-from raftfs.s3.body import Content
+from raftfs.s3.auth.signature_v4 import EMPTY_SHA256
+from raftfs.s3.body import VerifiedBody
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.request import S3Request
 
 KEY, SECRET = "AKIAIOSFODNN7EXAMPLE", "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY"
 NOW = datetime(2013, 5, 24, tzinfo=UTC)
@@ -24,20 +24,20 @@ DATA = 66560 * b"a"
 SUM = "x-amz-checksum-crc32c:sOO8/Q=="
 
 
-async def secret_of(access_key: str) -> str | None:
+async def get_secret(access_key: str) -> str | None:
     return SECRET if access_key == KEY else None
 
 
-def request(method: str, target: str, headers: dict[str, str], body: bytes = b"") -> Request:
+def request(method: str, target: str, headers: dict[str, str], body: bytes = b"") -> S3Request:
     """Build a request. In header names, ``_`` stands for ``-``."""
     given = CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()})
-    sent = http.Body(len(body), data=body)
+    sent = http.RequestBody(len(body), data=body)
     call = http.Request(method, target, given, sent, timeout_s=5, clock=time.monotonic)
-    return Request(call, ["s3.amazonaws.com"])
+    return S3Request(call, ["s3.amazonaws.com"])
 
 
-def signed(method: str, target: str, seed: str, host: str = HOST, body: bytes = b"", **headers: str) -> Request:
-    headers = {"host": host, "x_amz_content_sha256": EMPTY, "x_amz_date": DATE, **headers}
+def signed(method: str, target: str, seed: str, host: str = HOST, body: bytes = b"", **headers: str) -> S3Request:
+    headers = {"host": host, "x_amz_content_sha256": EMPTY_SHA256, "x_amz_date": DATE, **headers}
     names = ";".join(sorted(name.replace("_", "-") for name in headers))
     headers["Authorization"] = f"AWS4-HMAC-SHA256 Credential={CREDENTIAL},SignedHeaders={names},Signature={seed}"
     return request(method, target, headers, body)
@@ -63,48 +63,50 @@ EXAMPLES = [
 
 
 @pytest.mark.parametrize("example", EXAMPLES, ids=lambda one: f"{one.method} {one.raw_path}")
-async def test_examples(example: Request) -> None:
-    signer, _ = await signature_v4.authenticate(example, secret_of, NOW)
+async def test_aws_example_signatures_are_accepted(example: S3Request) -> None:
+    signer, _ = await signature_v4.authenticate(example, get_secret, NOW)
     assert (signer.access_key, example.bucket) == (KEY, "examplebucket")
 
 
-async def refused(example: Request, now: datetime = NOW) -> str:
+async def rejection_code(example: S3Request, now: datetime = NOW) -> str:
     with pytest.raises(S3Error) as caught:
-        await signature_v4.authenticate(example, secret_of, now)
+        await signature_v4.authenticate(example, get_secret, now)
     return caught.value.code
 
 
-async def test_refusals() -> None:
-    right = "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"
-    assert await refused(signed("GET", "/test.txt", right, range="bytes=0-8")) == "SignatureDoesNotMatch"
-    assert await refused(signed("GET", "/other.txt", right, range="bytes=0-9")) == "SignatureDoesNotMatch"
-    assert await refused(EXAMPLES[0], NOW + timedelta(minutes=16)) == "RequestTimeTooSkewed"
-    assert await refused(EXAMPLES[4], NOW + timedelta(days=2)) == "AccessDenied"
-    assert await refused(request("GET", "/", {"host": HOST})) == "AccessDenied"
-    assert await refused(request("GET", "/", {"host": HOST, "Authorization": "AWS a:b"})) == "InvalidRequest"
-    bare = signed("GET", "/test.txt", right, range="bytes=0-9")
-    bare.headers = CIMultiDict({**bare.headers, "x-amz-acl": "private"})
-    assert await refused(bare) == "AccessDenied"
-    bare = signed("GET", "/test.txt", right, range="bytes=0-9")
-    bare.headers = CIMultiDict({**bare.headers, "Authorization": bare.headers["Authorization"].replace(KEY, "nobody")})
-    assert await refused(bare) == "InvalidAccessKeyId"
+async def test_wrong_expired_or_missing_signatures_are_rejected() -> None:
+    correct = "f0e8bdb87c964420e857bd35b5d6ed310bd44f0170aba48dd91039c6036bdb41"
+    assert await rejection_code(signed("GET", "/test.txt", correct, range="bytes=0-8")) == "SignatureDoesNotMatch"
+    assert await rejection_code(signed("GET", "/other.txt", correct, range="bytes=0-9")) == "SignatureDoesNotMatch"
+    assert await rejection_code(EXAMPLES[0], NOW + timedelta(minutes=16)) == "RequestTimeTooSkewed"
+    assert await rejection_code(EXAMPLES[4], NOW + timedelta(days=2)) == "AccessDenied"
+    assert await rejection_code(request("GET", "/", {"host": HOST})) == "AccessDenied"
+    assert await rejection_code(request("GET", "/", {"host": HOST, "Authorization": "AWS a:b"})) == "InvalidRequest"
+    altered = signed("GET", "/test.txt", correct, range="bytes=0-9")
+    altered.headers = CIMultiDict({**altered.headers, "x-amz-acl": "private"})
+    assert await rejection_code(altered) == "AccessDenied"
+    altered = signed("GET", "/test.txt", correct, range="bytes=0-9")
+    altered.headers = CIMultiDict(
+        {**altered.headers, "Authorization": altered.headers["Authorization"].replace(KEY, "nobody")}
+    )
+    assert await rejection_code(altered) == "InvalidAccessKeyId"
 
 
-async def test_a_signed_url_that_was_accepted_signs_nothing_else() -> None:
+async def test_cached_presigned_signature_is_not_valid_for_other_requests() -> None:
     url = EXAMPLES[4]
     target = f"{url.raw_path}?{'&'.join(f'{name}={value}' for name, value in url.query.pairs)}"
     again = request("GET", target, {"host": HOST})
     for _ in range(2):
-        await signature_v4.authenticate(again, secret_of, NOW)
+        await signature_v4.authenticate(again, get_secret, NOW)
     for other in (
         request("HEAD", target, {"host": HOST}), request("GET", f"/other{target}", {"host": HOST}),
         request("GET", target, {"host": "other.s3.amazonaws.com"}), request("GET", f"{target}&a=b", {"host": HOST}),
     ):  # fmt: skip
-        assert await refused(other) == "SignatureDoesNotMatch"
-    assert await refused(again, NOW + timedelta(days=2)) == "AccessDenied"
+        assert await rejection_code(other) == "SignatureDoesNotMatch"
+    assert await rejection_code(again, NOW + timedelta(days=2)) == "AccessDenied"
 
 
-CHUNKS = (
+CHUNK_SIGNATURES = (
     "ad80c730a21e5b8d04586a2213dd63b9a0e99e0e2307b0ade35a65485a288648",
     "0055627c9e194cb4542bae2aa5492e3c1575bbb81b612b7d234b86a503ef5497",
     "b6c6ea8a5354eaf15b3cb7646744f4275b71ea724fed81ceb9323e279d449df9",
@@ -114,10 +116,10 @@ CHUNKS_WITH_TRAILER = (
     "1c1344b170168f8e65b41376b44b20fe354e373826ccbbe2c1d40a8cae51e5c7",
     "2ca2aba2005185cf7159c6277faf83795951dd77a3a99e6e65d5c9f85863f992",
 )
-TRAILER = "d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435"
+TRAILER_SIGNATURE = "d81f82fc3505edab99d459891051a732e8730629a2e4a59689829ca17fe2e435"
 
 
-def encoded(signatures: tuple[str, ...], *trailer: str) -> bytes:
+def chunked_body(signatures: tuple[str, ...], *trailer: str) -> bytes:
     heads = [f"{size:x};chunk-signature={one}\r\n" for size, one in zip((65536, 1024, 0), signatures, strict=True)]
     lines = "".join(f"{line}\r\n" for line in trailer)
     first, second = DATA[:65536], DATA[65536:]
@@ -126,7 +128,7 @@ def encoded(signatures: tuple[str, ...], *trailer: str) -> bytes:
     )  # fmt: skip
 
 
-def upload(body: bytes, *, trailer: bool) -> Request:
+def upload(body: bytes, *, trailer: bool) -> S3Request:
     """Build the chunked upload request from the AWS examples."""
     kind = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" + ("-TRAILER" if trailer else "")
     seed = (
@@ -141,42 +143,42 @@ def upload(body: bytes, *, trailer: bool) -> Request:
     )  # fmt: skip
 
 
-async def read(asked: Request) -> tuple[bytes, Content]:
-    content = Content(asked, *await signature_v4.authenticate(asked, secret_of, NOW))
+async def read(sent: S3Request) -> tuple[bytes, VerifiedBody]:
+    content = VerifiedBody(sent, *await signature_v4.authenticate(sent, get_secret, NOW))
     return await content.read(), content
 
 
-async def test_a_body_in_signed_chunks() -> None:
-    assert (await read(upload(encoded(CHUNKS), trailer=False)))[0] == DATA
+async def test_body_with_signed_chunks_is_decoded() -> None:
+    assert (await read(upload(chunked_body(CHUNK_SIGNATURES), trailer=False)))[0] == DATA
     data, content = await read(
-        upload(encoded(CHUNKS_WITH_TRAILER, SUM, f"x-amz-trailer-signature:{TRAILER}"), trailer=True)
+        upload(chunked_body(CHUNKS_WITH_TRAILER, SUM, f"x-amz-trailer-signature:{TRAILER_SIGNATURE}"), trailer=True)
     )
     assert data == DATA
     assert content.checksum == ("crc32c", b"\xb0\xe3\xbc\xfd")
-    body = encoded(CHUNKS_WITH_TRAILER, SUM, "", f"x-amz-trailer-signature:{TRAILER}", "")
+    body = chunked_body(CHUNKS_WITH_TRAILER, SUM, "", f"x-amz-trailer-signature:{TRAILER_SIGNATURE}", "")
     assert (await read(upload(body, trailer=True)))[0] == DATA, "minio-go puts an empty line before the signature"
 
 
 @pytest.mark.parametrize(
     ("body", "code"),
     [
-        (encoded((*CHUNKS[:2], CHUNKS[0])), "SignatureDoesNotMatch"),
-        (encoded(CHUNKS).replace(b"aaa\r\n", b"aab\r\n"), "SignatureDoesNotMatch"),
-        (encoded(CHUNKS)[:60000], "IncompleteBody"),
+        (chunked_body((*CHUNK_SIGNATURES[:2], CHUNK_SIGNATURES[0])), "SignatureDoesNotMatch"),
+        (chunked_body(CHUNK_SIGNATURES).replace(b"aaa\r\n", b"aab\r\n"), "SignatureDoesNotMatch"),
+        (chunked_body(CHUNK_SIGNATURES)[:60000], "IncompleteBody"),
         (b"no chunk at all", "IncompleteBody"),
         (b"-1\r\n", "InvalidRequest"),
     ],
 )
-async def test_a_body_that_is_not_as_it_was_signed(body: bytes, code: str) -> None:
+async def test_tampered_or_malformed_chunked_body_is_rejected(body: bytes, code: str) -> None:
     with pytest.raises(S3Error) as caught:
         await read(upload(body, trailer=False))
     assert caught.value.code == code
 
 
-async def test_a_trailer_that_is_not_as_it_was_signed() -> None:
+async def test_tampered_or_undeclared_trailer_is_rejected() -> None:
     for lines in ((SUM, "x-amz-checksum-sha1:AAAA"), (SUM, "x-amz-meta-a:b")):
         with pytest.raises(S3Error, match="which is not declared in x-amz-trailer"):
-            await read(upload(encoded(CHUNKS_WITH_TRAILER, *lines), trailer=True))
-    for lines in ((SUM.replace("sOO8", "sOO9"), f"x-amz-trailer-signature:{TRAILER}"), (SUM,), ()):
+            await read(upload(chunked_body(CHUNKS_WITH_TRAILER, *lines), trailer=True))
+    for lines in ((SUM.replace("sOO8", "sOO9"), f"x-amz-trailer-signature:{TRAILER_SIGNATURE}"), (SUM,), ()):
         with pytest.raises(S3Error, match="SignatureDoesNotMatch"):
-            await read(upload(encoded(CHUNKS_WITH_TRAILER, *lines), trailer=True))
+            await read(upload(chunked_body(CHUNKS_WITH_TRAILER, *lines), trailer=True))

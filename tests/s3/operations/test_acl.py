@@ -12,34 +12,34 @@ from botocore.config import Config
 
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.options import Options
-from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing import LocalCluster
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_objects import code
+from tests.s3.operations.test_object_responses_have_all_fields import error_code
 
 DENIED = ("AccessDenied", "403")
 
 
-def without_signature(url: str) -> Any:
+def anonymous_client(url: str) -> Any:
     config = Config(signature_version=UNSIGNED, retries={"max_attempts": 0}, s3={"addressing_style": "path"})
     return boto3.client("s3", endpoint_url=url, region_name="us-east-1", config=config)
 
 
 @pytest.fixture
 def everybody(endpoint: Endpoint) -> Any:
-    return without_signature(endpoint.url)
+    return anonymous_client(endpoint.url)
 
 
 def permissions(found: Any) -> list[tuple[str, str]]:
     return [(each["Grantee"]["Type"], each["Permission"]) for each in found["Grants"]]
 
 
-OWN = ("CanonicalUser", "FULL_CONTROL")
-ALL = ("Group", "READ")
+OWNER_GRANT = ("CanonicalUser", "FULL_CONTROL")
+READ_GRANT = ("Group", "READ")
 
 
-def test_a_public_bucket(s3: Any, everybody: Any) -> None:
+def test_public_bucket_is_readable_anonymously_until_it_is_made_private(s3: Any, everybody: Any) -> None:
     s3.create_bucket(Bucket="open-bucket", ACL="public-read")
     s3.put_object(Bucket="open-bucket", Key="a/b c.txt", Body=b"hello", Metadata={"x": "y"})
     found = everybody.get_object(Bucket="open-bucket", Key="a/b c.txt", Range="bytes=1-2")
@@ -47,116 +47,118 @@ def test_a_public_bucket(s3: Any, everybody: Any) -> None:
     assert everybody.head_object(Bucket="open-bucket", Key="a/b c.txt")["ContentLength"] == 5
     assert [each["Key"] for each in everybody.list_objects_v2(Bucket="open-bucket")["Contents"]] == ["a/b c.txt"]
     everybody.head_bucket(Bucket="open-bucket")
-    assert code(everybody.get_object, Bucket="open-bucket", Key="none") == "NoSuchKey"
-    assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWN, ALL]
-    assert permissions(s3.get_object_acl(Bucket="open-bucket", Key="a/b c.txt")) == [OWN, ALL]
+    assert error_code(everybody.get_object, Bucket="open-bucket", Key="none") == "NoSuchKey"
+    assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWNER_GRANT, READ_GRANT]
+    assert permissions(s3.get_object_acl(Bucket="open-bucket", Key="a/b c.txt")) == [OWNER_GRANT, READ_GRANT]
     private = {"Bucket": "open-bucket", "Key": "private", "ACL": "private"}
-    assert code(s3.put_object, **private) == "AccessControlListNotSupported"
+    assert error_code(s3.put_object, **private) == "AccessControlListNotSupported"
     s3.put_bucket_acl(Bucket="open-bucket", ACL="private")
     s3.put_object(**private)
-    assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWN]
-    assert code(everybody.get_object, Bucket="open-bucket", Key="a/b c.txt") in DENIED
+    assert permissions(s3.get_bucket_acl(Bucket="open-bucket")) == [OWNER_GRANT]
+    assert error_code(everybody.get_object, Bucket="open-bucket", Key="a/b c.txt") in DENIED
 
 
-def test_what_everybody_may_not(s3: Any, everybody: Any, bucket: str) -> None:
+def test_anonymous_clients_can_only_read_current_public_objects(s3: Any, everybody: Any, bucket: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     old = s3.put_object(Bucket=bucket, Key="k", Body=b"secret")["VersionId"]
-    assert code(everybody.get_object, Bucket=bucket, Key="k") in DENIED
-    assert code(everybody.get_object, Bucket=bucket, Key="none") in DENIED, "which keys there are is nobody's business"
-    assert code(everybody.head_bucket, Bucket=bucket) in DENIED
+    assert error_code(everybody.get_object, Bucket=bucket, Key="k") in DENIED
+    assert error_code(everybody.get_object, Bucket=bucket, Key="none") in DENIED, (
+        "which keys there are is nobody's business"
+    )
+    assert error_code(everybody.head_bucket, Bucket=bucket) in DENIED
     s3.put_object(Bucket=bucket, Key="k", Body=b"public")
     s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
     assert everybody.get_object(Bucket=bucket, Key="k")["Body"].read() == b"public"
-    assert code(everybody.get_object, Bucket=bucket, Key="none") == "NoSuchKey"
+    assert error_code(everybody.get_object, Bucket=bucket, Key="none") == "NoSuchKey"
     for call, which in (
         (everybody.get_object, {"Key": "k", "VersionId": old}), (everybody.put_object, {"Key": "k"}),
         (everybody.delete_object, {"Key": "k"}), (everybody.list_object_versions, {}), (everybody.get_bucket_acl, {}),
         (everybody.put_bucket_acl, {"ACL": "private"}), (everybody.get_object_tagging, {"Key": "k"}),
         (everybody.list_multipart_uploads, {}), (everybody.create_multipart_upload, {"Key": "k"}),
     ):  # fmt: skip
-        assert code(call, Bucket=bucket, **which) in DENIED, call
-    assert code(everybody.list_buckets) in DENIED
-    assert code(everybody.get_object, Bucket=bucket, Key="k", ResponseContentType="text/html") == "InvalidRequest"
+        assert error_code(call, Bucket=bucket, **which) in DENIED, call
+    assert error_code(everybody.list_buckets) in DENIED
+    assert error_code(everybody.get_object, Bucket=bucket, Key="k", ResponseContentType="text/html") == "InvalidRequest"
 
 
-def test_an_object_is_public_until_it_is_written_anew(endpoint: Endpoint, s3: Any, everybody: Any, bucket: str) -> None:
-    which = {"Bucket": bucket, "Key": "d/k"}
+def test_object_is_public_until_it_is_overwritten(endpoint: Endpoint, s3: Any, everybody: Any, bucket: str) -> None:
+    target = {"Bucket": bucket, "Key": "d/k"}
 
-    def reads() -> bool:
+    def is_public() -> bool:
         return urllib3.request("GET", f"{endpoint.url}/{bucket}/d/k").status == 200
 
-    s3.put_object(**which, Body=b"1", ACL="public-read")
+    s3.put_object(**target, Body=b"1", ACL="public-read")
     s3.put_object(Bucket=bucket, Key="d/other")
-    assert reads()
-    s3.put_object_tagging(**which, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
-    assert reads()
-    assert code(everybody.get_object, Bucket=bucket, Key="d/other") in DENIED
-    assert code(everybody.list_objects_v2, Bucket=bucket) in DENIED
-    assert permissions(s3.get_object_acl(**which)) == [OWN, ALL]
-    s3.put_object(**which, Body=b"2")
-    assert not reads()
-    policy = s3.get_object_acl(**which)
+    assert is_public()
+    s3.put_object_tagging(**target, Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+    assert is_public()
+    assert error_code(everybody.get_object, Bucket=bucket, Key="d/other") in DENIED
+    assert error_code(everybody.list_objects_v2, Bucket=bucket) in DENIED
+    assert permissions(s3.get_object_acl(**target)) == [OWNER_GRANT, READ_GRANT]
+    s3.put_object(**target, Body=b"2")
+    assert not is_public()
+    policy = s3.get_object_acl(**target)
     everyone = {"Type": "Group", "URI": "http://acs.amazonaws.com/groups/global/AllUsers"}
     grants = [*policy["Grants"], {"Grantee": everyone, "Permission": "READ"}]
-    s3.put_object_acl(**which, AccessControlPolicy={"Owner": policy["Owner"], "Grants": grants})
-    assert reads()
-    s3.put_object_acl(**which, ACL="private")
-    assert not reads()
-    s3.copy_object(**which, CopySource=f"{bucket}/d/other", ACL="public-read")
-    assert reads()
-    s3.delete_object(**which)
-    s3.put_object(**which)
-    assert not reads()
-    begun = s3.create_multipart_upload(**which, ACL="public-read")["UploadId"]
-    part = s3.upload_part(**which, UploadId=begun, PartNumber=1, Body=b"3")["ETag"]
+    s3.put_object_acl(**target, AccessControlPolicy={"Owner": policy["Owner"], "Grants": grants})
+    assert is_public()
+    s3.put_object_acl(**target, ACL="private")
+    assert not is_public()
+    s3.copy_object(**target, CopySource=f"{bucket}/d/other", ACL="public-read")
+    assert is_public()
+    s3.delete_object(**target)
+    s3.put_object(**target)
+    assert not is_public()
+    upload = s3.create_multipart_upload(**target, ACL="public-read")["UploadId"]
+    part = s3.upload_part(**target, UploadId=upload, PartNumber=1, Body=b"3")["ETag"]
     parts = {"Parts": [{"PartNumber": 1, "ETag": part}]}
-    s3.complete_multipart_upload(**which, UploadId=begun, MultipartUpload=parts)
-    assert reads()
+    s3.complete_multipart_upload(**target, UploadId=upload, MultipartUpload=parts)
+    assert is_public()
 
 
-def test_a_new_bucket_is_private_whatever_had_its_name(endpoint: Endpoint, s3: Any, everybody: Any) -> None:
+def test_new_bucket_does_not_inherit_the_acl_of_a_removed_one(endpoint: Endpoint, s3: Any, everybody: Any) -> None:
     s3.create_bucket(Bucket="again", ACL="public-read")
     endpoint.fs.remove("/again", recursive=True)
     s3.create_bucket(Bucket="again")
-    assert code(everybody.head_bucket, Bucket="again") in DENIED
+    assert error_code(everybody.head_bucket, Bucket="again") in DENIED
 
 
-def test_a_bucket_without_acls(s3: Any, bucket: str) -> None:
+def test_bucket_owner_enforced_disables_acls(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", ACL="public-read")
     s3.put_bucket_ownership_controls(
         Bucket=bucket, OwnershipControls={"Rules": [{"ObjectOwnership": "BucketOwnerEnforced"}]}
     )
-    assert permissions(s3.get_object_acl(Bucket=bucket, Key="k")) == [OWN]
-    assert code(s3.put_object, Bucket=bucket, Key="l", ACL="public-read") == "AccessControlListNotSupported"
-    assert code(s3.put_bucket_acl, Bucket=bucket, ACL="public-read") == "AccessControlListNotSupported"
+    assert permissions(s3.get_object_acl(Bucket=bucket, Key="k")) == [OWNER_GRANT]
+    assert error_code(s3.put_object, Bucket=bucket, Key="l", ACL="public-read") == "AccessControlListNotSupported"
+    assert error_code(s3.put_bucket_acl, Bucket=bucket, ACL="public-read") == "AccessControlListNotSupported"
     s3.put_bucket_ownership_controls(Bucket=bucket, OwnershipControls={"Rules": [{"ObjectOwnership": "ObjectWriter"}]})
     s3.put_bucket_acl(Bucket=bucket, ACL="public-read")
 
 
-def test_a_key_that_may_only_read_publishes_nothing(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_read_only_key_cannot_make_a_bucket_public(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k")
     reader = endpoint.client("acl-reader", endpoint.fs.token_create("acl-reader", [f"reader:/{bucket}"], s3=True))
-    assert code(reader.put_bucket_acl, Bucket=bucket, ACL="public-read") == "AccessDenied"
-    assert permissions(reader.get_object_acl(Bucket=bucket, Key="k")) == [OWN]
+    assert error_code(reader.put_bucket_acl, Bucket=bucket, ACL="public-read") == "AccessDenied"
+    assert permissions(reader.get_object_acl(Bucket=bucket, Key="k")) == [OWNER_GRANT]
 
 
-def test_a_browser_without_anything(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_public_object_is_readable_with_a_bare_http_get(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="ü 1.txt", Body=b"hello", ACL="public-read")
     assert urllib3.request("GET", f"{endpoint.url}/{bucket}/%C3%BC%201.txt").data == b"hello"
 
 
-def test_without_access_control_only_what_is_public_needs_no_signature() -> None:
+def test_without_access_control_unsigned_requests_read_only_public_paths() -> None:
     with LocalCluster(nodes=1) as cluster, cluster.client() as fs:
         for path in ("/open/k", "/closed/k"):
             fs.write(path, b"x", parents=True)
         fs.share("/open", public=True)
         thread = LoopThread()
-        server = S3Server(S3Config("127.0.0.1:0"), Keys(Options((cluster.url,))))
+        server = S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((cluster.url,))))
         thread.run(server.__aenter__())
         try:
-            everybody = without_signature(server.url)
+            everybody = anonymous_client(server.url)
             assert everybody.get_object(Bucket="open", Key="k")["Body"].read() == b"x"
-            assert code(everybody.get_object, Bucket="closed", Key="k") in DENIED
+            assert error_code(everybody.get_object, Bucket="closed", Key="k") in DENIED
         finally:
             thread.run(server.__aexit__(None, None, None))
             thread.stop()

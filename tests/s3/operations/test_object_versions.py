@@ -12,16 +12,16 @@ import pytest
 from botocore.exceptions import ClientError, HTTPClientError
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_objects import code
+from tests.s3.operations.test_object_responses_have_all_fields import error_code
 
 
 @pytest.fixture
 def versioned(s3: Any, bucket: str) -> str:
-    switch(s3, bucket, "Enabled")
+    set_versioning(s3, bucket, "Enabled")
     return bucket
 
 
-def switch(s3: Any, bucket: str, status: str) -> None:
+def set_versioning(s3: Any, bucket: str, status: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
 
 
@@ -37,7 +37,7 @@ def read(s3: Any, bucket: str, key: str = "k", **which: str) -> str:
     return body
 
 
-def listed(s3: Any, bucket: str) -> list[tuple[str, str, bool]]:
+def list_history(s3: Any, bucket: str) -> list[tuple[str, str, bool]]:
     """Return (key, version id, is latest) for all versions, newest first. Delete marker ids get a "-" prefix."""
     found = s3.list_object_versions(Bucket=bucket)
     assert not found["IsTruncated"]
@@ -49,60 +49,62 @@ def listed(s3: Any, bucket: str) -> list[tuple[str, str, bool]]:
     return [tuple(each[1:]) for each in sorted(every, reverse=True)]  # type: ignore[misc]
 
 
-def test_an_old_version_goes_and_the_one_before_the_latest_comes_back(s3: Any, versioned: str) -> None:
+def test_deleting_the_latest_version_restores_the_previous_one(s3: Any, versioned: str) -> None:
     first, second, third = put(s3, versioned, "one", "two", "three")
     before = s3.head_object(Bucket=versioned, Key="k", VersionId=first)
     deleted = s3.delete_object(Bucket=versioned, Key="k", VersionId=second)
     assert (deleted["VersionId"], "DeleteMarker" in deleted) == (second, False)
-    assert listed(s3, versioned) == [("k", third, True), ("k", first, False)]
-    assert code(s3.get_object, Bucket=versioned, Key="k", VersionId=second) == "NoSuchVersion"
+    assert list_history(s3, versioned) == [("k", third, True), ("k", first, False)]
+    assert error_code(s3.get_object, Bucket=versioned, Key="k", VersionId=second) == "NoSuchVersion"
     s3.delete_object(Bucket=versioned, Key="k", VersionId=third)
     assert read(s3, versioned) == read(s3, versioned, VersionId=first) == "one"
     after = s3.head_object(Bucket=versioned, Key="k")
     for name in ("VersionId", "ETag", "LastModified", "ContentLength", "Metadata"):
         assert after[name] == before[name], name
-    assert listed(s3, versioned) == [("k", first, True)]
+    assert list_history(s3, versioned) == [("k", first, True)]
 
 
-def test_markers_come_and_go(s3: Any, versioned: str) -> None:
+def test_delete_markers_can_be_created_and_removed(s3: Any, versioned: str) -> None:
     first, second = put(s3, versioned, "one", "two")
-    made = [s3.delete_object(Bucket=versioned, Key="k") for _ in range(2)]
-    assert [one["DeleteMarker"] for one in made] == [True, True]
-    older, newer = (one["VersionId"] for one in made)
-    assert listed(s3, versioned)[:2] == [("k", "-" + newer, True), ("k", "-" + older, False)]
+    responses = [s3.delete_object(Bucket=versioned, Key="k") for _ in range(2)]
+    assert [one["DeleteMarker"] for one in responses] == [True, True]
+    older, newer = (one["VersionId"] for one in responses)
+    assert list_history(s3, versioned)[:2] == [("k", "-" + newer, True), ("k", "-" + older, False)]
     with pytest.raises(ClientError) as caught:
         s3.get_object(Bucket=versioned, Key="k")
-    answer = caught.value.response
-    headers = answer["ResponseMetadata"]["HTTPHeaders"]
-    assert (answer["Error"]["Code"], headers["x-amz-version-id"]) == ("NoSuchKey", newer)
+    response = caught.value.scrape_response
+    headers = response["ResponseMetadata"]["HTTPHeaders"]
+    assert (response["Error"]["Code"], headers["x-amz-version-id"]) == ("NoSuchKey", newer)
     assert headers["x-amz-delete-marker"] == "true"
-    assert code(s3.get_object, Bucket=versioned, Key="k", VersionId=newer) == "MethodNotAllowed"
+    assert error_code(s3.get_object, Bucket=versioned, Key="k", VersionId=newer) == "MethodNotAllowed"
     s3.delete_object(Bucket=versioned, Key="k", VersionId=first)
-    assert [one[1] for one in listed(s3, versioned)] == ["-" + newer, "-" + older, second]
-    gone = s3.delete_object(Bucket=versioned, Key="k", VersionId=newer)
-    assert (gone["DeleteMarker"], gone["VersionId"]) == (True, newer)
+    assert [one[1] for one in list_history(s3, versioned)] == ["-" + newer, "-" + older, second]
+    deleted = s3.delete_object(Bucket=versioned, Key="k", VersionId=newer)
+    assert (deleted["DeleteMarker"], deleted["VersionId"]) == (True, newer)
     (third,) = put(s3, versioned, "three")
     s3.delete_object(Bucket=versioned, Key="k", VersionId=third)
-    assert listed(s3, versioned) == [("k", "-" + older, True), ("k", second, False)]
+    assert list_history(s3, versioned) == [("k", "-" + older, True), ("k", second, False)]
     s3.delete_object(Bucket=versioned, Key="k", VersionId=older)
-    assert (read(s3, versioned), listed(s3, versioned)) == ("two", [("k", second, True)])
+    assert (read(s3, versioned), list_history(s3, versioned)) == ("two", [("k", second, True)])
 
 
-def test_what_never_was(s3: Any, versioned: str) -> None:
+def test_deleting_unknown_versions_succeeds_unless_the_id_is_invalid(s3: Any, versioned: str) -> None:
     (known,) = put(s3, versioned, "one")
     for version in ("999999999", "f0lPRNkF3bFOqnocdRx5wLUxaJoESQ59"):
         assert s3.delete_object(Bucket=versioned, Key="k", VersionId=version)["VersionId"] == version
-        assert code(s3.get_object, Bucket=versioned, Key="k", VersionId=version) == "NoSuchVersion"
+        assert error_code(s3.get_object, Bucket=versioned, Key="k", VersionId=version) == "NoSuchVersion"
     for call in (s3.delete_object, s3.get_object):
-        assert code(call, Bucket=versioned, Key="k", VersionId="what?") == "InvalidArgument"
-    assert code(s3.delete_object, Bucket="none-of-these", Key="k", VersionId="5") == "NoSuchBucket"
+        assert error_code(call, Bucket=versioned, Key="k", VersionId="what?") == "InvalidArgument"
+    assert error_code(s3.delete_object, Bucket="none-of-these", Key="k", VersionId="5") == "NoSuchBucket"
     several = [{"Key": "k", "VersionId": "what?"}, {"Key": "none", "VersionId": known}, {"Key": "new/key"}]
     done = s3.delete_objects(Bucket=versioned, Delete={"Objects": several})
     assert [(one["VersionId"], one["Code"]) for one in done["Errors"]] == [("what?", "NoSuchVersion")]
     assert {"Key": "none", "VersionId": known} in done["Deleted"]
     (marker,) = [one for one in done["Deleted"] if one["Key"] == "new/key"]
-    assert ("new/key", "-" + marker["DeleteMarkerVersionId"], True) in listed(s3, versioned)
-    assert code(s3.delete_object, Bucket=versioned, Key="k", VersionId=known, IfMatch='"0"') == "PreconditionFailed"
+    assert ("new/key", "-" + marker["DeleteMarkerVersionId"], True) in list_history(s3, versioned)
+    assert (
+        error_code(s3.delete_object, Bucket=versioned, Key="k", VersionId=known, IfMatch='"0"') == "PreconditionFailed"
+    )
     assert read(s3, versioned) == "one"
 
 
@@ -115,9 +117,11 @@ def fill(s3: Any, bucket: str) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 3, 1000])
-def test_a_bucket_is_emptied_by_its_list(s3: Any, versioned: str, endpoint: Endpoint, size: int) -> None:
+def test_bucket_can_be_emptied_while_paging_through_its_versions(
+    s3: Any, versioned: str, endpoint: Endpoint, size: int
+) -> None:
     fill(s3, versioned)
-    assert code(s3.delete_bucket, Bucket=versioned) == "BucketNotEmpty"
+    assert error_code(s3.delete_bucket, Bucket=versioned) == "BucketNotEmpty"
     for page in s3.get_paginator("list_object_versions").paginate(
         Bucket=versioned, PaginationConfig={"PageSize": size}
     ):
@@ -128,7 +132,7 @@ def test_a_bucket_is_emptied_by_its_list(s3: Any, versioned: str, endpoint: Endp
             assert "Errors" not in done
             markers = {one["DeleteMarkerVersionId"] for one in done["Deleted"] if one.get("DeleteMarker")}
             assert markers == {one["VersionId"] for one in page.get("DeleteMarkers", [])}
-    assert listed(s3, versioned) == []
+    assert list_history(s3, versioned) == []
     assert list(endpoint.fs.list(f"/{versioned}")) == []
     s3.delete_bucket(Bucket=versioned)
 
@@ -142,62 +146,62 @@ def test_boto3_empties_a_bucket(s3: Any, versioned: str, endpoint: Endpoint) -> 
     everything.delete()
 
 
-def test_the_null_version(s3: Any, bucket: str) -> None:
+def test_key_has_at_most_one_null_version(s3: Any, bucket: str) -> None:
     for body in ("older", "off"):
         s3.put_object(Bucket=bucket, Key="k", Body=body, Metadata={"is": body})
     s3.put_object(Bucket=bucket, Key="gone")
     s3.delete_object(Bucket=bucket, Key="gone")
-    assert [one[1] for one in listed(s3, bucket)] == ["null"]
-    switch(s3, bucket, "Enabled")
+    assert [one[1] for one in list_history(s3, bucket)] == ["null"]
+    set_versioning(s3, bucket, "Enabled")
     assert s3.head_object(Bucket=bucket, Key="k")["VersionId"] == "null"
     (on,) = put(s3, bucket, "on")
-    assert listed(s3, bucket) == [("k", on, True), ("k", "null", False)]
+    assert list_history(s3, bucket) == [("k", on, True), ("k", "null", False)]
     s3.delete_object(Bucket=bucket, Key="k", VersionId=on)
     assert read(s3, bucket) == read(s3, bucket, VersionId="null") == "off"
     (on,) = put(s3, bucket, "on")
-    switch(s3, bucket, "Suspended")
+    set_versioning(s3, bucket, "Suspended")
     for body in ("suspended", "again"):
-        made = s3.put_object(Bucket=bucket, Key="k", Body=body, Metadata={"is": body})
-        assert "VersionId" not in made
+        response = s3.put_object(Bucket=bucket, Key="k", Body=body, Metadata={"is": body})
+        assert "VersionId" not in response
     assert s3.head_object(Bucket=bucket, Key="k")["VersionId"] == "null"
-    assert listed(s3, bucket) == [("k", "null", True), ("k", on, False)]
+    assert list_history(s3, bucket) == [("k", "null", True), ("k", on, False)]
     assert read(s3, bucket, VersionId=on) == "on"
     marker = s3.delete_object(Bucket=bucket, Key="k")
     assert (marker["DeleteMarker"], marker["VersionId"]) == (True, "null")
-    assert listed(s3, bucket) == [("k", "-null", True), ("k", on, False)]
+    assert list_history(s3, bucket) == [("k", "-null", True), ("k", on, False)]
     assert s3.delete_object(Bucket=bucket, Key="k", VersionId="null")["DeleteMarker"]
-    assert (read(s3, bucket), listed(s3, bucket)) == ("on", [("k", on, True)])
+    assert (read(s3, bucket), list_history(s3, bucket)) == ("on", [("k", on, True)])
 
 
-def test_copies_of_old_versions_are_new_ones(s3: Any, versioned: str) -> None:
+def test_copying_an_old_version_creates_a_new_version(s3: Any, versioned: str) -> None:
     first, second = put(s3, versioned, "one", "two")
     s3.delete_object(Bucket=versioned, Key="k")
     source = {"Bucket": versioned, "Key": "k"}
     for version, body in ((second, "two"), (first, "one")):
-        made = s3.copy_object(Bucket=versioned, Key="k", CopySource={**source, "VersionId": version})
-        assert (made["CopySourceVersionId"], read(s3, versioned)) == (version, body)
-        assert made["VersionId"] not in (first, second)
-    assert len(listed(s3, versioned)) == 5
+        response = s3.copy_object(Bucket=versioned, Key="k", CopySource={**source, "VersionId": version})
+        assert (response["CopySourceVersionId"], read(s3, versioned)) == (version, body)
+        assert response["VersionId"] not in (first, second)
+    assert len(list_history(s3, versioned)) == 5
     s3.copy_object(
         Bucket=versioned, Key="other", CopySource=source, Metadata={"is": "one"}, MetadataDirective="REPLACE"
     )
     assert read(s3, versioned, "other") == "one"
-    assert len([one for one in listed(s3, versioned) if one[0] == "other"]) == 1
+    assert len([one for one in list_history(s3, versioned) if one[0] == "other"]) == 1
 
 
-def work(s3: Any, bucket: str, seed: int, count: int) -> dict[str, bool]:
+def run_random_workload(s3: Any, bucket: str, seed: int, count: int) -> dict[str, bool]:
     """Randomly write and delete versions of one key. Map each id that this client created or deleted to whether it
     should exist, omitting ids with an unknown outcome."""
-    dice, ids = random.Random(seed), dict[str, bool]()
+    rng, ids = random.Random(seed), dict[str, bool]()
     for _ in range(count):
         known = [one for one, is_there in ids.items() if is_there]
-        chosen = dice.choice(known) if known and dice.random() < 0.5 else None
+        chosen = rng.choice(known) if known and rng.random() < 0.5 else None
         try:
             if chosen is not None:
                 ids.pop(chosen)
                 s3.delete_object(Bucket=bucket, Key="k", VersionId=chosen)
                 ids[chosen] = False
-            elif dice.random() < 0.3:
+            elif rng.random() < 0.3:
                 ids[s3.delete_object(Bucket=bucket, Key="k")["VersionId"]] = True
             else:
                 ids[put(s3, bucket, f"{seed}")[0]] = True
@@ -206,45 +210,47 @@ def work(s3: Any, bucket: str, seed: int, count: int) -> dict[str, bool]:
     return ids
 
 
-def check_work(s3: Any, bucket: str, done: Iterable[dict[str, bool]], *, all_known: bool) -> None:
+def check_workload(s3: Any, bucket: str, done: Iterable[dict[str, bool]], *, all_known: bool) -> None:
     """Check that created versions exist, that deleted ones do not, and that reads see the newest one."""
-    found = [one[1] for one in listed(s3, bucket)]
-    there = {one.removeprefix("-") for one in found}
+    found = [one[1] for one in list_history(s3, bucket)]
+    existing = {one.removeprefix("-") for one in found}
     for ids in done:
-        assert {one for one, is_there in ids.items() if is_there} <= there
-        assert not {one for one, is_there in ids.items() if not is_there} & there
+        assert {one for one, is_there in ids.items() if is_there} <= existing
+        assert not {one for one, is_there in ids.items() if not is_there} & existing
     if all_known:
         assert len(found) == sum(is_there for ids in done for is_there in ids.values())
     newest = max(found, key=lambda one: int(one.removeprefix("-")))
     if newest.startswith("-"):
-        assert code(s3.get_object, Bucket=bucket, Key="k") == "NoSuchKey"
+        assert error_code(s3.get_object, Bucket=bucket, Key="k") == "NoSuchKey"
     else:
         assert s3.head_object(Bucket=bucket, Key="k")["VersionId"] == newest
 
 
-def test_clients_that_write_and_delete_at_once(s3: Any, versioned: str) -> None:
+def test_concurrent_writes_and_deletes_leave_the_expected_versions(s3: Any, versioned: str) -> None:
     with ThreadPoolExecutor(4) as pool:
-        done = list(pool.map(lambda seed: work(s3, versioned, seed, 40), range(4)))
-    check_work(s3, versioned, done, all_known=True)
+        done = list(pool.map(lambda seed: run_random_workload(s3, versioned, seed, 40), range(4)))
+    check_workload(s3, versioned, done, all_known=True)
 
 
-def test_what_other_programs_do(s3: Any, versioned: str, endpoint: Endpoint) -> None:
+def test_versions_follow_remove_undelete_and_rename_by_other_clients(
+    s3: Any, versioned: str, endpoint: Endpoint
+) -> None:
     (first,) = put(s3, versioned, "one")
     path = f"/{versioned}/k"
     endpoint.fs.remove(path)
-    ((_, marker, is_latest), _) = listed(s3, versioned)
+    ((_, marker, is_latest), _) = list_history(s3, versioned)
     assert (marker[0], is_latest) == ("-", True)
     endpoint.fs.undelete(path)
-    assert listed(s3, versioned) == [("k", marker, False), ("k", first, True)]
+    assert list_history(s3, versioned) == [("k", marker, False), ("k", first, True)]
     endpoint.fs.rename(path, f"/{versioned}/moved")
     assert s3.head_object(Bucket=versioned, Key="moved")["VersionId"] == first
     s3.delete_object(Bucket=versioned, Key="k", VersionId=first)
     assert read(s3, versioned, "moved", VersionId=first) == "one"
     s3.delete_object(Bucket=versioned, Key="moved", VersionId=first)
-    assert code(s3.head_object, Bucket=versioned, Key="moved") == "404"
+    assert error_code(s3.head_object, Bucket=versioned, Key="moved") == "404"
 
 
-def test_a_folder_is_found_by_its_own_prefix(s3: Any, versioned: str) -> None:
+def test_directory_key_is_listed_under_its_own_prefix(s3: Any, versioned: str) -> None:
     s3.put_object(Bucket=versioned, Key="folder/")
     (inside,) = put(s3, versioned, "one", key="folder/k")
     for size in (1, 9):
@@ -256,7 +262,7 @@ def test_a_folder_is_found_by_its_own_prefix(s3: Any, versioned: str) -> None:
     assert "Versions" not in s3.list_object_versions(Bucket=versioned, MaxKeys=0)
 
 
-def test_pages_of_versions_in_groups(s3: Any, versioned: str) -> None:
+def test_paginated_version_listing_with_a_delimiter_has_no_duplicates(s3: Any, versioned: str) -> None:
     fill(s3, versioned)
     for size in (1, 2, 5):
         pages = s3.get_paginator("list_object_versions").paginate(

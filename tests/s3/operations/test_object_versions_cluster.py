@@ -24,30 +24,30 @@ def cluster() -> Iterator[LocalCluster]:
 
 @pytest.fixture
 def s3(cluster: LocalCluster) -> Any:
-    said = cluster.s3_environment
+    environment = cluster.s3_environment
     return boto3.client(
-        "s3", endpoint_url=said["AWS_ENDPOINT_URL"], region_name="us-east-1",
-        aws_access_key_id=said["AWS_ACCESS_KEY_ID"], aws_secret_access_key=said["AWS_SECRET_ACCESS_KEY"],
+        "s3", endpoint_url=environment["AWS_ENDPOINT_URL"], region_name="us-east-1",
+        aws_access_key_id=environment["AWS_ACCESS_KEY_ID"], aws_secret_access_key=environment["AWS_SECRET_ACCESS_KEY"],
         config=Config(retries={"max_attempts": 0}, read_timeout=120),
     )  # fmt: skip
 
 
-def bucket(s3: Any, name: str) -> str:
+def versioned_bucket(s3: Any, name: str) -> str:
     s3.create_bucket(Bucket=name)
-    one.switch(s3, name, "Enabled")
+    one.set_versioning(s3, name, "Enabled")
     return name
 
 
-def test_the_life_of_versions(s3: Any) -> None:
-    one.test_an_old_version_goes_and_the_one_before_the_latest_comes_back(s3, bucket(s3, "old-versions"))
-    one.test_markers_come_and_go(s3, bucket(s3, "markers"))
-    one.test_what_never_was(s3, bucket(s3, "nothing"))
+def test_version_lifecycle_works_on_three_nodes(s3: Any) -> None:
+    one.test_deleting_the_latest_version_restores_the_previous_one(s3, versioned_bucket(s3, "old-versions"))
+    one.test_delete_markers_can_be_created_and_removed(s3, versioned_bucket(s3, "markers"))
+    one.test_deleting_unknown_versions_succeeds_unless_the_id_is_invalid(s3, versioned_bucket(s3, "nothing"))
 
 
-def test_leaders_that_die_meanwhile(s3: Any, cluster: LocalCluster) -> None:
-    name = bucket(s3, "leaders")
+def test_versions_stay_consistent_while_leaders_are_killed(s3: Any, cluster: LocalCluster) -> None:
+    name = versioned_bucket(s3, "leaders")
     with ThreadPoolExecutor(3) as pool:
-        working = [pool.submit(one.work, s3, name, seed, 150) for seed in range(3)]
+        working = [pool.submit(one.run_random_workload, s3, name, seed, 150) for seed in range(3)]
         for _ in range(2):
             leader = cluster.leader()
             cluster.kill(leader)
@@ -55,4 +55,4 @@ def test_leaders_that_die_meanwhile(s3: Any, cluster: LocalCluster) -> None:
             cluster.start(leader)
         done = [each.result() for each in working]
     assert sum(map(len, done)) > 100, "most of it was done"
-    one.check_work(s3, name, done, all_known=False)
+    one.check_workload(s3, name, done, all_known=False)

@@ -16,35 +16,35 @@ from tests.s3.conftest import Endpoint
 KEY = "a/b c+ü&%20.txt"
 
 
-def code(call: Any, **arguments: Any) -> str:
+def error_code(call: Any, **arguments: Any) -> str:
     """Return the S3 error code with which a call is rejected."""
     with pytest.raises(ClientError) as caught:
         call(**arguments)
-    return str(caught.value.response["Error"]["Code"])
+    return str(caught.value.scrape_response["Error"]["Code"])
 
 
-def test_an_object_from_beginning_to_end(s3: Any, bucket: str, endpoint: Endpoint) -> None:
-    made = s3.put_object(
+def test_object_can_be_put_read_and_deleted_with_its_attributes(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+    put = s3.put_object(
         Bucket=bucket, Key=KEY, Body=b"hello", ContentType="text/x", CacheControl="no-store", Metadata={"who": "me"},
         Tagging="a=b%20c",
     )  # fmt: skip
-    assert made["ETag"] == '"5d41402abc4b2a76b9719d911017c592"'
+    assert put["ETag"] == '"5d41402abc4b2a76b9719d911017c592"'
     got = s3.get_object(Bucket=bucket, Key=KEY)
     assert got["Body"].read() == b"hello"
     assert (got["ContentType"], got["CacheControl"], got["Metadata"]) == ("text/x", "no-store", {"who": "me"})
-    assert (got["ETag"], got["ChecksumCRC32"]) == (made["ETag"], made["ChecksumCRC32"])
+    assert (got["ETag"], got["ChecksumCRC32"]) == (put["ETag"], put["ChecksumCRC32"])
     assert s3.get_object(Bucket=bucket, Key=KEY, Range="bytes=1-2")["Body"].read() == b"el"
     assert s3.get_object_tagging(Bucket=bucket, Key=KEY)["TagSet"] == [{"Key": "a", "Value": "b c"}]
     assert endpoint.fs.read(f"/{bucket}/{KEY}") == b"hello"
     assert endpoint.fs.stat(f"/{bucket}/{KEY}").metadata["who"] == "me"
-    assert code(s3.delete_bucket, Bucket=bucket) == "BucketNotEmpty"
+    assert error_code(s3.delete_bucket, Bucket=bucket) == "BucketNotEmpty"
     s3.delete_object(Bucket=bucket, Key=KEY)
-    assert code(s3.get_object, Bucket=bucket, Key=KEY) == "NoSuchKey"
+    assert error_code(s3.get_object, Bucket=bucket, Key=KEY) == "NoSuchKey"
     s3.delete_bucket(Bucket=bucket)
-    assert code(s3.get_object, Bucket=bucket, Key=KEY) == "NoSuchBucket"
+    assert error_code(s3.get_object, Bucket=bucket, Key=KEY) == "NoSuchBucket"
 
 
-def test_a_file_of_another_door(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+def test_file_written_by_another_interface_has_a_non_md5_etag(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     endpoint.fs.write(f"/{bucket}/d/f", b"not by S3", metadata={"k": "v", "Ü": "no header"}, parents=True)
     found = s3.head_object(Bucket=bucket, Key="d/f")
     assert (found["Metadata"], found["MissingMeta"], "-" in found["ETag"]) == ({"k": "v"}, 1, True)
@@ -55,17 +55,19 @@ def test_a_file_of_another_door(s3: Any, bucket: str, endpoint: Endpoint) -> Non
     assert "-" in found["ETag"], "nobody knows the MD5 of what was appended"
 
 
-def test_conditions(s3: Any, bucket: str) -> None:
+def test_conditional_puts_and_gets_check_the_etag(s3: Any, bucket: str) -> None:
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"1", IfNoneMatch="*")["ETag"]
-    assert code(s3.put_object, Bucket=bucket, Key="k", IfNoneMatch="*") == "PreconditionFailed"
-    assert code(s3.get_object, Bucket=bucket, Key="k", IfNoneMatch=etag) == "304"
-    assert code(s3.get_object, Bucket=bucket, Key="k", IfMatch='"other"') == "PreconditionFailed"
+    assert error_code(s3.put_object, Bucket=bucket, Key="k", IfNoneMatch="*") == "PreconditionFailed"
+    assert error_code(s3.get_object, Bucket=bucket, Key="k", IfNoneMatch=etag) == "304"
+    assert error_code(s3.get_object, Bucket=bucket, Key="k", IfMatch='"other"') == "PreconditionFailed"
     s3.put_object(Bucket=bucket, Key="k", Body=b"2", IfMatch=etag)
-    assert code(s3.put_object, Bucket=bucket, Key="k", IfMatch=etag) == "PreconditionFailed"
-    assert code(s3.put_object, Bucket=bucket, Key="none", IfMatch=etag) == "NoSuchKey"
+    assert error_code(s3.put_object, Bucket=bucket, Key="k", IfMatch=etag) == "PreconditionFailed"
+    assert error_code(s3.put_object, Bucket=bucket, Key="none", IfMatch=etag) == "NoSuchKey"
 
 
-def test_an_upload_in_parts_and_copies(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+def test_multipart_upload_and_its_copies_have_the_same_data_and_metadata(
+    s3: Any, bucket: str, endpoint: Endpoint
+) -> None:
     data, parts = os.urandom(11_000_000), TransferConfig(multipart_threshold=5 << 20, multipart_chunksize=5 << 20)
     s3.upload_fileobj(io.BytesIO(data), bucket, "x/large", ExtraArgs={"Metadata": {"k": "v"}}, Config=parts)
     assert endpoint.fs.read(f"/{bucket}/x/large") == data
@@ -80,7 +82,7 @@ def test_an_upload_in_parts_and_copies(s3: Any, bucket: str, endpoint: Endpoint)
     assert "Uploads" not in s3.list_multipart_uploads(Bucket=bucket)
 
 
-def test_a_part_that_is_not_right(s3: Any, bucket: str) -> None:
+def test_multipart_completion_validates_parts_and_is_idempotent(s3: Any, bucket: str) -> None:
     upload = s3.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]
     which = {"Bucket": bucket, "Key": "k", "UploadId": upload}
     etags = [s3.upload_part(**which, PartNumber=number, Body=b"small")["ETag"] for number in (1, 2)]
@@ -88,13 +90,13 @@ def test_a_part_that_is_not_right(s3: Any, bucket: str) -> None:
     parts = [{"PartNumber": number, "ETag": etag} for number, etag in enumerate(etags, 1)]
 
     def complete(*chosen: dict[str, Any]) -> str:
-        return code(s3.complete_multipart_upload, **which, MultipartUpload={"Parts": chosen})
+        return error_code(s3.complete_multipart_upload, **which, MultipartUpload={"Parts": chosen})
 
     assert complete(*parts) == "EntityTooSmall"
     assert complete(*reversed(parts)) == "InvalidPartOrder"
     assert complete(parts[0] | {"ETag": '"0"'}) == "InvalidPart"
     assert complete(parts[0] | {"PartNumber": 3}) == "InvalidPart"
-    assert code(s3.get_object, Bucket=bucket, Key="k") == "NoSuchKey"
+    assert error_code(s3.get_object, Bucket=bucket, Key="k") == "NoSuchKey"
     last = {"MultipartUpload": {"Parts": parts[1:]}}
     assert (
         s3.complete_multipart_upload(**which, **last)["ETag"] == s3.complete_multipart_upload(**which, **last)["ETag"]
@@ -102,18 +104,18 @@ def test_a_part_that_is_not_right(s3: Any, bucket: str) -> None:
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"small"
     other = s3.create_multipart_upload(Bucket=bucket, Key="k")["UploadId"]
     s3.abort_multipart_upload(Bucket=bucket, Key="k", UploadId=other)
-    assert code(s3.list_parts, Bucket=bucket, Key="k", UploadId=other) == "NoSuchUpload"
+    assert error_code(s3.list_parts, Bucket=bucket, Key="k", UploadId=other) == "NoSuchUpload"
 
 
-def test_keys_that_cannot_be_paths(s3: Any, bucket: str) -> None:
+def test_keys_that_cannot_be_paths_are_rejected(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="a/b")
     for key, expected in (("a//b", "InvalidArgument"), ("a/../b", "InvalidArgument"), ("a", "InvalidRequest"),
                           ("a/b/c", "InvalidRequest"), (256 * "x", "KeyTooLongError")):  # fmt: skip
-        assert code(s3.put_object, Bucket=bucket, Key=key) == expected
+        assert error_code(s3.put_object, Bucket=bucket, Key=key) == expected
     s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "a//b"}, {"Key": "a/b/c"}]})
 
 
-def test_directories(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+def test_empty_directories_are_removed_unless_created_as_keys(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     s3.put_object(Bucket=bucket, Key="kept/")
     for key in ("kept/x", "gone/deep/x", "gone/deep/y"):
         s3.put_object(Bucket=bucket, Key=key)
@@ -125,7 +127,7 @@ def test_directories(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     s3.delete_bucket(Bucket=bucket)
 
 
-def test_versions(s3: Any, bucket: str) -> None:
+def test_old_versions_can_be_listed_read_and_copied(s3: Any, bucket: str) -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
     first, second = (s3.put_object(Bucket=bucket, Key="k", Body=body)["VersionId"] for body in (b"1", b"22"))
     s3.delete_object(Bucket=bucket, Key="k")
@@ -139,7 +141,7 @@ def test_versions(s3: Any, bucket: str) -> None:
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"1"
 
 
-def test_the_null_version_is_what_is_there(s3, bucket):
+def test_null_version_of_an_unversioned_object_can_be_copied(s3, bucket):
     s3.put_object(Bucket=bucket, Key="k", Body=b"bytes")
     source = {"Bucket": bucket, "Key": "k", "VersionId": "null"}
     s3.copy_object(Bucket=bucket, Key="copied", CopySource=source)
@@ -150,12 +152,12 @@ def test_the_null_version_is_what_is_there(s3, bucket):
     assert [s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in ("copied", "in parts")] == [b"bytes"] * 2
 
 
-def test_what_a_key_may_do(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_access_key_is_limited_to_the_permissions_of_its_token(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     secret = endpoint.fs.token_create(f"of-{bucket}", [f"writer:/{bucket}/mine"], s3=True)
     limited = endpoint.client(f"of-{bucket}", secret)
     limited.put_object(Bucket=bucket, Key="mine/x/y", Body=b"1")
     assert [found["Key"] for found in limited.list_objects(Bucket=bucket, Prefix="mine/")["Contents"]] == ["mine/x/y"]
-    assert code(limited.put_object, Bucket=bucket, Key="theirs") == "AccessDenied"
+    assert error_code(limited.put_object, Bucket=bucket, Key="theirs") == "AccessDenied"
     s3.put_object(Bucket=bucket, Key="theirs")
     shown = limited.list_objects(Bucket=bucket, Delimiter="/")
     assert ("Contents" in shown, shown["CommonPrefixes"]) == (False, [{"Prefix": "mine/"}]), "the way to it alone"
@@ -164,14 +166,14 @@ def test_what_a_key_may_do(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     maker = endpoint.client(f"to-make-{bucket}", secret)
     for _ in range(2):
         maker.create_bucket(Bucket=f"{bucket}-more")
-        assert code(maker.create_bucket, Bucket=bucket) == "AccessDenied"
-    assert code(endpoint.client(secret="wrong").list_buckets) == "SignatureDoesNotMatch"
-    assert code(endpoint.client("nobody").list_buckets) == "InvalidAccessKeyId"
+        assert error_code(maker.create_bucket, Bucket=bucket) == "AccessDenied"
+    assert error_code(endpoint.client(secret="wrong").list_buckets) == "SignatureDoesNotMatch"
+    assert error_code(endpoint.client("nobody").list_buckets) == "InvalidAccessKeyId"
     endpoint.fs.token_revoke(f"of-{bucket}")
-    assert code(limited.get_object, Bucket=bucket, Key="mine/x/y") == "InvalidAccessKeyId"
+    assert error_code(limited.get_object, Bucket=bucket, Key="mine/x/y") == "InvalidAccessKeyId"
 
 
-def test_a_condition_that_came_with_the_beginning_of_an_upload(s3: Any, bucket: str) -> None:
+def test_condition_sent_at_upload_creation_is_checked_at_completion(s3: Any, bucket: str) -> None:
     """minio-go sends the condition only with CreateMultipartUpload."""
 
     def add(request: Any, **_: Any) -> None:
@@ -182,11 +184,11 @@ def test_a_condition_that_came_with_the_beginning_of_an_upload(s3: Any, bucket: 
     which["UploadId"] = s3.create_multipart_upload(**which)["UploadId"]
     parts = {"Parts": [{"PartNumber": 1, "ETag": s3.upload_part(**which, PartNumber=1, Body=b"late")["ETag"]}]}
     s3.put_object(Bucket=bucket, Key="k", Body=b"first")
-    assert code(s3.complete_multipart_upload, **which, MultipartUpload=parts) == "PreconditionFailed"
+    assert error_code(s3.complete_multipart_upload, **which, MultipartUpload=parts) == "PreconditionFailed"
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"first"
 
 
-def test_an_object_with_patches(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+def test_patched_file_has_its_new_contents_and_a_new_etag(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     data, path = os.urandom(100_000), f"/{bucket}/patched"
     before = s3.put_object(Bucket=bucket, Key="patched", Body=data)["ETag"]
     endpoint.fs.compose(path, [Slice(path, 0, 50_000), b"new", Slice(path, 50_003)])

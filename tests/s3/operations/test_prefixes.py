@@ -9,7 +9,7 @@ import pytest
 import urllib3
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_objects import code
+from tests.s3.operations.test_object_responses_have_all_fields import error_code
 from tests.s3.test_fast_path import exchange, signed
 
 KEYS = ["top", "users-old", "users/1/photo", "users/2/photo", "users/é", "users0"]
@@ -81,20 +81,20 @@ def test_one_leading_slash_is_dropped(s3: Any, bucket: str) -> None:
     assert keys_in(s3, bucket) == []
 
 
-def test_a_slash_alone_is_not_the_bucket(s3: Any, bucket: str) -> None:
+def test_key_of_a_single_slash_does_not_address_the_bucket(s3: Any, bucket: str) -> None:
     s3.delete_object(Bucket=bucket, Key="/")
     s3.head_bucket(Bucket=bucket)
-    assert code(s3.put_object, Bucket=f"{bucket}-new", Key="/") == "InvalidArgument"
+    assert error_code(s3.put_object, Bucket=f"{bucket}-new", Key="/") == "InvalidArgument"
 
 
 @pytest.mark.parametrize("other", ["//a/b", "a//b", "a/b/", "/a/b/", "a/b//", "a/./b", "a/c/../b", "a/b ", "a", "a/"])
-def test_similar_keys_do_not_reach_an_object(s3: Any, bucket: str, other: str) -> None:
+def test_similar_keys_do_not_address_the_same_object(s3: Any, bucket: str, other: str) -> None:
     enable_versioning(s3, bucket)
     version = s3.put_object(Bucket=bucket, Key="a/b", Body=b"x")["VersionId"]
     upload = s3.create_multipart_upload(Bucket=bucket, Key="a/b")["UploadId"]
-    assert code(s3.get_object, Bucket=bucket, Key=other)
-    assert code(s3.copy_object, Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": other})
-    assert code(s3.abort_multipart_upload, Bucket=bucket, Key=other, UploadId=upload)
+    assert error_code(s3.get_object, Bucket=bucket, Key=other)
+    assert error_code(s3.copy_object, Bucket=bucket, Key="copy", CopySource={"Bucket": bucket, "Key": other})
+    assert error_code(s3.abort_multipart_upload, Bucket=bucket, Key=other, UploadId=upload)
     for which in ({"Key": other, "VersionId": version}, {"Key": other, "VersionId": "null"}, {"Key": other}):
         s3.delete_object(Bucket=bucket, **which)
         s3.delete_objects(Bucket=bucket, Delete={"Objects": [which]})
@@ -102,13 +102,13 @@ def test_similar_keys_do_not_reach_an_object(s3: Any, bucket: str, other: str) -
     s3.abort_multipart_upload(Bucket=bucket, Key="a/b", UploadId=upload)
 
 
-def test_a_failed_write_leaves_the_acl_of_a_similar_key(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_failed_write_does_not_change_the_acl_of_a_similar_key(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="a", Body=b"x", ACL="public-read")
-    assert code(s3.put_object, Bucket=bucket, Key="a/", ACL="private")
+    assert error_code(s3.put_object, Bucket=bucket, Key="a/", ACL="private")
     assert urllib3.request("GET", f"{endpoint.url}/{bucket}/a").data == b"x"
 
 
-def test_a_listed_key_is_not_replaced_by_another(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_listing_preserves_control_characters_in_keys(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="a\x01")
     assert b"<Key>a&#x1;</Key>" in exchange(endpoint.url, signed(endpoint, f"/{bucket}"))
     assert keys_in(s3, bucket) == ["a\x01"]

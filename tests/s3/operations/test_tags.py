@@ -8,16 +8,16 @@ from typing import Any
 import pytest
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_versions import listed, put, read, switch
+from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_object_versions import list_history, put, read, set_versioning
 from tests.s3.operations.test_object_versions import versioned as versioned
-from tests.s3.operations.test_objects import code
 
 
-def tag(s3: Any, bucket: str, value: str, **which: str) -> str | None:
+def set_tag(s3: Any, bucket: str, value: str, **which: str) -> str | None:
     """Tag the object and return the version id in the response."""
     tags = {"TagSet": [{"Key": "scan", "Value": value}]}
-    answer = s3.put_object_tagging(Bucket=bucket, Key="k", Tagging=tags, **which)
-    found: str | None = answer.get("VersionId")
+    response = s3.put_object_tagging(Bucket=bucket, Key="k", Tagging=tags, **which)
+    found: str | None = response.get("VersionId")
     return found
 
 
@@ -25,7 +25,7 @@ def tags_of(s3: Any, bucket: str, **which: str) -> list[str]:
     return [one["Value"] for one in s3.get_object_tagging(Bucket=bucket, Key="k", **which)["TagSet"]]
 
 
-def pages(s3: Any, bucket: str) -> list[str]:
+def paged_version_ids(s3: Any, bucket: str) -> list[str]:
     """Return the ids of all versions and delete markers, listed one per page."""
     found, more = list[str](), dict[str, str]()
     while True:
@@ -36,65 +36,65 @@ def pages(s3: Any, bucket: str) -> list[str]:
         more = {"KeyMarker": page["NextKeyMarker"], "VersionIdMarker": page["NextVersionIdMarker"]}
 
 
-def test_tags_are_set_as_often_as_wanted_on_one_version(s3: Any, versioned: str, endpoint: Endpoint) -> None:
+def test_repeated_tagging_keeps_the_version_id_etag_and_date(s3: Any, versioned: str, endpoint: Endpoint) -> None:
     (first,) = put(s3, versioned, "one")
     before = s3.head_object(Bucket=versioned, Key="k")
-    assert [tag(s3, versioned, value, VersionId=first) for value in ("begun", "clean")] == [first, first]
+    assert [set_tag(s3, versioned, value, VersionId=first) for value in ("begun", "clean")] == [first, first]
     endpoint.fs.set_metadata(f"/{versioned}/k", {"by": "another program"})
     after = s3.head_object(Bucket=versioned, Key="k", VersionId=first)
     assert (after["LastModified"], after["ETag"], after["VersionId"]) == (before["LastModified"], before["ETag"], first)
     assert after["Metadata"] == {"is": "one", "by": "another program"}
     assert tags_of(s3, versioned) == tags_of(s3, versioned, VersionId=first) == ["clean"]
-    assert listed(s3, versioned) == [("k", first, True)]
+    assert list_history(s3, versioned) == [("k", first, True)]
 
 
-def test_an_old_version_has_the_last_tags_that_it_had(s3: Any, versioned: str) -> None:
+def test_old_version_keeps_its_last_tags(s3: Any, versioned: str) -> None:
     (first,) = put(s3, versioned, "one")
     for value in "abc":
-        tag(s3, versioned, value)
+        set_tag(s3, versioned, value)
     (second,) = put(s3, versioned, "two")
-    tag(s3, versioned, "d")
+    set_tag(s3, versioned, "d")
     assert (tags_of(s3, versioned, VersionId=first), tags_of(s3, versioned, VersionId=second)) == (["c"], ["d"])
     marker = s3.delete_object(Bucket=versioned, Key="k")["VersionId"]
-    assert pages(s3, versioned) == [marker, second, first]
-    assert code(s3.get_object, Bucket=versioned, Key="k", VersionId=str(int(second) + 1)) == "NoSuchVersion"
+    assert paged_version_ids(s3, versioned) == [marker, second, first]
+    assert error_code(s3.get_object, Bucket=versioned, Key="k", VersionId=str(int(second) + 1)) == "NoSuchVersion"
     s3.delete_object(Bucket=versioned, Key="k", VersionId=marker)
-    assert tag(s3, versioned, "e", VersionId=second) == second
-    assert pages(s3, versioned) == [second, first]
-    assert code(s3.delete_object_tagging, Bucket=versioned, Key="k", VersionId=first) == "NotImplemented"
+    assert set_tag(s3, versioned, "e", VersionId=second) == second
+    assert paged_version_ids(s3, versioned) == [second, first]
+    assert error_code(s3.delete_object_tagging, Bucket=versioned, Key="k", VersionId=first) == "NotImplemented"
 
 
-def test_a_version_is_deleted_with_all_metadata_that_it_had(s3: Any, versioned: str) -> None:
+def test_deleting_a_version_deletes_all_its_metadata_revisions(s3: Any, versioned: str) -> None:
     first, second = put(s3, versioned, "one", "two")
     for value in "abc":
-        tag(s3, versioned, value)
+        set_tag(s3, versioned, value)
     (third,) = put(s3, versioned, "three")
     s3.delete_object(Bucket=versioned, Key="k", VersionId=second)
-    assert pages(s3, versioned) == [third, first]
+    assert paged_version_ids(s3, versioned) == [third, first]
     for value in "abc":
-        tag(s3, versioned, value)
+        set_tag(s3, versioned, value)
     s3.delete_object(Bucket=versioned, Key="k", VersionId=third)
-    assert listed(s3, versioned) == [("k", first, True)]
+    assert list_history(s3, versioned) == [("k", first, True)]
     assert read(s3, versioned) == "one"
     assert tags_of(s3, versioned) == []
 
 
-def test_tags_of_what_was_written_before_versions_were_kept(s3: Any, bucket: str) -> None:
+def test_tagging_a_null_version_creates_no_new_version(s3: Any, bucket: str) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"old")
-    assert tag(s3, bucket, "a") is None
-    switch(s3, bucket, "Enabled")
-    assert [tag(s3, bucket, value) for value in "bc"] == ["null", "null"]
-    assert pages(s3, bucket) == ["null"]
+    assert set_tag(s3, bucket, "a") is None
+    set_versioning(s3, bucket, "Enabled")
+    assert [set_tag(s3, bucket, value) for value in "bc"] == ["null", "null"]
+    assert paged_version_ids(s3, bucket) == ["null"]
     (second,) = put(s3, bucket, "two")
-    switch(s3, bucket, "Suspended")
-    assert tag(s3, bucket, "d") == second
-    assert pages(s3, bucket) == [second, "null"]
+    set_versioning(s3, bucket, "Suspended")
+    assert set_tag(s3, bucket, "d") == second
+    assert paged_version_ids(s3, bucket) == [second, "null"]
     s3.delete_object(Bucket=bucket, Key="k", VersionId="null")
-    assert pages(s3, bucket) == [second]
+    assert paged_version_ids(s3, bucket) == [second]
 
 
 @pytest.mark.parametrize("size", [10, 2_000_000])
-def test_a_condition_on_the_etag_holds_while_tags_change(
+def test_if_match_succeeds_while_tags_change_concurrently(
     s3: Any, versioned: str, endpoint: Endpoint, size: int
 ) -> None:
     """Simulates a scanner that tags every new version while another program updates a counter in the object."""
@@ -103,7 +103,7 @@ def test_a_condition_on_the_etag_holds_while_tags_change(
     def scan() -> int:
         client, times = endpoint.client(), 0
         while not is_done:
-            tag(client, versioned, str(times := times + 1))
+            set_tag(client, versioned, str(times := times + 1))
         return times
 
     with ThreadPoolExecutor() as others:

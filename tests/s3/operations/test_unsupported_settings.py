@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from tests.s3.operations.test_objects import code
+from tests.s3.operations.test_object_responses_have_all_fields import error_code
 
-MISSING = {
+NOT_CONFIGURED_ERRORS = {
     "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",
     "get_bucket_lifecycle_configuration": "NoSuchLifecycleConfiguration",
     "get_bucket_policy": "NoSuchBucketPolicy",
@@ -18,7 +18,7 @@ MISSING = {
     "get_object_lock_configuration": "ObjectLockConfigurationNotFoundError",
     "get_public_access_block": "NoSuchPublicAccessBlockConfiguration",
 }
-EMPTY = {
+DEFAULT_RESPONSES = {
     "get_bucket_accelerate_configuration": {},
     "get_bucket_logging": {},
     "get_bucket_notification_configuration": {},
@@ -32,23 +32,23 @@ EMPTY = {
 }
 
 
-@pytest.mark.parametrize("name", MISSING)
-def test_what_is_not_set_has_its_error(s3: Any, bucket: str, name: str) -> None:
-    assert code(getattr(s3, name), Bucket=bucket) == MISSING[name]
-    assert code(getattr(s3, name), Bucket="none-of-these") == "NoSuchBucket"
+@pytest.mark.parametrize("name", NOT_CONFIGURED_ERRORS)
+def test_reading_an_unsupported_setting_returns_its_not_configured_error(s3: Any, bucket: str, name: str) -> None:
+    assert error_code(getattr(s3, name), Bucket=bucket) == NOT_CONFIGURED_ERRORS[name]
+    assert error_code(getattr(s3, name), Bucket="none-of-these") == "NoSuchBucket"
 
 
-@pytest.mark.parametrize("name", EMPTY)
-def test_what_is_empty(s3: Any, bucket: str, name: str) -> None:
+@pytest.mark.parametrize("name", DEFAULT_RESPONSES)
+def test_unsupported_settings_report_defaults_and_can_be_deleted(s3: Any, bucket: str, name: str) -> None:
     found = getattr(s3, name)(Bucket=bucket)
-    assert {key: value for key, value in found.items() if key != "ResponseMetadata"} == EMPTY[name]
+    assert {key: value for key, value in found.items() if key != "ResponseMetadata"} == DEFAULT_RESPONSES[name]
 
 
-def test_who_sets_something_is_refused(s3: Any, bucket: str) -> None:
-    assert code(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == "NotImplemented"
+def test_unsupported_policies_acls_and_storage_classes_are_rejected(s3: Any, bucket: str) -> None:
+    assert error_code(s3.put_bucket_policy, Bucket=bucket, Policy="{}") == "NotImplemented"
     s3.put_object(Bucket=bucket, Key="k")
     for call, which in ((s3.put_bucket_acl, {}), (s3.put_object_acl, {"Key": "k"})):
         call(Bucket=bucket, **which, ACL="private")
-        assert code(call, Bucket=bucket, **which, ACL="public-read-write") == "AccessControlListNotSupported"
-        assert code(call, Bucket=bucket, **which, GrantRead="id=x") == "NotImplemented"
-    assert code(s3.put_object, Bucket=bucket, Key="k", StorageClass="GLACIER") == "InvalidStorageClass"
+        assert error_code(call, Bucket=bucket, **which, ACL="public-read-write") == "AccessControlListNotSupported"
+        assert error_code(call, Bucket=bucket, **which, GrantRead="id=x") == "NotImplemented"
+    assert error_code(s3.put_object, Bucket=bucket, Key="k", StorageClass="GLACIER") == "InvalidStorageClass"

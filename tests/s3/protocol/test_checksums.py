@@ -11,7 +11,7 @@ from raftfs.s3.protocol.errors import S3Error
 
 
 def digest(algorithm: str, *pieces: bytes) -> bytes:
-    found = checksums.start(algorithm)
+    found = checksums.new_hasher(algorithm)
     for piece in pieces:
         found.update(piece)
     return found.digest()
@@ -20,36 +20,38 @@ def digest(algorithm: str, *pieces: bytes) -> bytes:
 @pytest.mark.parametrize(
     ("algorithm", "check"), [("crc32", "cbf43926"), ("crc32c", "e3069283"), ("crc64nvme", "ae8b14860a799888")]
 )
-def test_check_values(algorithm: str, check: str) -> None:
+def test_crcs_match_their_standard_check_values(algorithm: str, check: str) -> None:
     assert digest(algorithm, b"123456789").hex() == check
 
 
 @given(st.integers(0, 2**32), st.integers(0, 60_000), st.integers(0, 60_000))
-def test_pieces_and_parts(seed: int, first: int, second: int) -> None:
+def test_incremental_and_combined_crcs_equal_the_crc_of_the_whole(seed: int, first: int, second: int) -> None:
     data = (seed.to_bytes(5, "big") * ((first + second) // 5 + 1))[: first + second]
     for algorithm in ("crc32", "crc32c", "crc64nvme"):
         whole, parts = digest(algorithm, data), [data[:first], data[first:]]
         assert digest(algorithm, *parts) == whole
-        joined = checksums.joined(algorithm, "FULL_OBJECT", [(digest(algorithm, part), len(part)) for part in parts])
+        joined = checksums.combine_parts(
+            algorithm, "FULL_OBJECT", [(digest(algorithm, part), len(part)) for part in parts]
+        )
         assert joined == checksums.encode(whole)
 
 
-def test_crc64nvme_of_bytes_one_by_one() -> None:
+def test_folded_crc64nvme_equals_the_bytewise_result() -> None:
     """Only long inputs are folded."""
     data = bytes(range(256)) * 200
     assert digest("crc64nvme", data) == digest("crc64nvme", *(data[at : at + 1] for at in range(len(data))))
 
 
-def test_what_is_not_known_is_refused() -> None:
+def test_unknown_checksum_algorithm_is_rejected() -> None:
     assert checksums.algorithm_of("x-amz-checksum-type") is None
     with pytest.raises(S3Error, match="NotImplemented"):
         checksums.algorithm_of("x-amz-checksum-xxhash3")
 
 
-def test_checksums_of_parts_leave_room_for_other_metadata() -> None:
-    parts = [(1, attributes.sums_of(b"", ("crc32", bytes(4))))] * 300
-    kept = attributes.with_parts(parts, "upload")
-    tags = attributes.with_tags({str(number): "x" * 256 for number in range(10)})
-    assert attributes.make_room(kept, tags) == tags
-    left = attributes.make_room(kept, {**tags, "a": "x" * 4000})
-    assert [key for key, value in left.items() if value is None] == ["s3:partsums"]
+def test_part_checksums_are_dropped_when_metadata_would_be_too_large() -> None:
+    parts = [(1, attributes.build_sums(b"", ("crc32", bytes(4))))] * 300
+    stored = attributes.parts_metadata(parts, "upload")
+    tags = attributes.tags_metadata({str(number): "x" * 256 for number in range(10)})
+    assert attributes.fit_size_limit(stored, tags) == tags
+    changes = attributes.fit_size_limit(stored, {**tags, "a": "x" * 4000})
+    assert [key for key, value in changes.items() if value is None] == ["s3:partsums"]

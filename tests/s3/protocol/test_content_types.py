@@ -16,7 +16,7 @@ from tests.s3.protocol.test_file_attributes import send, webdav
 __all__ = ["webdav"]  # a fixture
 
 CHARSETS = ["undefined", "idna", "punycode", "rot13", "hex", "utf-32", "shift_jis", "nonsense", "a" * 100, ".", ""]
-ODD = [
+ODD_CONTENT_TYPES = [
     *(f"{kind}; charset={name}".encode() for kind in ("text/plain", "application/json") for name in CHARSETS[:5]),
     b"", b";", b"/", b"text", b'text/plain; charset="', b"text/plain; charset", b"text/plain; charset=a; charset=b",
     b"text/plain; charset*=x'y'%ff", "text/plain; charset=ütf-8".encode(), "tëxt/€".encode(), b"text/\xff",
@@ -25,8 +25,10 @@ ODD = [
 ]  # fmt: skip
 
 
-@pytest.mark.parametrize("content_type", ODD, ids=lambda text: repr(text[:40]))
-def test_odd_content_types(endpoint: Endpoint, s3: Any, webdav: str, bucket: str, content_type: bytes) -> None:
+@pytest.mark.parametrize("content_type", ODD_CONTENT_TYPES, ids=lambda text: repr(text[:40]))
+def test_malformed_content_types_cause_no_server_error(
+    endpoint: Endpoint, s3: Any, webdav: str, bucket: str, content_type: bytes
+) -> None:
     node, path = endpoint.fs.options.endpoints[0], f"/{bucket}/f"
     endpoint.fs.write(path, b"abc")
     link = urlsplit(endpoint.fs.share(f"/{bucket}")).path
@@ -57,7 +59,7 @@ def test_odd_content_types(endpoint: Endpoint, s3: Any, webdav: str, bucket: str
         check(url, method, target, json.dumps({"if": [{"path": path}]}).encode(), Content_Type=content_type)
 
 
-def test_the_page_of_a_link_with_every_codec_of_python(endpoint: Endpoint, bucket: str) -> None:
+def test_share_link_page_renders_with_every_python_codec_as_charset(endpoint: Endpoint, bucket: str) -> None:
     node, link = endpoint.fs.options.endpoints[0], urlsplit(endpoint.fs.share(f"/{bucket}")).path
     for name in [*CHARSETS, *(module.name for module in pkgutil.iter_modules(encodings.__path__))]:
         endpoint.fs.write(f"/{bucket}/f", b"+2AA- \\ud800 \\x \xff", content_type=f"text/plain; charset={name}")
@@ -65,7 +67,9 @@ def test_the_page_of_a_link_with_every_codec_of_python(endpoint: Endpoint, bucke
 
 
 @pytest.mark.parametrize("name", CHARSETS)
-def test_xml_that_declares_an_odd_encoding(endpoint: Endpoint, s3: Any, webdav: str, bucket: str, name: str) -> None:
+def test_xml_with_an_unusual_declared_encoding_gets_status_400(
+    endpoint: Endpoint, s3: Any, webdav: str, bucket: str, name: str
+) -> None:
     body = f'<?xml version="1.0" encoding="{name}"?><a/>'.encode()
     token = f"Bearer {endpoint.fs.options.token}"
     for method in ("PROPFIND", "PROPPATCH", "LOCK"):

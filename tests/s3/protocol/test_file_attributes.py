@@ -17,7 +17,7 @@ import pytest
 
 from raftfs import Client, limits
 from raftfs.client.blocking.loop_thread import LoopThread
-from raftfs.webdav.callers import Callers
+from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from tests.s3.conftest import Endpoint
@@ -37,14 +37,14 @@ def send(url: str, method: str, target: str, body: bytes = b"", **headers: str |
 
 @pytest.fixture(scope="module")
 def webdav(endpoint: Endpoint) -> Iterator[str]:
-    thread, server = LoopThread(), WebdavServer(WebdavConfig("127.0.0.1:0"), Callers(endpoint.fs.options))
+    thread, server = LoopThread(), WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuth(endpoint.fs.options))
     thread.run(server.__aenter__())
     yield server.url
     thread.run(server.__aexit__(None, None, None))
     thread.stop()
 
 
-class Place(NamedTuple):
+class TargetFile(NamedTuple):
     """The file ``path`` (the object "f" in ``bucket``), clients that reach it, and a local file containing "new"."""
 
     fs: Client
@@ -61,14 +61,14 @@ class Place(NamedTuple):
     def dav(self, method: str, path: str, body: bytes = b"", **headers: str) -> http.client.HTTPResponse:
         return send(self.webdav, method, path, body, Authorization=f"Bearer {self.fs.options.token}", **headers)
 
-    def source(self) -> str:
+    def write_source(self) -> str:
         return self.fs.write(f"/{self.bucket}/source", b"new").path
 
 
 @pytest.fixture
 def place(
     endpoint: Endpoint, s3: Any, webdav: str, bucket: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> Place:
+) -> TargetFile:
     for name, value in {
         "RAFTFS_ENDPOINTS": endpoint.fs.options.endpoints[0], "RAFTFS_TOKEN": endpoint.fs.options.token or "",
         "VISUAL": "sed -i s/old/new/", "XDG_STATE_HOME": str(tmp_path / "state"),
@@ -77,15 +77,15 @@ def place(
     (tmp_path / "local").mkdir()
     (tmp_path / "local/f").write_bytes(b"new")
     path = endpoint.fs.write(f"/{bucket}/f", b"old", metadata=PRIVATE | OUTDATED).path
-    return Place(endpoint.fs, s3, webdav, bucket, path, tmp_path / "local/f")
+    return TargetFile(endpoint.fs, s3, webdav, bucket, path, tmp_path / "local/f")
 
 
-def in_a_transaction(place: Place) -> None:
+def write_in_transaction(place: TargetFile) -> None:
     with place.fs.transaction() as changes:
         changes.write(place.path, b"new")
 
 
-def resumably(place: Place) -> None:
+def write_with_tus(place: TargetFile) -> None:
     tus = {"Tus_Resumable": "1.0.0"}
     named = f"path {base64.b64encode(place.path.encode()).decode()}"
     upload = place.http("POST", "/v1/uploads", Upload_Length="3", Upload_Metadata=named, **tus).headers["Location"]
@@ -93,42 +93,42 @@ def resumably(place: Place) -> None:
     place.http("PATCH", target, b"new", Upload_Offset="0", Content_Type="application/offset+octet-stream", **tus)
 
 
-def in_parts(place: Place) -> None:
+def write_multipart(place: TargetFile) -> None:
     key = {"Bucket": place.bucket, "Key": "f"}
     key["UploadId"] = place.s3.create_multipart_upload(**key)["UploadId"]
     part = {"PartNumber": 1, "ETag": place.s3.upload_part(**key, PartNumber=1, Body=b"new")["ETag"]}
     place.s3.complete_multipart_upload(**key, MultipartUpload={"Parts": [part]})
 
 
-def with_fsspec(place: Place, mode: str) -> None:
+def write_with_fsspec(place: TargetFile, mode: str) -> None:
     with fsspec.filesystem("raftfs", skip_instance_cache=True).open(place.path, mode) as file:
         file.write(b"new")
 
 
-WRITERS: dict[str, Callable[[Place], object]] = {
+WRITERS: dict[str, Callable[[TargetFile], object]] = {
     "write": lambda at: at.fs.write(at.path, b"new"),
     "large write": lambda at: at.fs.write(at.path, bytes(2 * limits.CHUNK_BYTES) + b"new"),
     "append": lambda at: at.fs.append(at.path, b"new"),
     "compose": lambda at: at.fs.compose(at.path, [at.path, b"new"]),
-    "copy": lambda at: at.fs.copy(at.source(), at.path, replace=True),
-    "transaction": in_a_transaction,
+    "copy": lambda at: at.fs.copy(at.write_source(), at.path, replace=True),
+    "transaction": write_in_transaction,
     "HTTP": lambda at: at.http("PUT", f"/v1/files{at.path}", b"new"),
-    "tus": resumably,
+    "tus": write_with_tus,
     "raftfs put": lambda at: run(["put", str(at.local), at.path]),
     "raftfs edit": lambda at: run(["edit", at.path]),
     "raftfs sync": lambda at: run(["sync", str(at.local.parent), f"raftfs:/{at.bucket}"]),
     "S3": lambda at: at.s3.put_object(Bucket=at.bucket, Key="f", Body=b"new"),
-    "S3 multipart": in_parts,
-    "S3 copy": lambda at: at.s3.copy_object(Bucket=at.bucket, Key="f", CopySource=at.source()),
+    "S3 multipart": write_multipart,
+    "S3 copy": lambda at: at.s3.copy_object(Bucket=at.bucket, Key="f", CopySource=at.write_source()),
     "WebDAV": lambda at: at.dav("PUT", at.path, b"new"),
-    "WebDAV copy": lambda at: at.dav("COPY", at.source(), Destination=at.webdav + at.path),
-    "fsspec": lambda at: with_fsspec(at, "wb"),
-    "fsspec append": lambda at: with_fsspec(at, "ab"),
+    "WebDAV copy": lambda at: at.dav("COPY", at.write_source(), Destination=at.webdav + at.path),
+    "fsspec": lambda at: write_with_fsspec(at, "wb"),
+    "fsspec append": lambda at: write_with_fsspec(at, "ab"),
 }
 
 
 @pytest.mark.parametrize("writer", WRITERS)
-def test_new_bytes_keep_the_owner_and_lose_times_and_checksums(place: Place, writer: str) -> None:
+def test_overwrite_keeps_mode_and_owner_but_drops_times_and_checksums(place: TargetFile, writer: str) -> None:
     WRITERS[writer](place)
     assert place.fs.read(place.path).endswith(b"new")
     found = place.fs.stat(place.path).metadata.items()
@@ -136,14 +136,14 @@ def test_new_bytes_keep_the_owner_and_lose_times_and_checksums(place: Place, wri
     assert not OUTDATED.items() & found
 
 
-def test_an_executable_does_not_make_a_private_file_readable(place: Place) -> None:
+def test_putting_an_executable_does_not_make_a_private_file_readable(place: TargetFile) -> None:
     place.local.chmod(0o755)
     assert place.fs.put(place.local, place.path).metadata == PRIVATE | {"mode": "0100700"}
 
 
 @pytest.mark.parametrize("both", [False, True])
 @pytest.mark.parametrize("data", [b"new", b"newer"])
-def test_sync_changes_only_the_execute_bits(place: Place, data: bytes, both: bool) -> None:
+def test_sync_changes_only_the_execute_bits(place: TargetFile, data: bytes, both: bool) -> None:
     def sync(*options: str) -> None:
         assert run(["sync", *options, str(place.local.parent), f"raftfs:/{place.bucket}"]) == 0
 
@@ -160,27 +160,27 @@ def test_sync_changes_only_the_execute_bits(place: Place, data: bytes, both: boo
         assert not os.access(place.local, os.X_OK)
 
 
-def test_sync_within_the_store_makes_exact_copies(place: Place) -> None:
+def test_sync_within_the_store_makes_exact_copies(place: TargetFile) -> None:
     place.fs.write(f"/{place.bucket}-source/f", b"new", metadata={"mtime": "5", "ctime": "6"}, parents=True)
     assert run(["sync", f"raftfs:/{place.bucket}-source", f"raftfs:/{place.bucket}"]) == 0
     assert place.fs.stat(place.path).metadata == {"mtime": "5", "ctime": "6"}
 
 
-def test_restores_and_renames_are_exact(place: Place, tmp_path: Path) -> None:
-    plain = place.fs.write(f"/{place.bucket}/plain", b"new", metadata={"ctime": "5"})
+def test_restore_and_rename_preserve_metadata_exactly(place: TargetFile, tmp_path: Path) -> None:
+    original = place.fs.write(f"/{place.bucket}/plain", b"new", metadata={"ctime": "5"})
     assert run(["backup", "create", str(tmp_path / "backup")]) == 0
     restores: list[Callable[[], object]] = [
-        lambda: place.fs.undelete(plain.path, revision=plain.revision, replace=True),
-        lambda: run(["backup", "restore", str(tmp_path / "backup"), "--path", plain.path, "--replace"]),
+        lambda: place.fs.undelete(original.path, revision=original.revision, replace=True),
+        lambda: run(["backup", "restore", str(tmp_path / "backup"), "--path", original.path, "--replace"]),
     ]
     for restore in restores:
-        place.fs.write(plain.path, b"other", metadata=PRIVATE)
+        place.fs.write(original.path, b"other", metadata=PRIVATE)
         restore()
-        assert (place.fs.read(plain.path), place.fs.stat(plain.path).metadata) == (b"new", plain.metadata)
-    assert place.fs.rename(plain.path, place.path, replace=True).metadata == plain.metadata
+        assert (place.fs.read(original.path), place.fs.stat(original.path).metadata) == (b"new", original.metadata)
+    assert place.fs.rename(original.path, place.path, replace=True).metadata == original.metadata
 
 
-def test_ls_and_find_use_the_preserved_time(place: Place, capfd: pytest.CaptureFixture[str]) -> None:
+def test_ls_and_find_use_the_preserved_time(place: TargetFile, capfd: pytest.CaptureFixture[str]) -> None:
     def output(*words: str) -> list[str]:
         assert run(list(words)) == 0
         return capfd.readouterr().out.splitlines()

@@ -15,7 +15,9 @@ from tests.s3.conftest import Endpoint
 from tests.s3.test_fast_path import exchange, signed
 
 
-def test_each_name_is_logged_once(endpoint: Endpoint, s3: Any, bucket: str, caplog: pytest.LogCaptureFixture) -> None:
+def test_each_ignored_name_is_logged_once_without_its_value(
+    endpoint: Endpoint, s3: Any, bucket: str, caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.INFO, "raftfs.s3")
 
     def extend(request: Any, **_: Any) -> None:
@@ -37,7 +39,7 @@ def test_each_name_is_logged_once(endpoint: Endpoint, s3: Any, bucket: str, capl
     assert "confidential" not in caplog.text
 
 
-def test_the_log_of_names_is_bounded() -> None:
+def test_log_of_ignored_names_is_bounded() -> None:
     program = (
         "import logging; from raftfs.s3.protocol.ignored_names import log_ignored; logging.basicConfig(level='INFO')\n"
         "for number in range(5000): log_ignored('query parameter', f'{number}\\n' * 500, 'GetObject')\n"
@@ -61,20 +63,20 @@ def test_headers_of_other_operations_have_no_effect(endpoint: Endpoint, s3: Any,
 def test_rejected_requests_change_nothing(endpoint: Endpoint, s3: Any, bucket: str, method: str, url: bool) -> None:
     s3.put_object(Bucket=bucket, Key="k", Body=b"x")
     for query in ("tomorrow", "legal-hold", "partNumber=1", "x-amz-if-match-tomorrow=1"):
-        answer = exchange(endpoint.url, signed(endpoint, f"/{bucket}/k?{query}", method=method, url=url))
-        assert answer.startswith(b"HTTP/1.1 501 ")
-        assert query.partition("=")[0].encode() in answer
+        response = exchange(endpoint.url, signed(endpoint, f"/{bucket}/k?{query}", method=method, url=url))
+        assert response.startswith(b"HTTP/1.1 501 ")
+        assert query.partition("=")[0].encode() in response
     assert s3.get_object(Bucket=bucket, Key="k")["Body"].read() == b"x"
 
 
-def test_repeated_form_fields(s3: Any, bucket: str) -> None:
+def test_form_with_conflicting_values_for_a_field_is_rejected(s3: Any, bucket: str) -> None:
     form = s3.generate_presigned_post(bucket, "k", Conditions=[["starts-with", "$key", ""]])
     for more, status in (([("key", "k"), ("x-ignore-a", "1"), ("x-ignore-a", "2")], 204), ([("key", "other")], 400)):
         fields = [*form["fields"].items(), *more, ("file", ("f", b"x"))]
         assert urllib3.request("POST", form["url"], fields=fields).status == status
 
 
-def test_a_header_does_not_get_around_the_policy_of_a_form(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_acl_header_cannot_bypass_the_policy_of_a_form(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     form = s3.generate_presigned_post(bucket, "k")
     fields = {**form["fields"], "file": ("f", b"x")}
     assert urllib3.request("POST", form["url"], fields=fields, headers={"x-amz-acl": "public-read"}).status == 204

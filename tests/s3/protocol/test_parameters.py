@@ -12,15 +12,15 @@ import pytest
 from multidict import CIMultiDict
 
 from raftfs import http
-from raftfs.s3.operations.table import find
+from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import parameters, xml
-from raftfs.s3.protocol.documents import DOCUMENTS
+from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error
-from raftfs.s3.protocol.request import Request
+from raftfs.s3.protocol.request import S3Request
 
 MODEL = botocore.session.get_session().get_service_model("s3")
-OPERATIONS = sorted(set(parameters.OPERATIONS) - {"PostObject"})  # the model does not include POST forms
-HARMLESS = {
+OPERATIONS = sorted(set(parameters.SUPPORTED_NAMES) - {"PostObject"})  # the model does not include POST forms
+HARMLESS_HEADERS = {
     "amz-sdk-invocation-id": "6c4b", "amz-sdk-request": "attempt=1; max=3", "x-amz-date": "20260131T000000Z",
     "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-user-agent": "aws-sdk-js/3.9", "x-amz-sdk-invocation-id": "6c",
     "x-amz-request-payer": "requester", "X-Amzn-Trace-Id": "Root=1", "User-Agent": "x", "Accept-Encoding": "identity",
@@ -40,7 +40,7 @@ def members(operation: str, location: str) -> set[str]:
     }  # fmt: skip
 
 
-def request(operation: str, headers: dict[str, str] | None = None, query: str = "") -> Request:
+def request(operation: str, headers: dict[str, str] | None = None, query: str = "") -> S3Request:
     """Build a request for this operation."""
     call = MODEL.operation_model(operation).http
     target = call["requestUri"].replace("{Bucket}", "bucket").replace("{Key+}", "key").partition("?")
@@ -49,19 +49,21 @@ def request(operation: str, headers: dict[str, str] | None = None, query: str = 
     if "x-amz-copy-source" in members(operation, "header"):
         given["x-amz-copy-source"] = "bucket/other"
     text = "&".join(filter(None, chosen))
-    asked = http.Request(call["method"], f"{target[0]}?{text}", given, http.Body(0), timeout_s=5, clock=time.monotonic)
-    return Request(asked, ["localhost"])
+    raw = http.Request(
+        call["method"], f"{target[0]}?{text}", given, http.RequestBody(0), timeout_s=5, clock=time.monotonic
+    )
+    return S3Request(raw, ["localhost"])
 
 
-def refused(asked: Request) -> str:
+def rejection_message(sent: S3Request) -> str:
     with pytest.raises(S3Error) as caught:
-        find(asked)
+        find_operation(sent)
     assert caught.value.code in ("NotImplemented", "InvalidArgument")
     return caught.value.message
 
 
 HEADERS = {name.lower() for operation in MODEL.operation_names for name in members(operation, "header")}
-ASK_FOR_NOTHING = {
+IGNORABLE_HEADERS = {
     "x-amz-bypass-governance-retention",  # no object is locked
     "x-amz-mfa",  # no bucket requires a second factor
     "x-amz-object-annotation-directive",  # no object has annotations
@@ -72,35 +74,35 @@ ASK_FOR_NOTHING = {
 """Headers that the model defines for an operation but that are safe to ignore."""
 
 
-def outcome(operation: str, header: str) -> str:
-    asked = request(operation, {header: "1"})
+def header_outcome(operation: str, header: str) -> str:
+    sent = request(operation, {header: "1"})
     try:
-        assert find(asked).name == operation
+        assert find_operation(sent).name == operation
     except S3Error as error:
         assert (error.code, header in error.message) == ("NotImplemented", True)  # noqa: PT017
         return "rejected"
-    return "supported" if header in asked.headers else "ignored"
+    return "supported" if header in sent.headers else "ignored"
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_names_outside_the_model_are_ignored(operation: str) -> None:
     query = "x-id=1&x-flag&tomorrow=1&tomorrow=2&metadata=true&fetch-owner=maybe&x-id=1"
-    assert find(request(operation, HARMLESS, query)).name == operation
-    assert outcome(operation, "X-Amz-Of-Tomorrow") == "ignored"
+    assert find_operation(request(operation, HARMLESS_HEADERS, query)).name == operation
+    assert header_outcome(operation, "X-Amz-Of-Tomorrow") == "ignored"
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_no_header_of_an_operation_is_ignored_by_accident(operation: str) -> None:
     """Fails when a new botocore adds a header: decide whether it asks for a guarantee."""
     headers = {name.lower() for name in members(operation, "header")}
-    assert {name for name in headers if outcome(operation, name) == "ignored"} <= ASK_FOR_NOTHING
+    assert {name for name in headers if header_outcome(operation, name) == "ignored"} <= IGNORABLE_HEADERS
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
 def test_headers_of_other_operations_are_ignored(operation: str) -> None:
     """The exceptions are headers whose omission would make a write do something that its client does not expect."""
     others = HEADERS - {name.lower() for name in members(operation, "header")} - {"x-amz-copy-source"}
-    rejected = {name for name in others if outcome(operation, name) == "rejected"}
+    rejected = {name for name in others if header_outcome(operation, name) == "rejected"}
     if MODEL.operation_model(operation).http["method"] in ("GET", "HEAD"):
         assert not rejected
     changes_the_write = (
@@ -111,8 +113,8 @@ def test_headers_of_other_operations_are_ignored(operation: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["x-amz-checksum-new", "x-amz-object-lock-new", "x-amz-grant-new", "x-amz-if-new"])
-def test_new_members_of_a_family_of_guarantees_are_rejected(name: str) -> None:
-    assert outcome("PutObject", name) == "rejected"
+def test_unknown_headers_in_a_family_of_guarantees_are_rejected(name: str) -> None:
+    assert header_outcome("PutObject", name) == "rejected"
 
 
 def test_every_subresource_of_the_model_is_known() -> None:
@@ -125,17 +127,17 @@ def test_every_subresource_of_the_model_is_known() -> None:
     "query", ["tomorrow", "tomorrow=", "a=1&tomorrow", "retention", "Tagging=1", "uploadid=1", "partNumber=1",
               "versionid=1", "If-Match=1"],
 )  # fmt: skip
-def test_no_subresource_becomes_a_plain_write(operation: str, query: str) -> None:
-    assert query.rpartition("&")[2].partition("=")[0] in refused(request(operation, query=query))
+def test_unknown_subresource_is_not_treated_as_an_ordinary_write(operation: str, query: str) -> None:
+    assert query.rpartition("&")[2].partition("=")[0] in rejection_message(request(operation, query=query))
 
 
 def test_a_second_subresource_is_rejected() -> None:
-    assert "retention" in refused(request("PutObjectTagging", query="retention"))
-    assert find(request("ListObjectVersions", query="list-type=2")).name == "ListObjectVersions"
+    assert "retention" in rejection_message(request("PutObjectTagging", query="retention"))
+    assert find_operation(request("ListObjectVersions", query="list-type=2")).name == "ListObjectVersions"
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
-def test_the_table_has_no_names_that_s3_does_not_have(operation: str) -> None:
+def test_supported_names_all_exist_in_the_model(operation: str) -> None:
     extra = {
         "if-match", "if-none-match",  # minio-go sends them with CreateMultipartUpload
         "?encoding-type",  # other stores support it for ListParts
@@ -143,48 +145,48 @@ def test_the_table_has_no_names_that_s3_does_not_have(operation: str) -> None:
     }  # fmt: skip
     known = {name.lower() for name in members(operation, "header")}
     known |= {f"?{name}" for name in members(operation, "querystring")} | extra
-    assert set(parameters.OPERATIONS[operation].split()) <= known
+    assert set(parameters.SUPPORTED_NAMES[operation].split()) <= known
 
 
-def elements(known: xml.Elements, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
-    for name, content in known.items():
+def element_paths(schema: xml.Schema, path: tuple[str, ...] = ()) -> Iterator[tuple[str, ...]]:
+    for name, content in schema.items():
         if content is not None:
             yield (*path, name.removesuffix("*"))
-            yield from elements(content, (*path, name.removesuffix("*")))
+            yield from element_paths(content, (*path, name.removesuffix("*")))
 
 
 def document(path: tuple[str, ...], text: str = "") -> bytes:
     return ("".join(f"<{name}>" for name in path) + text + "".join(f"</{name}>" for name in reversed(path))).encode()
 
 
-@pytest.mark.parametrize("path", list(elements(DOCUMENTS)), ids="/".join)
-def test_elements(path: tuple[str, ...]) -> None:
+@pytest.mark.parametrize("path", list(element_paths(SCHEMAS)), ids="/".join)
+def test_unknown_child_elements_are_dropped_or_rejected_inside_text(path: tuple[str, ...]) -> None:
     root = path[0]
-    xml.parse(document(path), root, DOCUMENTS[root])
-    content: Any = DOCUMENTS
+    xml.parse(document(path), root, SCHEMAS[root])
+    content: Any = SCHEMAS
     for name in path:
         content = content.get(name, content.get(f"{name}*"))
     extended = document((*path, "Tomorrow"))
     if not content:
         with pytest.raises(S3Error, match="only text"):
-            xml.parse(extended, root, DOCUMENTS[root])
+            xml.parse(extended, root, SCHEMAS[root])
         return
-    found = xml.parse(extended, root, DOCUMENTS[root])
+    found = xml.parse(extended, root, SCHEMAS[root])
     for _ in path[1:]:
         (found,) = found.children
     assert found.children == []
 
 
-def modelled(shape: Any, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
+def model_paths(shape: Any, path: tuple[str, ...]) -> Iterator[tuple[str, ...]]:
     """Yield the paths of all elements that the model defines for a document."""
     if shape.type_name == "list":
         wrapper = () if shape.serialization.get("flattened") else (shape.member.serialization["name"],)
-        yield from modelled(shape.member, (*path, *wrapper))
+        yield from model_paths(shape.member, (*path, *wrapper))
         return
     yield path
     for name, member in getattr(shape, "members", {}).items():
         if not member.serialization.get("xmlAttribute") and name != "Type":
-            yield from modelled(member, (*path, member.serialization.get("name", name)))
+            yield from model_paths(member, (*path, member.serialization.get("name", name)))
 
 
 @pytest.mark.parametrize("operation", OPERATIONS)
@@ -193,27 +195,27 @@ def test_no_element_of_the_model_is_ignored(operation: str) -> None:
     payload = shape.members.get(shape.serialization.get("payload"))
     if payload is None or payload.type_name != "structure":
         return
-    root, supported = payload.serialization["name"], set(elements(DOCUMENTS))
-    for path in set(modelled(payload, (root,))) - supported:
+    root, supported = payload.serialization["name"], set(element_paths(SCHEMAS))
+    for path in set(model_paths(payload, (root,))) - supported:
         with pytest.raises(S3Error, match="is not supported"):
-            xml.parse(document(path), root, DOCUMENTS[root])
+            xml.parse(document(path), root, SCHEMAS[root])
 
 
-def test_a_misspelled_version_is_not_dropped() -> None:
-    found = xml.parse(document(("Delete", "Object", "VersionID"), "7"), "Delete", DOCUMENTS["Delete"])
-    assert found.all("Object")[0].text("VersionId") == "7"
+def test_version_id_element_in_the_wrong_case_is_not_dropped() -> None:
+    found = xml.parse(document(("Delete", "Object", "VersionID"), "7"), "Delete", SCHEMAS["Delete"])
+    assert found.find_all("Object")[0].child_text("VersionId") == "7"
 
 
 @pytest.mark.parametrize("text", ["report ", " a", "a\tb", "a\r", "\n", "<&>'\"", "ü\u00a0\u2028", "]]>", "  "])
-def test_a_text_keeps_its_spaces(text: str) -> None:
-    said = escape(text, {"\r": "&#13;"})
-    found = xml.parse(document(("Tag", "Key"), said), "Tag", {"Key": {}})
-    assert (found.text("Key"), found.stripped_text("Key")) == (text, text.strip())
+def test_element_text_keeps_its_whitespace(text: str) -> None:
+    escaped = escape(text, {"\r": "&#13;"})
+    found = xml.parse(document(("Tag", "Key"), escaped), "Tag", {"Key": {}})
+    assert (found.child_text("Key"), found.stripped_text("Key")) == (text, text.strip())
 
 
-def test_a_parameter_that_is_there_twice() -> None:
-    assert "prefix" in refused(request("ListObjects", query="prefix=a&prefix=b"))
-    assert find(request("ListObjects", query="prefix=a&prefix=a")).name == "ListObjects"
+def test_conflicting_repeated_parameters_and_elements_are_rejected() -> None:
+    assert "prefix" in rejection_message(request("ListObjects", query="prefix=a&prefix=b"))
+    assert find_operation(request("ListObjects", query="prefix=a&prefix=a")).name == "ListObjects"
     with pytest.raises(S3Error, match="more than one Key"):
         xml.parse(b"<Tag><Key>a</Key><Key>b</Key></Tag>", "Tag", {"Key": {}})
 
@@ -223,20 +225,20 @@ def test_a_parameter_that_is_there_twice() -> None:
     [("PutObject", "If-Modified-Since"), ("PutObject", "Content-Range"), ("DeleteObject", "If-None-Match"),
      ("CreateBucket", "If-None-Match"), ("DeleteBucket", "If-Match"), ("PutObjectTagging", "If-Match")],
 )  # fmt: skip
-def test_conditions_of_changes(operation: str, name: str) -> None:
-    assert name in refused(request(operation, {name: "*"}))
+def test_unsupported_conditions_on_writes_are_rejected(operation: str, name: str) -> None:
+    assert name in rejection_message(request(operation, {name: "*"}))
 
 
-def test_headers_in_a_signed_url() -> None:
+def test_headers_in_a_presigned_url_are_restored_and_checked() -> None:
     """An SDK that signs a URL before the body is known adds the checksum of an empty body."""
     query: Any = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32&x-amz-meta-a=b&X-Amz-Signature=c"
-    asked = request("PutObject", query=query)
-    del asked.headers["Authorization"]
-    asked.restore_headers()
-    assert find(asked).name == "PutObject"
-    assert [name for name in asked.headers if name.startswith("x-amz")] == ["x-amz-meta-a"]
-    asked = request("PutObject", query="x-amz-checksum-crc32=AAAAAQ%3D%3D&x-amz-server-side-encryption=AES256")
-    del asked.headers["Authorization"]
-    asked.restore_headers()
-    assert asked.headers["x-amz-checksum-crc32"] == "AAAAAQ=="
-    assert "x-amz-server-side-encryption" in refused(asked)
+    sent = request("PutObject", query=query)
+    del sent.headers["Authorization"]
+    sent.restore_headers()
+    assert find_operation(sent).name == "PutObject"
+    assert [name for name in sent.headers if name.startswith("x-amz")] == ["x-amz-meta-a"]
+    sent = request("PutObject", query="x-amz-checksum-crc32=AAAAAQ%3D%3D&x-amz-server-side-encryption=AES256")
+    del sent.headers["Authorization"]
+    sent.restore_headers()
+    assert sent.headers["x-amz-checksum-crc32"] == "AAAAAQ=="
+    assert "x-amz-server-side-encryption" in rejection_message(sent)

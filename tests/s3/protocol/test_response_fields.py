@@ -13,8 +13,8 @@ import pytest
 from botocore.exceptions import ClientError
 
 MODEL = botocore.session.get_session().get_service_model("s3")
-PART = 5 << 20
-NOT_HERE = {
+PART_BYTES = 5 << 20
+UNSUPPORTED_FIELDS = {
     "RequestCharged", "Expiration", "Restore", "RestoreStatus", "ArchiveStatus", "ReplicationStatus", "AbortDate",
     "AbortRuleId", "BucketArn", "BucketLocationType", "BucketLocationName", "AccessPointAlias", "MFADelete",
     "EmailAddress", "URI", "SSEKMSKeyId", "SSEKMSEncryptionContext", "BucketKeyEnabled", "ServerSideEncryption",
@@ -22,27 +22,27 @@ NOT_HERE = {
     "ObjectLockLegalHoldStatus",
 }  # fmt: skip
 """Fields of undocumented features, and of AWS's own regions, archives and billing."""
-SUMS = {name for name in MODEL.shape_for("Checksum").members if name != "ChecksumType"}
+CHECKSUM_FIELDS = {name for name in MODEL.shape_for("Checksum").members if name != "ChecksumType"}
 
 
-def fields(shape: Any, found: Any, path: str = "") -> Iterator[str]:
+def iter_missing(shape: Any, found: Any, path: str = "") -> Iterator[str]:
     """Yield the fields that a response lacks. Only the first element of a list is checked."""
     if shape.type_name == "list" and found:
-        yield from fields(shape.member, found[0], path)
+        yield from iter_missing(shape.member, found[0], path)
     if shape.type_name != "structure":
         return
-    names = set(shape.members) - NOT_HERE
-    if names & SUMS:  # one checksum is enough
-        names = names - SUMS | ({"Checksum*"} if not SUMS & found.keys() else set())
+    names = set(shape.members) - UNSUPPORTED_FIELDS
+    if names & CHECKSUM_FIELDS:  # one checksum is enough
+        names = names - CHECKSUM_FIELDS | ({"Checksum*"} if not CHECKSUM_FIELDS & found.keys() else set())
     for name in sorted(names):
         if name in found:
-            yield from fields(shape.members[name], found[name], f"{path}{name}.")
+            yield from iter_missing(shape.members[name], found[name], f"{path}{name}.")
         elif not name.startswith("ObjectLockEvent"):
             yield path + name
 
 
-def lacks(operation: str, found: dict[str, Any], *but: str) -> set[str]:
-    return set(fields(MODEL.operation_model(operation).output_shape, found)) - set(but)
+def missing(operation: str, found: dict[str, Any], *allowed: str) -> set[str]:
+    return set(iter_missing(MODEL.operation_model(operation).output_shape, found)) - set(allowed)
 
 
 def sha256(data: bytes) -> str:
@@ -51,7 +51,7 @@ def sha256(data: bytes) -> str:
 
 @pytest.fixture(scope="module")
 def parts() -> list[bytes]:
-    return [b"1" * PART, b"22"]
+    return [b"1" * PART_BYTES, b"22"]
 
 
 @pytest.fixture
@@ -78,72 +78,72 @@ def made(s3: Any, bucket: str, parts: list[bytes]) -> dict[str, Any]:
     return {"created": created, "sent": sent, "listed": listed, "completed": completed}
 
 
-def test_uploads_in_parts(s3: Any, bucket: str, made: dict[str, Any], parts: list[bytes]) -> None:
+def test_multipart_responses_have_all_fields(s3: Any, bucket: str, made: dict[str, Any], parts: list[bytes]) -> None:
     which = {"Bucket": bucket, "Key": "d/k"}
-    assert lacks("CreateMultipartUpload", made["created"], "VersionId") == set()
-    assert lacks("UploadPart", made["sent"][0], "VersionId") == set()
-    assert lacks("ListParts", made["listed"][0], "VersionId") == set()
+    assert missing("CreateMultipartUpload", made["created"], "VersionId") == set()
+    assert missing("UploadPart", made["sent"][0], "VersionId") == set()
+    assert missing("ListParts", made["listed"][0], "VersionId") == set()
     markers = {f"{name}Marker" for name in ("Key", "UploadId", "NextKey", "NextUploadId")}
     assert (
-        lacks(
+        missing(
             "ListMultipartUploads", made["listed"][1], "CommonPrefixes", "EncodingType", "Uploads.VersionId", *markers
         )
         == set()
     )
-    assert lacks("CompleteMultipartUpload", made["completed"]) == set()
+    assert missing("CompleteMultipartUpload", made["completed"]) == set()
     digests = [hashlib.sha256(data).digest() for data in parts]
     assert made["completed"]["ChecksumSHA256"] == f"{sha256(b''.join(digests))}-2"
-    wanted = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"]
-    found = s3.get_object_attributes(**which, ObjectAttributes=wanted, MaxParts=1)
-    assert lacks("GetObjectAttributes", found, "DeleteMarker") == set()
-    (rest,) = s3.get_object_attributes(**which, ObjectAttributes=wanted, PartNumberMarker=1)["ObjectParts"]["Parts"]
+    names = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"]
+    found = s3.get_object_attributes(**which, ObjectAttributes=names, MaxParts=1)
+    assert missing("GetObjectAttributes", found, "DeleteMarker") == set()
+    (rest,) = s3.get_object_attributes(**which, ObjectAttributes=names, PartNumberMarker=1)["ObjectParts"]["Parts"]
     assert rest == {"PartNumber": 2, "Size": 2, "ChecksumSHA256": sha256(parts[1])}
-    for ask in (s3.head_object, s3.get_object):
+    for read in (s3.head_object, s3.get_object):
         for number, data in enumerate(parts, 1):
-            one = ask(**which, PartNumber=number, ChecksumMode="ENABLED")
+            one = read(**which, PartNumber=number, ChecksumMode="ENABLED")
             assert (one["ChecksumSHA256"], one["PartsCount"]) == (sha256(data), 2)
 
 
-def test_objects(s3: Any, bucket: str, made: dict[str, Any]) -> None:
+def test_object_responses_have_all_fields(s3: Any, bucket: str, made: dict[str, Any]) -> None:
     which = {"Bucket": bucket, "Key": "d/k"}
     usual = {"DeleteMarker", "MissingMeta", "StorageClass"}
     for name, call in (("GetObject", s3.get_object), ("HeadObject", s3.head_object)):
         found = call(**which, ChecksumMode="ENABLED", Range="bytes=0-")
-        assert lacks(name, found, "PartsCount", *usual) == set()
-        assert lacks(name, call(**which, ChecksumMode="ENABLED", PartNumber=1), *usual) == set()
+        assert missing(name, found, "PartsCount", *usual) == set()
+        assert missing(name, call(**which, ChecksumMode="ENABLED", PartNumber=1), *usual) == set()
     put = s3.put_object(Bucket=bucket, Key="l", Body=b"x")
-    assert lacks("PutObject", put, "Size") == set()
+    assert missing("PutObject", put, "Size") == set()
     copied = s3.copy_object(Bucket=bucket, Key="m", CopySource=which)
-    assert lacks("CopyObject", copied) == set()
+    assert missing("CopyObject", copied) == set()
     upload = s3.create_multipart_upload(Bucket=bucket, Key="n", ChecksumAlgorithm="CRC32")["UploadId"]
     source = {"Bucket": bucket, "Key": "l", "VersionId": put["VersionId"]}
     part = s3.upload_part_copy(Bucket=bucket, Key="n", UploadId=upload, PartNumber=1, CopySource=source)
-    assert lacks("UploadPartCopy", part, "VersionId") == set()
+    assert missing("UploadPartCopy", part, "VersionId") == set()
     assert base64.b64decode(part["CopyPartResult"]["ChecksumCRC32"]) == zlib.crc32(b"x").to_bytes(4, "big")
-    assert lacks("GetObjectTagging", s3.get_object_tagging(**which)) == set()
-    assert lacks("GetObjectAcl", s3.get_object_acl(**which)) == set()
-    assert lacks("DeleteObject", s3.delete_object(**which)) == set()
+    assert missing("GetObjectTagging", s3.get_object_tagging(**which)) == set()
+    assert missing("GetObjectAcl", s3.get_object_acl(**which)) == set()
+    assert missing("DeleteObject", s3.delete_object(**which)) == set()
     gone = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": "l"}, {"Key": "d/k", "VersionId": "0"}]})
-    assert lacks("DeleteObjects", gone, "Errors", "Deleted.VersionId") == set()
+    assert missing("DeleteObjects", gone, "Errors", "Deleted.VersionId") == set()
 
 
-def test_lists(s3: Any, bucket: str, made: dict[str, Any]) -> None:
+def test_listing_responses_have_all_fields(s3: Any, bucket: str, made: dict[str, Any]) -> None:
     for key in ("d/k", "d/l", "d/l", "d/m", "e/f"):
         s3.put_object(Bucket=bucket, Key=key, Body=b"x")
     page = {"Bucket": bucket, "Prefix": "d/", "Delimiter": "l", "MaxKeys": 2, "EncodingType": "url"}
-    assert lacks("ListObjects", s3.list_objects(**page, Marker="a")) == set()
+    assert missing("ListObjects", s3.list_objects(**page, Marker="a")) == set()
     first = s3.list_objects_v2(**page, StartAfter="a", FetchOwner=True)
-    assert lacks("ListObjectsV2", first, "ContinuationToken") == set()
+    assert missing("ListObjectsV2", first, "ContinuationToken") == set()
     following = s3.list_objects_v2(**page, ContinuationToken=first["NextContinuationToken"])
     assert following["ContinuationToken"] == first["NextContinuationToken"]
     s3.delete_object(Bucket=bucket, Key="d/k")
     page |= {"MaxKeys": 4}
     found = s3.list_object_versions(**page, KeyMarker="a")
-    assert lacks("ListObjectVersions", found, "VersionIdMarker") == set()
-    assert lacks("ListBuckets", s3.list_buckets(Prefix="b", MaxBuckets=1)) == set()
+    assert missing("ListObjectVersions", found, "VersionIdMarker") == set()
+    assert missing("ListBuckets", s3.list_buckets(Prefix="b", MaxBuckets=1)) == set()
 
 
-def test_a_page_of_versions_says_where_the_next_begins(s3: Any, bucket: str) -> None:
+def test_truncated_version_listing_has_markers_for_the_next_page(s3: Any, bucket: str) -> None:
     """This also holds in an unversioned bucket, and after a common prefix."""
     for key in ("a/1", "b", "c"):
         s3.put_object(Bucket=bucket, Key=key)
@@ -162,7 +162,7 @@ def test_a_page_of_versions_says_where_the_next_begins(s3: Any, bucket: str) -> 
             assert found == [f"a/{'' if delimiter else 1}", "b", "c"]
 
 
-def test_refusals_name_the_condition(s3: Any, bucket: str) -> None:
+def test_precondition_failure_names_the_failed_condition(s3: Any, bucket: str) -> None:
     etag = s3.put_object(Bucket=bucket, Key="k", Body=b"x")["ETag"]
     which, source = {"Bucket": bucket, "Key": "k"}, {"Bucket": bucket, "Key": "k"}
     long_ago, later = "Thu, 01 Jan 1980 00:00:00 GMT", "Thu, 01 Jan 2099 00:00:00 GMT"
@@ -184,15 +184,18 @@ def test_refusals_name_the_condition(s3: Any, bucket: str) -> None:
     ):  # fmt: skip
         with pytest.raises(ClientError) as caught:
             call(**which, **arguments)
-        error = caught.value.response["Error"]
+        error = caught.value.scrape_response["Error"]
         assert (error["Code"], error["Condition"]) == ("PreconditionFailed", condition)
 
 
-def test_a_range_behind_the_end(s3: Any, bucket: str) -> None:
+def test_range_beyond_the_end_gets_status_416_with_the_object_size(s3: Any, bucket: str) -> None:
     for key, body in (("k", b"12345"), ("empty", b"")):
         s3.put_object(Bucket=bucket, Key=key, Body=body)
-        for ask in (s3.get_object, s3.head_object):
+        for read in (s3.get_object, s3.head_object):
             with pytest.raises(ClientError) as caught:
-                ask(Bucket=bucket, Key=key, Range="bytes=5-")
-            answer = caught.value.response["ResponseMetadata"]
-            assert (answer["HTTPStatusCode"], answer["HTTPHeaders"]["content-range"]) == (416, f"bytes */{len(body)}")
+                read(Bucket=bucket, Key=key, Range="bytes=5-")
+            response = caught.value.scrape_response["ResponseMetadata"]
+            assert (response["HTTPStatusCode"], response["HTTPHeaders"]["content-range"]) == (
+                416,
+                f"bytes */{len(body)}",
+            )

@@ -15,7 +15,7 @@ from botocore.auth import S3SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from raftfs.s3.protocol.request import as_text
+from raftfs.s3.protocol.request import decode_text
 from tests.s3.conftest import Endpoint
 
 KEYS = [
@@ -27,39 +27,39 @@ KEYS = [
 """Similar keys that must all remain distinct."""
 
 
-def listed(s3: Any, bucket: str, **arguments: Any) -> set[str]:
+def listed_keys(s3: Any, bucket: str, **arguments: Any) -> set[str]:
     pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket, **arguments)
     return {one["Key"] for page in pages for one in page.get("Contents", [])}
 
 
-def test_keys(s3: Any, bucket: str, endpoint: Endpoint) -> None:
+def test_unusual_keys_round_trip_through_put_list_copy_and_delete(s3: Any, bucket: str, endpoint: Endpoint) -> None:
     for key in KEYS:
         s3.put_object(Bucket=bucket, Key=key, Body=key.encode())
-    assert {entry.name for entry in endpoint.fs.list(f"/{bucket}")} == listed(s3, bucket) == set(KEYS)
+    assert {entry.name for entry in endpoint.fs.list(f"/{bucket}")} == listed_keys(s3, bucket) == set(KEYS)
     for key in KEYS:
         same = {one for one in KEYS if one.startswith(key)}
-        assert listed(s3, bucket, Prefix=key) == same
+        assert listed_keys(s3, bucket, Prefix=key) == same
         grouped = s3.list_objects_v2(Bucket=bucket, Delimiter=key, Prefix="")
         assert {one["Key"] for one in grouped["Contents"]} == {one for one in KEYS if key not in one}
         begins = {one[: one.index(key)] + key for one in KEYS if key in one}
         assert {one["Prefix"] for one in grouped["CommonPrefixes"]} == begins
-        assert listed(s3, bucket, StartAfter=key) == {one for one in KEYS if one.encode() > key.encode()}
+        assert listed_keys(s3, bucket, StartAfter=key) == {one for one in KEYS if one.encode() > key.encode()}
     for key in KEYS:
         s3.copy_object(Bucket=bucket, Key="copies/" + key, CopySource={"Bucket": bucket, "Key": key})
         assert s3.get_object(Bucket=bucket, Key="copies/" + key)["Body"].read() == key.encode()
     for key in KEYS[::2]:
         gone = s3.delete_objects(Bucket=bucket, Delete={"Objects": [{"Key": key}]})
         assert [one["Key"] for one in gone["Deleted"]] == [key]
-    assert listed(s3, bucket, Delimiter="/") == set(KEYS[1::2])
+    assert listed_keys(s3, bucket, Delimiter="/") == set(KEYS[1::2])
 
 
 TEXTS = [" a", "a ", " ", "a  b", "a+b", "a=b", "é", "_.:/=+-@", ""]
 
 
-def test_tags(s3: Any, bucket: str) -> None:
+def test_tags_round_trip_with_whitespace_and_special_characters(s3: Any, bucket: str) -> None:
     tags = [{"Key": f"{number}{text}", "Value": text} for number, text in enumerate(TEXTS)]
-    asked = urlencode({one["Key"]: one["Value"] for one in tags})
-    s3.put_object(Bucket=bucket, Key="k", Tagging=asked)
+    header = urlencode({one["Key"]: one["Value"] for one in tags})
+    s3.put_object(Bucket=bucket, Key="k", Tagging=header)
     assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == tags
     s3.put_object_tagging(Bucket=bucket, Key="k", Tagging={"TagSet": tags[::-1]})
     assert s3.get_object_tagging(Bucket=bucket, Key="k")["TagSet"] == tags[::-1]
@@ -68,33 +68,33 @@ def test_tags(s3: Any, bucket: str) -> None:
 
 
 @pytest.mark.parametrize("text", ["deflate, gzip", "gzip,deflate", "a  ,  b", 'x;  y="  z"'])
-def test_headers(s3: Any, bucket: str, text: str) -> None:
+def test_stored_headers_round_trip_through_put_and_copy(s3: Any, bucket: str, text: str) -> None:
     names = ("CacheControl", "ContentDisposition", "ContentEncoding", "ContentLanguage", "ContentType")
-    asked = {**dict.fromkeys(names, text), "Metadata": {"m": text}}
-    s3.put_object(Bucket=bucket, Key="k", **asked)
+    sent = {**dict.fromkeys(names, text), "Metadata": {"m": text}}
+    s3.put_object(Bucket=bucket, Key="k", **sent)
     s3.copy_object(Bucket=bucket, Key="copied", CopySource=f"{bucket}/k")
     for key in ("k", "copied"):
         found = s3.head_object(Bucket=bucket, Key=key)
-        assert {name: found[name] for name in asked} == asked
+        assert {name: found[name] for name in sent} == sent
 
 
 def send(endpoint: Endpoint, target: str, headers: list[tuple[str, str]]) -> int:
     """Send a PUT in which header names may repeat, and return its status."""
-    plain = AWSRequest("PUT", endpoint.url + target, headers={"X-Amz-Content-SHA256": "UNSIGNED-PAYLOAD"})
-    plain.context["payload_signing_enabled"] = False
+    request = AWSRequest("PUT", endpoint.url + target, headers={"X-Amz-Content-SHA256": "UNSIGNED-PAYLOAD"})
+    request.context["payload_signing_enabled"] = False
     for name, value in headers:
-        plain.headers[name] = value
-    S3SigV4Auth(Credentials(endpoint.key, endpoint.secret), "s3", "us-east-1").add_auth(plain)
+        request.headers[name] = value
+    S3SigV4Auth(Credentials(endpoint.key, endpoint.secret), "s3", "us-east-1").add_auth(request)
     with closing(http.client.HTTPConnection(urlsplit(endpoint.url).netloc)) as connection:
         connection.putrequest("PUT", target)
-        for name, value in plain.headers.items():
+        for name, value in request.headers.items():
             connection.putheader(name, value)
         connection.putheader("Content-Length", "0")
         connection.endheaders()
         return connection.getresponse().status
 
 
-def test_headers_in_several_lines(endpoint: Endpoint, s3: Any, bucket: str) -> None:
+def test_repeated_headers_are_joined_with_commas(endpoint: Endpoint, s3: Any, bucket: str) -> None:
     lines: list[tuple[str, str]] = [
         ("Cache-Control", "no-cache"), ("Cache-Control", "private"), ("Content-Encoding", "aws-chunked"),
         ("Content-Encoding", "gzip"),
@@ -102,10 +102,12 @@ def test_headers_in_several_lines(endpoint: Endpoint, s3: Any, bucket: str) -> N
     assert send(endpoint, f"/{bucket}/k", lines) == 200
     found = s3.head_object(Bucket=bucket, Key="k")
     assert (found["CacheControl"], found["ContentEncoding"]) == ("no-cache, private", "gzip")
-    assert as_text("caf\udcc3\udca9") == as_text("caf\udce9") == "café", "UTF-8 and Latin-1, as a server hands them on"
+    assert decode_text("caf\udcc3\udca9") == decode_text("caf\udce9") == "café", (
+        "UTF-8 and Latin-1, as a server hands them on"
+    )
 
 
-def test_what_the_fields_of_a_form_ask_for(s3: Any, bucket: str) -> None:
+def test_form_fields_act_like_the_headers_of_the_same_name(s3: Any, bucket: str) -> None:
     right, wrong = (base64.b64encode(hashlib.sha256(data).digest()).decode() for data in (b"hello", b"other"))
     for fields, status in (
         ({"x-amz-checksum-sha256": right}, 204), ({"x-amz-checksum-sha256": wrong}, 400), ({"If-None-Match": "*"}, 412),
@@ -121,7 +123,7 @@ def test_what_the_fields_of_a_form_ask_for(s3: Any, bucket: str) -> None:
     assert found["ObjectSize"] == 5
 
 
-def test_forms(s3: Any, bucket: str) -> None:
+def test_filename_is_substituted_in_all_form_fields_before_the_policy_check(s3: Any, bucket: str) -> None:
     tagging = "<Tagging><TagSet><Tag><Key>a </Key><Value> b</Value></Tag></TagSet></Tagging>"
     fields = {"x-amz-meta-name": "  ${filename} ", "tagging": tagging, "Content-Type": "text/${filename}"}
     conditions = [

@@ -7,44 +7,44 @@ from typing import Any
 
 from multidict import CIMultiDict
 
-from raftfs.http import App, Body, Request, Response
+from raftfs.http import HttpApp, Request, RequestBody, Response
 from raftfs.http.dispatcher import RequestDispatcher
-from tests.support.raw_http import Answer
+from tests.support.raw_http import RawResponse
 
 
-class _Wire:
-    streams = True
+class _RecordingWriter:
+    can_stream = True
 
-    answer: Answer
+    recorded: RawResponse
 
     async def send(self, response: Response, first: bytes) -> int:
         rest = [] if isinstance(response.body, bytes) else [piece async for piece in response.body]
-        self.answer = Answer(response.status, response.headers, b"".join([first, *rest]))
-        return len(self.answer.body)
+        self.recorded = RawResponse(response.status, response.headers, b"".join([first, *rest]))
+        return len(self.recorded.body)
 
     def abort(self) -> None:
         raise AssertionError("the answer was broken off")
 
 
-class Api:
+class ApiDriver:
     """Calls a node's application through the dispatcher that handles every parsed HTTP request."""
 
-    def __init__(self, app: App) -> None:
-        self._app, self._answering = app, RequestDispatcher(app)
+    def __init__(self, app: HttpApp) -> None:
+        self._app, self._dispatcher = app, RequestDispatcher(app)
 
-    async def ask(self, method: str, target: str, body: Any = b"", **headers: str) -> Answer:
+    async def send(self, method: str, target: str, body: Any = b"", **headers: str) -> RawResponse:
         """Send a request. A body that is not bytes is encoded as JSON. In header names, ``_`` becomes ``-``."""
         sent = CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()})
         if not isinstance(body, bytes | None):
             body = json.dumps(body).encode()
             sent.setdefault("Content-Type", "application/json")
-        body, wire = body or b"", _Wire()
-        request = Request(method, target, sent, Body(len(body), data=body), timeout_s=self._app.deadline_s)
-        await self._answering.answer(request, wire)
-        return wire.answer
+        body, writer = body or b"", _RecordingWriter()
+        request = Request(method, target, sent, RequestBody(len(body), data=body), timeout_s=self._app.deadline_s)
+        await self._dispatcher.dispatch(request, writer)
+        return writer.recorded
 
     async def __call__(self, method: str, target: str, body: Any = b"", **headers: str) -> tuple[int, Any]:
         """Return the status and the body, decoded if it is JSON. ``target`` is relative to ``/v1/``."""
-        answer = await self.ask(method, f"/v1/{target}", body, **headers)
-        is_json = "json" in answer.headers.get("Content-Type", "")
-        return answer.status, json.loads(answer.body) if is_json else answer.body
+        response = await self.send(method, f"/v1/{target}", body, **headers)
+        is_json = "json" in response.headers.get("Content-Type", "")
+        return response.status, json.loads(response.body) if is_json else response.body

@@ -7,7 +7,7 @@ import aiohttp
 import pytest
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 
 
 @pytest.fixture
@@ -23,8 +23,8 @@ def url(cluster: InProcessCluster) -> str:
 
 
 @pytest.fixture
-def api(cluster: InProcessCluster) -> Api:
-    return Api(cluster.nodes["n1"].app)
+def api(cluster: InProcessCluster) -> ApiDriver:
+    return ApiDriver(cluster.nodes["n1"].app)
 
 
 @pytest.fixture

@@ -10,19 +10,19 @@ import pytest
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import KEEP_ALIVE_S
-from tests.server.api.calls import Api
-from tests.support.raw_http import Answer, raw, read_answer, request
+from tests.server.api.calls import ApiDriver
+from tests.support.raw_http import RawResponse, read_response, request, send_raw
 
 
-async def ask(url: str, method: str, target: str, body: bytes | None = None, **headers: str) -> Answer:
-    answer = await raw(url, request(method, target, body, **headers))
-    assert answer is not None
-    return answer
+async def ask(url: str, method: str, target: str, body: bytes | None = None, **headers: str) -> RawResponse:
+    response = await send_raw(url, request(method, target, body, **headers))
+    assert response is not None
+    return response
 
 
-LONG = "x" * 300
+LONG_NAME = "x" * 300
 
-REFUSED = [
+INVALID_REQUESTS = [
     ("GET", "/nothing", None, {}, 404, "no_such_route"),
     ("GET", "/v1/files", None, {}, 404, "no_such_route"),
     ("GET", "/v2/files/a", None, {}, 404, "no_such_route"),
@@ -44,9 +44,9 @@ REFUSED = [
     ("PUT", "/v1/files/100%", b"x", {}, 400, "invalid_path"),
     ("PUT", "/v1/files/a#b", b"x", {}, 400, "invalid_path"),
     ("PUT", "/v1/files/a//b", b"x", {}, 400, "invalid_path"),
-    ("PUT", f"/v1/files/{LONG}", b"x", {}, 400, "invalid_path"),
+    ("PUT", f"/v1/files/{LONG_NAME}", b"x", {}, 400, "invalid_path"),
     ("PUT", "/v1/files/" + "/".join(["y" * 200] * 25), b"x", {}, 400, "invalid_path"),
-    ("PUT", f"/v1/dirs/a/{LONG}", b"", {}, 400, "invalid_path"),
+    ("PUT", f"/v1/dirs/a/{LONG_NAME}", b"", {}, 400, "invalid_path"),
     ("GET", "/v1/dirs/a/..", None, {}, 400, "invalid_path"),
     # query
     ("GET", "/v1/files/a?colour=red", None, {}, 400, "invalid_request"),
@@ -125,45 +125,50 @@ REFUSED = [
 
 @pytest.fixture
 async def furnished(url: str, http: aiohttp.ClientSession) -> str:
-    async with http.put(f"{url}/v1/dirs/dir") as answer:
-        assert answer.status == 201
-    async with http.put(f"{url}/v1/files/file", data=b"0123456789") as answer:
-        assert answer.status == 201
+    async with http.put(f"{url}/v1/dirs/dir") as response:
+        assert response.status == 201
+    async with http.put(f"{url}/v1/files/file", data=b"0123456789") as response:
+        assert response.status == 201
     return url
 
 
-async def test_each_refusal_has_its_code_and_outcome(furnished: str) -> None:
+async def test_each_rejection_has_its_status_code_and_outcome(furnished: str) -> None:
     wrong = []
-    for method, target, body, headers, status, code in REFUSED:
-        answer = await ask(furnished, method, target, body, **headers)
-        problem = {} if method == "HEAD" else answer.problem
-        seen = (answer.status, answer.headers.get("raftfs-error"), problem.get("code", code), problem.get("outcome"))
+    for method, target, body, headers, status, code in INVALID_REQUESTS:
+        response = await ask(furnished, method, target, body, **headers)
+        problem = {} if method == "HEAD" else response.problem
+        seen = (
+            response.status,
+            response.headers.get("raftfs-error"),
+            problem.get("code", code),
+            problem.get("outcome"),
+        )
         outcome = "not_applied" if method in ("PUT", "POST", "PATCH", "DELETE") else None
         if seen != (status, code, code, outcome) or (problem and problem["status"] != status):
             wrong.append((method, target[:60], headers, seen, "expected", (status, code, outcome), problem))
     assert not wrong
 
 
-async def test_an_unknown_parameter_is_named_with_those_that_are_known(url: str) -> None:
-    answer = await ask(url, "GET", "/v1/dirs/?lmit=3")
-    assert "lmit" in answer.problem["detail"]
-    assert "limit" in answer.problem["detail"]
+async def test_unknown_parameter_error_lists_the_allowed_parameters(url: str) -> None:
+    response = await ask(url, "GET", "/v1/dirs/?lmit=3")
+    assert "lmit" in response.problem["detail"]
+    assert "limit" in response.problem["detail"]
 
 
-async def test_of_two_headers_that_decide_none_is_ignored(furnished: str) -> None:
+async def test_duplicate_single_value_header_is_rejected(furnished: str) -> None:
     for twice in (
         ("Range: bytes=0-1", "Range: bytes=2-3"),
         ("Idempotency-Key: a", "idempotency-key: b"),
         ("Repr-Digest: sha-512=:YWJj:", "Repr-Digest: sha-256=:YWJj:"),
     ):
         head = "\r\n".join(["DELETE /v1/files/file HTTP/1.1", "Host: a", *twice])
-        answer = await raw(furnished, head.encode() + b"\r\n\r\n")
-        assert answer is not None
-        assert (answer.status, answer.problem["code"]) == (400, "invalid_request"), twice
-        assert "duplicate header" in answer.problem["detail"]
+        response = await send_raw(furnished, head.encode() + b"\r\n\r\n")
+        assert response is not None
+        assert (response.status, response.problem["code"]) == (400, "invalid_request"), twice
+        assert "duplicate header" in response.problem["detail"]
 
 
-async def test_a_page_of_another_origin_may_not_write(api: Api) -> None:
+async def test_cross_origin_write_is_forbidden(api: ApiDriver) -> None:
     await api("PUT", "files/file", b"x")
     move, own = {"from": "/file", "to": "/gone"}, {"Host": "test"}
     for origin in ("http://evil.example", "null", "http://127.0.0.1:1"):
@@ -172,12 +177,12 @@ async def test_a_page_of_another_origin_may_not_write(api: Api) -> None:
     assert (await api("POST", "rename", move, Origin="http://test", **own))[0] == 200
 
 
-async def test_405_says_what_is_allowed(url: str) -> None:
-    answer = await ask(url, "POST", "/v1/files/a", b"")
-    assert answer.headers["allow"] == "GET, HEAD, PUT, PATCH, DELETE"
+async def test_405_response_lists_the_allowed_methods(url: str) -> None:
+    response = await ask(url, "POST", "/v1/files/a", b"")
+    assert response.headers["allow"] == "GET, HEAD, PUT, PATCH, DELETE"
 
 
-BROKEN = [
+MALFORMED_REQUESTS = [
     b"FROBNICATE /v1/files/a HTTP/1.1\r\nHost: a\r\n\r\n",
     b"PUT /v1/files/a\xffb HTTP/1.1\r\nHost: a\r\nContent-Length: 1\r\n\r\nx",
     b"GARBAGE\r\n\r\n",
@@ -194,45 +199,45 @@ BROKEN = [
 ]
 
 
-async def test_broken_http_is_answered_with_a_problem_and_closed(url: str) -> None:
-    for data in BROKEN:
-        answer = await raw(url, data)
-        assert answer is not None, data
-        assert (answer.status, answer.problem["code"]) == (400, "invalid_request"), data
-        assert answer.headers["connection"] == "close"
+async def test_malformed_http_gets_a_problem_response_and_closes_the_connection(url: str) -> None:
+    for data in MALFORMED_REQUESTS:
+        response = await send_raw(url, data)
+        assert response is not None, data
+        assert (response.status, response.problem["code"]) == (400, "invalid_request"), data
+        assert response.headers["connection"] == "close"
 
 
-async def test_a_header_without_end_is_refused_long_before_it_fills_the_memory(url: str) -> None:
+async def test_endless_header_is_rejected_before_it_exhausts_memory(url: str) -> None:
     for line in (b"GET /" + b"a" * 4_000_000, b"GET / HTTP/1.1\r\nHost: a\r\nX: " + b"a" * 4_000_000):
-        answer = await raw(url, line)
-        assert answer is not None
-        assert (answer.status, answer.problem["code"]) == (431, "headers_too_large")
+        response = await send_raw(url, line)
+        assert response is not None
+        assert (response.status, response.problem["code"]) == (431, "headers_too_large")
     many = b"GET / HTTP/1.1\r\nHost: a\r\n" + b"".join(b"X-%d: y\r\n" % i for i in range(100_000))
-    answer = await raw(url, many)
-    assert answer is not None
-    assert (answer.status, answer.problem["code"]) in ((431, "headers_too_large"), (400, "invalid_request"))
+    response = await send_raw(url, many)
+    assert response is not None
+    assert (response.status, response.problem["code"]) in ((431, "headers_too_large"), (400, "invalid_request"))
 
 
-async def test_a_body_shorter_than_announced_leaves_nothing(url: str, http: aiohttp.ClientSession) -> None:
+async def test_truncated_body_creates_no_file(url: str, http: aiohttp.ClientSession) -> None:
     head = request("PUT", "/v1/files/a", None, Content_Length="100000")
-    answer = await raw(url, head + b"x" * 5000, close=True)
-    assert answer is not None
-    assert (answer.status, answer.problem["code"], answer.problem["outcome"]) == (400, "incomplete_body", "not_applied")
+    result = await send_raw(url, head + b"x" * 5000, close=True)
+    assert result is not None
+    assert (result.status, result.problem["code"], result.problem["outcome"]) == (400, "incomplete_body", "not_applied")
     big = request("PUT", "/v1/files/a", None, Content_Length="10000000")
-    answer = await raw(url, big + b"x" * 5_000_000, close=True)
-    assert answer is not None
-    assert (answer.status, answer.problem["code"], answer.problem["outcome"]) == (400, "incomplete_body", "not_applied")
+    result = await send_raw(url, big + b"x" * 5_000_000, close=True)
+    assert result is not None
+    assert (result.status, result.problem["code"], result.problem["outcome"]) == (400, "incomplete_body", "not_applied")
     chunked = request("PUT", "/v1/files/a", None, Transfer_Encoding="chunked")
-    answer = await raw(url, chunked + b"5\r\nhello\r\n", close=True)
-    assert answer is not None
-    assert (answer.status, answer.problem["code"]) == (400, "incomplete_body")
-    answer = await raw(url, chunked + b"5\r\nhello\r\nZZ\r\n", close=True)
-    assert answer is None or answer.status == 400
+    result = await send_raw(url, chunked + b"5\r\nhello\r\n", close=True)
+    assert result is not None
+    assert (result.status, result.problem["code"]) == (400, "incomplete_body")
+    result = await send_raw(url, chunked + b"5\r\nhello\r\nZZ\r\n", close=True)
+    assert result is None or result.status == 400
     async with http.get(f"{url}/v1/files/a") as response:
         assert response.status == 404
 
 
-async def test_a_client_that_goes_away_in_mid_body_leaves_nothing(
+async def test_disconnect_in_the_middle_of_a_body_creates_no_file(
     url: str, cluster: InProcessCluster, http: aiohttp.ClientSession
 ) -> None:
     parts = urlsplit(url)
@@ -248,17 +253,17 @@ async def test_a_client_that_goes_away_in_mid_body_leaves_nothing(
     assert len(cluster.log.entries) >= entries
 
 
-async def test_half_closed_clients_get_their_answer(url: str) -> None:
-    answer = await raw(url, request("PUT", "/v1/files/a", b"whole"), close=True)
-    assert answer is not None
-    assert answer.status == 201
-    answer = await raw(url, request("GET", "/v1/files/a"), close=True)
-    assert answer is not None
-    assert answer.body == b"whole"
+async def test_half_closed_client_receives_its_response(url: str) -> None:
+    response = await send_raw(url, request("PUT", "/v1/files/a", b"whole"), close=True)
+    assert response is not None
+    assert response.status == 201
+    response = await send_raw(url, request("GET", "/v1/files/a"), close=True)
+    assert response is not None
+    assert response.body == b"whole"
 
 
 @pytest.mark.parametrize("size_bytes", [5, 100_000])
-async def test_the_connection_of_a_half_closed_client_ends_with_its_answer(url: str, size_bytes: int) -> None:
+async def test_half_closed_connection_is_closed_after_the_response(url: str, size_bytes: int) -> None:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(request("PUT", "/v1/files/a", bytes(size_bytes)))
@@ -268,7 +273,7 @@ async def test_the_connection_of_a_half_closed_client_ends_with_its_answer(url: 
     writer.close()
 
 
-async def test_a_refused_body_is_not_asked_for(url: str) -> None:
+async def test_rejected_request_gets_no_100_continue(url: str) -> None:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(request("PUT", "/v1/files/a?nonsense=1", None, Content_Length="5", Expect="100-continue"))
@@ -276,15 +281,15 @@ async def test_a_refused_body_is_not_asked_for(url: str) -> None:
     writer.close()
 
 
-async def test_several_requests_on_one_connection(url: str) -> None:
+async def test_pipelined_requests_get_responses_in_order(url: str) -> None:
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(request("PUT", "/v1/files/a", b"x") + request("GET", "/v1/files/a") + request("GET", "/v1/files/../b"))
-    answers = [await read_answer(reader) for _ in range(3)]
-    assert [answer.status for answer in answers if answer] == [201, 200, 400]
+    responses = [await read_response(reader) for _ in range(3)]
+    assert [response.status for response in responses if response] == [201, 200, 400]
     writer.close()
 
 
-async def test_an_absolute_target_is_understood(url: str) -> None:
-    answer = await ask(url, "GET", f"{url}/v1/files/none")
-    assert (answer.status, answer.problem["code"]) == (404, "not_found")
+async def test_absolute_form_request_target_is_accepted(url: str) -> None:
+    response = await ask(url, "GET", f"{url}/v1/files/none")
+    assert (response.status, response.problem["code"]) == (404, "not_found")

@@ -16,60 +16,62 @@ from hypothesis import strategies as st
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
-from raftfs.http.fast_path import VARIABLE, Call, Lane, Resume
+from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPath, FastPathCall
 from tests.support.raw_http import request
 
-pytestmark = open_lane = pytest.mark.skipif(os.environ.get(VARIABLE) == "off", reason="the lanes are closed")
+pytestmark = requires_fast_path = pytest.mark.skipif(
+    os.environ.get(FAST_PATH_VARIABLE) == "off", reason="the lanes are closed"
+)
 
-_CHANGING = re.compile(rb"(Date: |Last-Modified: )[^\r]*|(_ms\":|-Ms: )\d*")
+_TIME_DEPENDENT_PARTS = re.compile(rb"(Date: |Last-Modified: )[^\r]*|(_ms\":|-Ms: )\d*")
 
 
-class Watched:
+class CountingFastPath:
     """Wraps a fast path and counts the requests that it accepts."""
 
-    def __init__(self, lane: Lane) -> None:
-        self._lane, self.taken = lane, 0
+    def __init__(self, fast_path: FastPath) -> None:
+        self._fast_path, self.accepted = fast_path, 0
 
-    def take(self, call: Call) -> Resume | None:
-        resume = self._lane.take(call)
-        self.taken += resume is not None
+    def take(self, call: FastPathCall) -> Continuation | None:
+        resume = self._fast_path.take(call)
+        self.accepted += resume is not None
         return resume
 
 
-class Ways:
+class ServerPair:
     """One node behind two servers: ``fast_url`` has the fast path, and ``slow_url`` does not."""
 
-    def __init__(self, cluster: InProcessCluster, watched: Watched, lane: str, general: str) -> None:
-        self.cluster, self.watched, self.lane, self.general = cluster, watched, lane, general
+    def __init__(self, cluster: InProcessCluster, counter: CountingFastPath, fast_url: str, slow_url: str) -> None:
+        self.cluster, self.counter, self.fast_url, self.slow_url = cluster, counter, fast_url, slow_url
 
 
 @asynccontextmanager
-async def ways(folder: Path) -> AsyncIterator[Ways]:
+async def server_pair(directory: Path) -> AsyncIterator[ServerPair]:
     async with AsyncExitStack() as stack:
-        cluster = await stack.enter_async_context(InProcessCluster(folder, nodes=1))
+        cluster = await stack.enter_async_context(InProcessCluster(directory, nodes=1))
         app = cluster.nodes["n1"].app
-        watched = Watched(app.lane)
-        lane = await stack.enter_async_context(HttpServer(app, "127.0.0.1:0", grace_s=0.1, lane=watched))
-        general = await stack.enter_async_context(HttpServer(app, "127.0.0.1:0", grace_s=0.1))
-        yield Ways(cluster, watched, lane.url, general.url)
+        counter = CountingFastPath(app.fast_path)
+        fast = await stack.enter_async_context(HttpServer(app, "127.0.0.1:0", grace_s=0.1, fast_path=counter))
+        slow = await stack.enter_async_context(HttpServer(app, "127.0.0.1:0", grace_s=0.1))
+        yield ServerPair(cluster, counter, fast.url, slow.url)
 
 
-async def exchange(url: str, data: bytes, answers: int = 1) -> bytes:
+async def exchange(url: str, data: bytes, count: int = 1) -> bytes:
     """Send ``data`` and return the raw bytes of ``count`` responses."""
     host, port = url.removeprefix("http://").split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     writer.write(data)
-    said = b""
+    received = b""
     async with asyncio.timeout(30):
-        for _ in range(answers):
+        for _ in range(count):
             head = await reader.readuntil(b"\r\n\r\n")
             length = re.search(rb"\r\nContent-Length: (\d+)", head)
-            said += head + await reader.readexactly(int(length[1]) if length else 0)
+            received += head + await reader.readexactly(int(length[1]) if length else 0)
     writer.close()
-    return said
+    return received
 
 
-async def test_files_read_alike(tmp_path: Path) -> None:
+async def test_get_responses_are_identical_on_both_paths(tmp_path: Path) -> None:
     files: dict[str, tuple[bytes, dict[str, str]]] = {
         "empty": (b"", {}),
         "typed": (b"<p>", {"Content_Type": "text/html; charset=utf-8"}),
@@ -79,54 +81,56 @@ async def test_files_read_alike(tmp_path: Path) -> None:
         "replaced": (b"first", {}),
         "changed": (b"first", {"Raftfs_Meta_a": "1"}),
     }
-    async with ways(tmp_path) as both:
+    async with server_pair(tmp_path) as both:
         for name, (body, headers) in files.items():
-            assert b" 201 " in await exchange(both.general, request("PUT", f"/v1/files/{name}", body, **headers))
-        assert b" 200 " in await exchange(both.lane, request("PUT", "/v1/files/replaced", b"second"))
+            assert b" 201 " in await exchange(both.slow_url, request("PUT", f"/v1/files/{name}", body, **headers))
+        assert b" 200 " in await exchange(both.fast_url, request("PUT", "/v1/files/replaced", b"second"))
         patch = request("PATCH", "/v1/files/changed", b'{"metadata": {"a": null, "c": "3"}}')
-        assert b" 200 " in await exchange(both.general, patch)
-        before = both.watched.taken
+        assert b" 200 " in await exchange(both.slow_url, patch)
+        before = both.counter.accepted
         for name in (*files, "missing", "small/below-a-file"):
-            asked = request("GET", f"/v1/files/{name}")
-            found = [re.sub(rb"Date: [^\r]*", b"", await exchange(url, asked)) for url in (both.lane, both.general)]
+            sent = request("GET", f"/v1/files/{name}")
+            found = [re.sub(rb"Date: [^\r]*", b"", await exchange(url, sent)) for url in (both.fast_url, both.slow_url)]
             assert found[0] == found[1], name
-        assert both.watched.taken == before + len(files) + 2
+        assert both.counter.accepted == before + len(files) + 2
 
 
 @pytest.mark.parametrize("headers", [{}, {"Idempotency_Key": "k"}])
-async def test_a_lost_answer_is_dealt_with_alike(tmp_path: Path, headers: dict[str, str]) -> None:
+async def test_lost_proposal_result_is_handled_identically_on_both_paths(
+    tmp_path: Path, headers: dict[str, str]
+) -> None:
     """With an idempotency key, the write is retried and applied once; without one, its outcome stays unknown."""
-    async with ways(tmp_path) as both:
+    async with server_pair(tmp_path) as both:
         found = []
-        for url in (both.lane, both.general):
-            both.cluster.log.forget_answers = 1
+        for url in (both.fast_url, both.slow_url):
+            both.cluster.log.responses_to_drop = 1
             name = headers and {"Idempotency_Key": url[-5:].strip(":")}
             found.append(await exchange(url, request("PUT", f"/v1/files/f{len(found)}", b"x", **name)))
-        assert both.watched.taken == 1
-        heads = [said.split(b"\r\n")[0] for said in found]
+        assert both.counter.accepted == 1
+        heads = [received.split(b"\r\n")[0] for received in found]
         assert heads == [b"HTTP/1.1 201 Created" if headers else b"HTTP/1.1 504 Gateway Timeout"] * 2
-        assert [b"Idempotent-Replayed: true" in said for said in found] == [bool(headers)] * 2
-        assert [b'"outcome":"unknown"' in said for said in found] == [not headers] * 2
+        assert [b"Idempotent-Replayed: true" in received for received in found] == [bool(headers)] * 2
+        assert [b'"outcome":"unknown"' in received for received in found] == [not headers] * 2
 
 
-async def test_a_key_means_the_same_on_both_ways(tmp_path: Path) -> None:
-    async with ways(tmp_path) as both:
-        for number, (first, second) in enumerate([(both.lane, both.general), (both.general, both.lane)]):
-            asked = request("PUT", f"/v1/files/{number}", b"x", Idempotency_Key=f"k{number}", Content_Type="a/b")
-            assert b"Idempotent-Replayed" not in await exchange(first, asked)
-            assert b"Idempotent-Replayed: true" in await exchange(second, asked)
+async def test_idempotency_key_is_shared_between_both_paths(tmp_path: Path) -> None:
+    async with server_pair(tmp_path) as both:
+        for number, (first, second) in enumerate([(both.fast_url, both.slow_url), (both.slow_url, both.fast_url)]):
+            sent = request("PUT", f"/v1/files/{number}", b"x", Idempotency_Key=f"k{number}", Content_Type="a/b")
+            assert b"Idempotent-Replayed" not in await exchange(first, sent)
+            assert b"Idempotent-Replayed: true" in await exchange(second, sent)
             other = request("PUT", f"/v1/files/{number}", b"xy", Idempotency_Key=f"k{number}", Content_Type="a/b")
             assert b'"idempotency_key_reused"' in await exchange(second, other)
-        assert both.watched.taken == 3
+        assert both.counter.accepted == 3
 
 
-async def test_a_client_that_sends_many_requests_at_once_gets_answers_in_order(tmp_path: Path) -> None:
-    async with ways(tmp_path) as both:
-        asked = b"".join(request("PUT", f"/v1/files/{n}", b"%d" % n) for n in range(20))
-        asked += b"".join(request("GET", f"/v1/files/{n}") for n in range(20))
-        said = await exchange(both.lane, asked, 40)
-        assert both.watched.taken == 40
-        assert re.findall(rb"\r\n\r\n(\d+)(?=HTTP|\Z)", said) == [b"%d" % n for n in range(20)]
+async def test_pipelined_fast_path_requests_get_responses_in_order(tmp_path: Path) -> None:
+    async with server_pair(tmp_path) as both:
+        sent = b"".join(request("PUT", f"/v1/files/{n}", b"%d" % n) for n in range(20))
+        sent += b"".join(request("GET", f"/v1/files/{n}") for n in range(20))
+        received = await exchange(both.fast_url, sent, 40)
+        assert both.counter.accepted == 40
+        assert re.findall(rb"\r\n\r\n(\d+)(?=HTTP|\Z)", received) == [b"%d" % n for n in range(20)]
 
 
 _NAMES = st.sampled_from(["a", "b", "a/b", ".", "..", "a/../b", "a//b", "a/", "", "%61", "A~=+,@-", "x" * 256, "a?b=c"])
@@ -162,17 +166,19 @@ _REQUESTS = st.tuples(st.sampled_from(["GET", "PUT"]), _NAMES, st.lists(_HEADERS
 
 @settings(max_examples=25)
 @given(st.lists(_REQUESTS, min_size=1, max_size=8))
-def test_any_requests_are_answered_alike(asked: list[tuple[str, str, list[str], bytes]]) -> None:
+def test_arbitrary_requests_get_identical_responses_on_both_paths(
+    asked: list[tuple[str, str, list[str], bytes]],
+) -> None:
     """Two clusters receive the same sequence of requests, one on each path."""
 
     async def run() -> None:
         with TemporaryDirectory() as one, TemporaryDirectory() as other:
-            async with ways(Path(one)) as first, ways(Path(other)) as second:
+            async with server_pair(Path(one)) as first, server_pair(Path(other)) as second:
                 for method, name, headers, body in asked:
                     lines = [f"{method} /v1/files/{name} HTTP/1.1", "Host: test", *headers]
                     data = "\r\n".join([*lines, f"Content-Length: {len(body)}", "", ""]).encode() + body
-                    found = [await exchange(url, data) for url in (first.lane, second.general)]
-                    found = [_CHANGING.sub(b"", said) for said in found]
+                    found = [await exchange(url, data) for url in (first.fast_url, second.slow_url)]
+                    found = [_TIME_DEPENDENT_PARTS.sub(b"", received) for received in found]
                     assert found[0] == found[1], data
 
     asyncio.run(run())

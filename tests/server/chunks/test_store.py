@@ -19,7 +19,7 @@ from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import DigestMismatch, StorageFull
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore, CollectReport, hash_chunk
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 
 DATA = os.urandom(100_000)
 DIGEST = hash_chunk(DATA)
@@ -46,47 +46,50 @@ def store(tmp_path: Path, clock: Clock) -> ChunkStore:
     return ChunkStore(tmp_path / "chunks", clock=clock)
 
 
-def file_of(store_root: Path, digest: bytes) -> Path:
+def chunk_file(store_root: Path, digest: bytes) -> Path:
     return store_root / "chunks" / digest.hex()[:2] / digest.hex()
 
 
-def quarantined(store_root: Path) -> int:
+def count_quarantined(store_root: Path) -> int:
     return len(list((store_root / "chunks" / "quarantine").iterdir()))
 
 
-def nothing(digest: bytes) -> bool:
+def never(digest: bytes) -> bool:
     return False
 
 
 def collect(
-    store: ChunkStore, *referenced: bytes, grace_s: float = GRACE_S, ask: Callable[[bytes], bool] | None = None
+    store: ChunkStore,
+    *referenced: bytes,
+    grace_s: float = GRACE_S,
+    is_referenced: Callable[[bytes], bool] | None = None,
 ) -> CollectReport:
     """Run a collection now, with a state that references only ``referenced``."""
-    return store.collect(lambda _: set(referenced), ask or referenced.__contains__, store.clock() - grace_s)
+    return store.collect(lambda _: set(referenced), is_referenced or referenced.__contains__, store.clock() - grace_s)
 
 
-def test_put_and_get(store: ChunkStore, tmp_path: Path) -> None:
+def test_get_returns_what_put_stored(store: ChunkStore, tmp_path: Path) -> None:
     assert store.put(DIGEST, DATA) is True
     assert store.put(DIGEST, memoryview(bytearray(DATA))) is False
     assert store.get(DIGEST) == DATA
     assert store.has(DIGEST)
     assert list(store.digests()) == [DIGEST]
-    assert file_of(tmp_path, DIGEST).stat().st_mode & 0o777 == 0o600
+    assert chunk_file(tmp_path, DIGEST).stat().st_mode & 0o777 == 0o600
 
 
-def test_missing(store: ChunkStore) -> None:
+def test_get_raises_for_a_missing_chunk(store: ChunkStore) -> None:
     assert not store.has(DIGEST)
     with pytest.raises(ChunkMissing):
         store.get(DIGEST)
 
 
 @pytest.mark.parametrize("name", [b"", b"../../etc/passwd", b"x" * 31, b"x" * 33])
-def test_only_digests_are_names(store: ChunkStore, name: bytes) -> None:
+def test_name_that_is_not_a_digest_is_rejected(store: ChunkStore, name: bytes) -> None:
     with pytest.raises(ValueError):
         store.get(name)
 
 
-def test_wrong_digest_is_refused_and_leaves_nothing(store: ChunkStore, tmp_path: Path) -> None:
+def test_wrong_digest_is_rejected_and_leaves_no_file(store: ChunkStore, tmp_path: Path) -> None:
     with pytest.raises(DigestMismatch):
         store.put(hash_chunk(b"other"), DATA)
     assert not list(store.digests())
@@ -110,30 +113,30 @@ def system_calls(work: Callable[[], object]) -> list[str]:
     return calls
 
 
-def test_bytes_are_durable_before_their_name_and_the_name_before_the_answer(store: ChunkStore) -> None:
+def test_put_fsyncs_the_data_and_then_the_name_before_returning(store: ChunkStore) -> None:
     assert system_calls(lambda: store.put(DIGEST, DATA)) == ["write", "fdatasync", "rename", "fsync"]
     assert system_calls(lambda: store.put(DIGEST, DATA)) == []
 
 
-def test_a_name_that_a_crash_left_in_doubt_is_made_durable_before_the_answer(store: ChunkStore, tmp_path: Path) -> None:
+def test_first_put_after_a_restart_fsyncs_the_name_of_an_existing_chunk(store: ChunkStore, tmp_path: Path) -> None:
     store.put(DIGEST, DATA)
     again = ChunkStore(tmp_path / "chunks")
     assert system_calls(lambda: again.put(DIGEST, DATA)) == ["fsync"]
     assert system_calls(lambda: again.put(DIGEST, DATA)) == []
 
 
-def small(count: int) -> dict[bytes, bytes]:
+def small_chunks(count: int) -> dict[bytes, bytes]:
     return {hash_chunk(data): data for data in (os.urandom(3000) for _ in range(count))}
 
 
-def test_many_at_once_are_durable_before_their_names(store: ChunkStore) -> None:
-    chunks = small(3) | {DIGEST: DATA}
+def test_put_many_fsyncs_all_data_before_any_rename(store: ChunkStore) -> None:
+    chunks = small_chunks(3) | {DIGEST: DATA}
     store.put(DIGEST, DATA)
-    folders = {digest[0] for digest in chunks} - {DIGEST[0]}
+    directories = {digest[0] for digest in chunks} - {DIGEST[0]}
     three = [call for call in ("write", "fdatasync", "rename") for _ in range(3)]
     calls = system_calls(lambda: store.put_many(chunks))
     assert (calls[:9], set(calls[9:])) == (three, {"fsync"})
-    assert len(calls[9:]) >= len(folders)
+    assert len(calls[9:]) >= len(directories)
     assert {digest: store.get(digest) for digest in chunks} == chunks
     assert system_calls(lambda: store.put_many(chunks)) == []
     with pytest.raises(DigestMismatch):
@@ -165,8 +168,8 @@ class CrashingKernel(fsync.Kernel):
 
 
 @pytest.mark.parametrize("syncs", [0, 2, 4, 5])
-def test_a_crash_leaves_whole_ones_of_many(store: ChunkStore, tmp_path: Path, syncs: int) -> None:
-    chunks = small(4)
+def test_crash_during_put_many_leaves_only_complete_chunks(store: ChunkStore, tmp_path: Path, syncs: int) -> None:
+    chunks = small_chunks(4)
     with fsync.simulated(CrashingKernel(syncs)), pytest.raises(Crash):
         store.put_many(chunks)
     again = ChunkStore(tmp_path / "chunks")
@@ -176,7 +179,7 @@ def test_a_crash_leaves_whole_ones_of_many(store: ChunkStore, tmp_path: Path, sy
     assert {digest: again.get(digest) for digest in chunks} == chunks
 
 
-class LastFile(fsync.Kernel):
+class DescriptorLimitKernel(fsync.Kernel):
     """Prevents the process from opening any more files after its first fdatasync."""
 
     def sync_data(self, fd: int, path: Path) -> None:
@@ -184,25 +187,25 @@ class LastFile(fsync.Kernel):
         resource.setrlimit(resource.RLIMIT_NOFILE, (0, resource.getrlimit(resource.RLIMIT_NOFILE)[1]))
 
 
-def test_a_name_whose_folder_could_not_be_synced_is_made_durable_before_the_next_answer(store: ChunkStore) -> None:
+def test_failed_directory_fsync_is_repeated_by_the_next_put(store: ChunkStore) -> None:
     store.put(DIGEST, DATA)
     neighbour = next(data for data in map(os.urandom, repeat(8)) if hash_chunk(data)[0] == DIGEST[0])
     limits_before = resource.getrlimit(resource.RLIMIT_NOFILE)
     try:
-        with fsync.simulated(LastFile()), pytest.raises(OSError, match="Too many open files"):
+        with fsync.simulated(DescriptorLimitKernel()), pytest.raises(OSError, match="Too many open files"):
             store.put(hash_chunk(neighbour), neighbour)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits_before)
     assert system_calls(lambda: store.put(hash_chunk(neighbour), neighbour)) == ["fsync"]
 
 
-def test_copies_that_were_moved_aside_stay_while_they_may_be_the_only_ones(store: ChunkStore, tmp_path: Path) -> None:
+def test_quarantined_files_are_retained_while_they_may_be_the_only_replica(store: ChunkStore, tmp_path: Path) -> None:
     aside = tmp_path / "chunks" / "quarantine"
     contents = [os.urandom(10) for _ in range(4)]
     needed, repaired, forgotten, last = digests = [hash_chunk(data) for data in contents]
     for digest, data in zip(digests, contents, strict=True):
         store.put(digest, data)
-        file_of(tmp_path, digest).write_bytes(b"damaged")
+        chunk_file(tmp_path, digest).write_bytes(b"damaged")
         with pytest.raises(ChunkCorrupt):
             store.get(digest)
     store.put(repaired, contents[1])
@@ -211,31 +214,31 @@ def test_copies_that_were_moved_aside_stay_while_they_may_be_the_only_ones(store
     collect(store, needed, repaired)
     left = {bytes.fromhex(file.name) for file in aside.iterdir()}
     assert left & set(digests) == {needed, last}
-    assert not store.reclaim(needed)
+    assert not store.restore_set_aside(needed)
     (aside / needed.hex()).write_bytes(contents[0])  # as if the disk had recovered
-    assert system_calls(lambda: store.reclaim(needed)) == ["rename", "fsync"]
+    assert system_calls(lambda: store.restore_set_aside(needed)) == ["rename", "fsync"]
     assert store.get(needed) == contents[0]
-    assert not store.reclaim(forgotten)
+    assert not store.restore_set_aside(forgotten)
 
 
 @pytest.mark.parametrize("damage", ["flip", "truncate", "empty", "append"])
-def test_damage_is_found_moved_aside_and_repaired_by_put(store: ChunkStore, tmp_path: Path, damage: str) -> None:
+def test_corrupt_chunk_is_quarantined_and_repaired_by_put(store: ChunkStore, tmp_path: Path, damage: str) -> None:
     store.put(DIGEST, DATA)
-    path = file_of(tmp_path, DIGEST)
+    path = chunk_file(tmp_path, DIGEST)
     damaged = bytearray(DATA)
     damaged[1234] ^= 1
     path.write_bytes({"flip": bytes(damaged), "truncate": DATA[:-1], "empty": b"", "append": DATA + b"x"}[damage])
     with pytest.raises(ChunkCorrupt):
         store.get(DIGEST)
     assert not store.has(DIGEST)
-    assert quarantined(tmp_path) == 1
+    assert count_quarantined(tmp_path) == 1
     with pytest.raises(ChunkMissing):
         store.get(DIGEST)
     assert store.put(DIGEST, DATA) is True
     assert store.get(DIGEST) == DATA
 
 
-def test_what_was_verified_once_is_known_until_somebody_touches_it(tmp_path: Path) -> None:
+def test_verify_once_trusts_a_file_until_it_is_modified(tmp_path: Path) -> None:
     store = ChunkStore(tmp_path / "chunks", verify_once=True)
     store.put(DIGEST, DATA)
     assert store.open_verified(DIGEST) is None
@@ -243,22 +246,22 @@ def test_what_was_verified_once_is_known_until_somebody_touches_it(tmp_path: Pat
     file = store.open_verified(DIGEST)
     assert file is not None
     assert os.pread(file.fd, len(DATA), 0) == DATA
-    with file_of(tmp_path, DIGEST).open("r+b") as file:
+    with chunk_file(tmp_path, DIGEST).open("r+b") as file:
         file.write(b"damage")
     assert store.open_verified(DIGEST) is None
     with pytest.raises(ChunkCorrupt):
         store.get(DIGEST)
 
 
-def test_put_over_a_damaged_file_writes_anew(store: ChunkStore, tmp_path: Path) -> None:
+def test_put_replaces_a_corrupt_file(store: ChunkStore, tmp_path: Path) -> None:
     store.put(DIGEST, DATA)
-    file_of(tmp_path, DIGEST).write_bytes(b"damaged")
+    chunk_file(tmp_path, DIGEST).write_bytes(b"damaged")
     assert store.put(DIGEST, DATA) is True
     assert store.get(DIGEST) == DATA
-    assert quarantined(tmp_path) == 1
+    assert count_quarantined(tmp_path) == 1
 
 
-def test_leftover_temporaries_go_at_start_and_chunks_stay(store: ChunkStore, tmp_path: Path) -> None:
+def test_startup_deletes_temporary_files_and_keeps_chunks(store: ChunkStore, tmp_path: Path) -> None:
     store.put(DIGEST, DATA)
     leftover = tmp_path / "chunks" / "tmp" / f"{DIGEST.hex()}.0"
     leftover.write_bytes(b"half")
@@ -267,7 +270,7 @@ def test_leftover_temporaries_go_at_start_and_chunks_stay(store: ChunkStore, tmp
     assert again.get(DIGEST) == DATA
 
 
-def test_collect_takes_what_nobody_needed_for_long(store: ChunkStore, clock: Clock) -> None:
+def test_collect_deletes_only_unpinned_chunks_past_their_grace_period(store: ChunkStore, clock: Clock) -> None:
     kinds = {name: os.urandom(10) for name in ("garbage", "referenced", "pinned", "young")}
     digests = {name: hash_chunk(data) for name, data in kinds.items()}
     for name in ("garbage", "referenced", "pinned"):
@@ -285,7 +288,7 @@ def test_collect_takes_what_nobody_needed_for_long(store: ChunkStore, clock: Clo
     assert not list(store.digests())
 
 
-def test_the_grace_of_a_chunk_begins_when_it_is_seen_to_be_unreferenced(store: ChunkStore, clock: Clock) -> None:
+def test_grace_period_starts_when_a_chunk_is_first_found_unreferenced(store: ChunkStore, clock: Clock) -> None:
     """A lagging member may still need a chunk that was just dereferenced on the others, however old the chunk is."""
     store.put(DIGEST, DATA)
     for _ in range(3):
@@ -298,7 +301,7 @@ def test_the_grace_of_a_chunk_begins_when_it_is_seen_to_be_unreferenced(store: C
     assert collect(store).deleted == 1
 
 
-def test_putting_again_starts_the_grace_anew(store: ChunkStore, clock: Clock) -> None:
+def test_repeated_put_restarts_the_grace_period(store: ChunkStore, clock: Clock) -> None:
     store.put(DIGEST, DATA)
     collect(store)
     clock.now_s += GRACE_S
@@ -306,7 +309,7 @@ def test_putting_again_starts_the_grace_anew(store: ChunkStore, clock: Clock) ->
     assert collect(store).deleted == 0
 
 
-def test_a_restart_starts_the_grace_anew(store: ChunkStore, tmp_path: Path, clock: Clock) -> None:
+def test_restart_resets_the_grace_period(store: ChunkStore, tmp_path: Path, clock: Clock) -> None:
     store.put(DIGEST, DATA)
     collect(store)
     clock.now_s += GRACE_S
@@ -329,7 +332,7 @@ def test_pins_are_counted(store: ChunkStore, clock: Clock) -> None:
         store.unpin(DIGEST)
 
 
-def test_a_put_during_the_collection_of_the_same_chunk_survives(store: ChunkStore, clock: Clock) -> None:
+def test_chunk_that_is_put_during_its_collection_survives(store: ChunkStore, clock: Clock) -> None:
     """The put arrives just as the collector rechecks whether the chunk is referenced."""
     store.put(DIGEST, DATA)
     collect(store)
@@ -342,7 +345,7 @@ def test_a_put_during_the_collection_of_the_same_chunk_survives(store: ChunkStor
         putters.append(putter)
         return False
 
-    collect(store, ask=put_meanwhile)
+    collect(store, is_referenced=put_meanwhile)
     for putter in putters:
         putter.join()
     assert len(putters) == 1
@@ -363,7 +366,7 @@ def test_concurrent_puts_gets_and_collections(store: ChunkStore, tmp_path: Path)
     put(0)
     for data, digest in zip(contents, digests, strict=True):
         assert store.get(digest) == data
-    assert quarantined(tmp_path) == 0
+    assert count_quarantined(tmp_path) == 0
 
 
 @pytest.fixture
@@ -374,14 +377,14 @@ def small_disk(tmp_path: Path) -> Iterator[Path]:
         ["mount", "-t", "tmpfs", "-o", "size=1m", "raftfs-test", str(where)], capture_output=True, text=True
     )
     if mounted.returncode:
-        not_shown(f"chunks on a full disk; this user may not mount a tmpfs: {mounted.stderr.strip()}")
+        skip_unsupported(f"chunks on a full disk; this user may not mount a tmpfs: {mounted.stderr.strip()}")
     try:
         yield where
     finally:
         subprocess.run(["umount", str(where)], check=True)
 
 
-def test_full_disk(small_disk: Path) -> None:
+def test_put_on_a_full_disk_raises_and_leaves_no_file(small_disk: Path) -> None:
     store = ChunkStore(small_disk / "chunks")
     big = os.urandom(4 * 1024 * 1024)
     with pytest.raises(StorageFull):
@@ -392,12 +395,12 @@ def test_full_disk(small_disk: Path) -> None:
     assert store.get(DIGEST) == DATA
 
 
-def test_many_on_a_full_disk(small_disk: Path) -> None:
+def test_put_many_on_a_full_disk_raises_and_leaves_no_file(small_disk: Path) -> None:
     store = ChunkStore(small_disk / "chunks")
     with pytest.raises(StorageFull):
-        store.put_many(small(400))
+        store.put_many(small_chunks(400))
     assert list((small_disk / "chunks" / "tmp").iterdir()) == []
     assert list(store.digests()) == []
-    fitting = small(10)
+    fitting = small_chunks(10)
     store.put_many(fitting)
     assert set(store.digests()) == set(fitting)

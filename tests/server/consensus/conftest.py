@@ -8,18 +8,18 @@ from typing import Any
 
 import pytest
 
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainCluster, PlainMaker, virtual_engine
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjCluster, PySyncObjFactory, virtual_engine
 
 
 @pytest.fixture
-def plain() -> Iterator[PlainMaker]:
+def plain() -> Iterator[PySyncObjFactory]:
     """``plain("abc", **configuration)`` creates a connected cluster of unmodified PySyncObj, one node per letter."""
-    clusters: list[PlainCluster] = []
+    clusters: list[PySyncObjCluster] = []
     with virtual_engine() as clock:
 
-        def make(names: str = "abc", **configuration: Any) -> PlainCluster:
-            clusters.append(PlainCluster(names, clock, **configuration))
+        def make(names: str = "abc", **configuration: Any) -> PySyncObjCluster:
+            clusters.append(PySyncObjCluster(names, clock, **configuration))
             return clusters[-1]
 
         yield make
@@ -28,7 +28,7 @@ def plain() -> Iterator[PlainMaker]:
 
 
 @pytest.fixture
-def guarded(tmp_path: Path) -> Iterator[GuardedMaker]:
+def guarded(tmp_path: Path) -> Iterator[GuardedFactory]:
     """``guarded("abc", **options)`` creates a connected cluster of raftfs members, one node per letter."""
     clusters: list[GuardedCluster] = []
     with virtual_engine() as clock:

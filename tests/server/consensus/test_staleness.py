@@ -2,73 +2,73 @@
 
 from __future__ import annotations
 
-from raftfs.server.consensus.staleness import Staleness
+from raftfs.server.consensus.staleness import StalenessTracker
 
 
-class Member:
+class FakeMember:
     """A member whose log, applied index and clock are controlled by the test."""
 
     def __init__(self) -> None:
         self.now_s, self.applied = 100.0, 0
         self.terms = {1: 1}
-        self.staleness = Staleness(lambda: self.now_s, self._term_at)
+        self.staleness = StalenessTracker(lambda: self.now_s, self._term_at)
 
     def _term_at(self, index: int) -> int:
         if index not in self.terms:
             raise IndexError(index)
         return self.terms[index]
 
-    def tell(self, term: int, commit_index: int) -> None:
-        self.staleness.note_commit_index(self.now_s, term, commit_index, self.applied)
+    def receive_commit_index(self, term: int, commit_index: int) -> None:
+        self.staleness.record_commit_index(self.now_s, term, commit_index, self.applied)
 
     @property
     def age_s(self) -> float | None:
         return self.staleness.age_s(self.applied)
 
 
-def test_a_state_is_as_old_as_the_last_index_that_it_has_reached() -> None:
-    member = Member()
+def test_staleness_is_the_age_of_the_last_applied_commit_index() -> None:
+    member = FakeMember()
     assert member.age_s is None
     member.terms |= {2: 1, 3: 1}
-    member.tell(1, 2)
+    member.receive_commit_index(1, 2)
     member.now_s += 10
     assert member.age_s is None, "it hears the leader, and has nothing"
-    member.tell(1, 3)
+    member.receive_commit_index(1, 3)
     member.applied = 2
     assert member.age_s == 10
-    member.tell(1, 3)
+    member.receive_commit_index(1, 3)
     member.now_s += 5
     member.applied = 3
     assert member.age_s == 5
 
 
-def test_a_new_leader_does_not_know_yet_what_was_acknowledged_before_it() -> None:
-    member = Member()
+def test_commit_index_of_a_new_leader_counts_only_once_its_term_has_an_entry() -> None:
+    member = FakeMember()
     member.applied = 1
-    member.tell(1, 1)
+    member.receive_commit_index(1, 1)
     member.now_s += 7
-    member.tell(2, 1)  # its first entry is not committed yet, so its commit index may be out of date
+    member.receive_commit_index(2, 1)  # its first entry is not committed yet, so its commit index may be out of date
     assert member.age_s == 7
     member.terms |= {2: 1, 3: 2}
     member.applied = 3
-    member.tell(2, 3)
+    member.receive_commit_index(2, 3)
     assert member.age_s == 0
 
 
-def test_a_leader_that_has_not_heard_its_new_majority_is_no_older_than_before() -> None:
-    member = Member()
+def test_leader_without_majority_contact_does_not_reset_its_staleness() -> None:
+    member = FakeMember()
     member.applied = 1
-    member.staleness.note_commit_index(float("-inf"), 1, 1, 1)
+    member.staleness.record_commit_index(float("-inf"), 1, 1, 1)
     assert member.age_s is None
-    member.tell(1, 1)
+    member.receive_commit_index(1, 1)
     assert member.age_s == 0
     member.now_s += 3
-    member.staleness.note_commit_index(float("-inf"), 1, 1, 1)
+    member.staleness.record_commit_index(float("-inf"), 1, 1, 1)
     assert member.age_s == 3
 
 
-def test_what_was_cut_from_the_log_proves_nothing() -> None:
-    member = Member()
+def test_commit_index_of_a_compacted_entry_is_ignored() -> None:
+    member = FakeMember()
     member.applied = 9
-    member.tell(1, 7)
+    member.receive_commit_index(1, 7)
     assert member.age_s is None

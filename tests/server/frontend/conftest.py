@@ -12,7 +12,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from tests.support.ports import free_address
 
-Open = Callable[..., AbstractAsyncContextManager[Frontend]]
+OpenFrontend = Callable[..., AbstractAsyncContextManager[Frontend]]
 
 
 @pytest.fixture
@@ -23,18 +23,18 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
 
 
 @pytest.fixture
-def open_frontend() -> Open:
+def open_frontend() -> OpenFrontend:
     """A factory for frontends: ``async with open_frontend(urls, deadline_s=2) as frontend``."""
 
-    def make(nodes: list[str], deadline_s: float = 5.0) -> Frontend:
+    def create(nodes: list[str], deadline_s: float = 5.0) -> Frontend:
         listen = free_address()
         return Frontend(FrontendConfig(listen=listen, nodes=nodes, request_deadline_s=deadline_s))
 
-    return make
+    return create
 
 
 @pytest.fixture
-async def url(cluster: InProcessCluster, open_frontend: Open) -> AsyncIterator[str]:
+async def url(cluster: InProcessCluster, open_frontend: OpenFrontend) -> AsyncIterator[str]:
     """The URL of a frontend for the three nodes."""
     async with open_frontend(cluster.urls) as frontend:
         yield frontend.url

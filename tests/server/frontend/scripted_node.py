@@ -20,24 +20,24 @@ class Exchange:
         self.headers = {k.strip().lower(): v.strip() for k, _, v in (line.partition(":") for line in lines[1:] if line)}
         self.reader, self.writer = reader, writer
 
-    async def body(self) -> bytes:
+    async def read_body(self) -> bytes:
         """Read a body that has a Content-Length, sending 100 Continue first if the sender expects it."""
         if self.headers.get("expect"):
-            await self.go_on()
+            await self.send_continue()
         return await self.reader.readexactly(int(self.headers.get("content-length", "0")))
 
-    async def go_on(self) -> None:
+    async def send_continue(self) -> None:
         self.writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
         await self.writer.drain()
 
-    async def answer(self, status: int, body: bytes = b"{}", **headers: str) -> None:
+    async def respond(self, status: int, body: bytes = b"{}", **headers: str) -> None:
         body = b"" if self.method == "HEAD" else body
         lines = [f"HTTP/1.1 {status} Said", f"Content-Length: {len(body)}"]
         lines += [f"{name.replace('_', '-')}: {value}" for name, value in headers.items()]
         self.writer.write("\r\n".join(lines).encode() + b"\r\n\r\n" + body)
         await self.writer.drain()
 
-    def cut(self) -> None:
+    def abort(self) -> None:
         self.writer.transport.abort()
 
 
@@ -48,19 +48,19 @@ class ScriptedNode:
     def __init__(self, script: Script, *, port: int = 0) -> None:
         self._script, self._port = script, port
         self.url = ""
-        self.leads: str | None = None
+        self.leader_url: str | None = None
         self.term = 1
         self.frozen = False
-        self.durable: int | None = None
-        self.dropped = asyncio.Queue[str]()
-        self.seen: list[Exchange] = []
+        self.durable_bytes: int | None = None
+        self.aborted_uploads = asyncio.Queue[str]()
+        self.requests: list[Exchange] = []
         self._tasks: set[asyncio.Task[None]] = set()
         self._server: asyncio.Server
 
     async def __aenter__(self) -> Self:
         self._server = await asyncio.start_server(self._serve, "127.0.0.1", self._port)
         self.url = f"http://127.0.0.1:{self._server.sockets[0].getsockname()[1]}"
-        self.leads = self.leads or self.url
+        self.leader_url = self.leader_url or self.url
         return self
 
     async def __aexit__(
@@ -83,17 +83,17 @@ class ScriptedNode:
                     await asyncio.Event().wait()
                 exchange = Exchange(head, reader, writer)
                 if exchange.target == "/v1/cluster/leader":
-                    leader = None if self.leads is None else {"id": self.leads, "url": self.leads}
-                    said: dict[str, object] = {"leader": leader, "term": self.term, "node": self.url, "members": []}
-                    await exchange.answer(200, json.dumps(said).encode())
+                    leader = None if self.leader_url is None else {"id": self.leader_url, "url": self.leader_url}
+                    body: dict[str, object] = {"leader": leader, "term": self.term, "node": self.url, "members": []}
+                    await exchange.respond(200, json.dumps(body).encode())
                 elif exchange.target == "/v1/frames":  # like an older release
-                    await exchange.answer(404)
-                elif exchange.target == "/readyz" and any(one.method != "GET" for one in self.seen[-1:]):
-                    await exchange.answer(200, b"ok\n")  # a probe during a write, which only a slow machine sends
+                    await exchange.respond(404)
+                elif exchange.target == "/readyz" and any(one.method != "GET" for one in self.requests[-1:]):
+                    await exchange.respond(200, b"ok\n")  # a probe during a write, which only a slow machine sends
                 elif exchange.target.startswith("/v1/uploads/"):
-                    await self._upload(exchange)
+                    await self._serve_upload(exchange)
                 else:
-                    self.seen.append(exchange)
+                    self.requests.append(exchange)
                     await self._script(exchange)
         except (asyncio.IncompleteReadError, ConnectionError, asyncio.CancelledError):
             pass
@@ -101,17 +101,17 @@ class ScriptedNode:
             writer.transport.abort()
             self._tasks.discard(task)
 
-    async def _upload(self, exchange: Exchange) -> None:
+    async def _serve_upload(self, exchange: Exchange) -> None:
         if exchange.method == "DELETE":
-            self.dropped.put_nowait(exchange.target.removeprefix("/v1/uploads/"))
-            self.durable = None
-            await exchange.answer(204)
-        elif self.durable is None:
-            await exchange.answer(404, Raftfs_Error="upload_not_found")
+            self.aborted_uploads.put_nowait(exchange.target.removeprefix("/v1/uploads/"))
+            self.durable_bytes = None
+            await exchange.respond(204)
+        elif self.durable_bytes is None:
+            await exchange.respond(404, Raftfs_Error="upload_not_found")
         else:
-            await exchange.answer(200, Upload_Offset=str(self.durable))
+            await exchange.respond(200, Upload_Offset=str(self.durable_bytes))
 
 
-async def silence(exchange: Exchange) -> None:
+async def never_respond(exchange: Exchange) -> None:
     """Accept the request and never respond, like a stopped process."""
     await asyncio.Event().wait()

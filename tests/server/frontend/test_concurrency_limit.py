@@ -19,9 +19,9 @@ from tests.server.frontend.scripted_node import Exchange, Script, ScriptedNode
 
 
 @asynccontextmanager
-async def one_at_a_time(script: Script) -> AsyncIterator[str]:
+async def single_permit_frontend(script: Script) -> AsyncIterator[str]:
     """Yield a file URL on a frontend that allows one request in flight."""
-    upstream = Upstream(at_once=1)
+    upstream = Upstream(in_flight_max=1)
     async with ScriptedNode(script) as node:
         app = FrontendApp(Forwarder(NodeDirectory(upstream, [node.url]), upstream), deadline_s=60)
         async with HttpServer(app, "127.0.0.1:0", grace_s=0.1) as server:
@@ -30,68 +30,68 @@ async def one_at_a_time(script: Script) -> AsyncIterator[str]:
 
 
 @pytest.mark.parametrize("method", ["PUT", "DELETE", "GET"])
-async def test_who_had_no_turn_changed_nothing(http: aiohttp.ClientSession, method: str) -> None:
-    came, goes_on = asyncio.Event(), asyncio.Event()
+async def test_request_without_a_permit_is_rejected_as_overloaded(http: aiohttp.ClientSession, method: str) -> None:
+    arrived, may_respond = asyncio.Event(), asyncio.Event()
 
     async def slow(exchange: Exchange) -> None:
-        came.set()
-        await exchange.body()
-        await goes_on.wait()
-        await exchange.answer(200)
+        arrived.set()
+        await exchange.read_body()
+        await may_respond.wait()
+        await exchange.respond(200)
 
-    async with one_at_a_time(slow) as url:
+    async with single_permit_frontend(slow) as url:
         first = asyncio.create_task(http.put(url, data=b"x"))
-        await came.wait()
-        async with http.request(method, url, headers={"Raftfs-Timeout": "0.1"}) as answer:
-            problem = await answer.json()
-            assert (answer.status, problem["code"]) == (503, "overloaded")
+        await arrived.wait()
+        async with http.request(method, url, headers={"Raftfs-Timeout": "0.1"}) as response:
+            problem = await response.json()
+            assert (response.status, problem["code"]) == (503, "overloaded")
             assert problem.get("outcome") == (None if method == "GET" else "not_applied")
             assert "waiting for 1 responses" in problem["detail"]
-        goes_on.set()
-        async with await first as answer, http.request(method, url) as another:
-            assert (answer.status, another.status) == (200, 200)
+        may_respond.set()
+        async with await first as response, http.request(method, url) as another:
+            assert (response.status, another.status) == (200, 200)
 
 
-async def test_who_had_no_connection_changed_nothing(http: aiohttp.ClientSession) -> None:
+async def test_write_that_never_connected_is_reported_as_not_applied(http: aiohttp.ClientSession) -> None:
     """The request's deadline expires before the connection attempt to the unreachable leader times out."""
     with socket.create_server(("127.0.0.1", 0), backlog=0) as full, socket.create_connection(full.getsockname()):
         upstream = Upstream()
         directory = NodeDirectory(upstream, [])
-        directory.hint(f"http://127.0.0.1:{full.getsockname()[1]}")
+        directory.note_leader_hint(f"http://127.0.0.1:{full.getsockname()[1]}")
         async with HttpServer(FrontendApp(Forwarder(directory, upstream), deadline_s=60), "127.0.0.1:0") as server:
             headers = {"Raftfs-Timeout": "0.2"}
-            async with http.put(f"{server.url}/v1/files/a", data=b"x", headers=headers) as answer:
-                problem = await answer.json()
-                assert (answer.status, problem["outcome"]) == (503, "not_applied")
+            async with http.put(f"{server.url}/v1/files/a", data=b"x", headers=headers) as response:
+                problem = await response.json()
+                assert (response.status, problem["outcome"]) == (503, "not_applied")
                 assert problem["detail"].endswith("did not respond in time")
         await directory.close()
         await upstream.close()
 
 
-async def test_whoever_is_cancelled_gives_his_place_back() -> None:
-    upstream = Upstream(at_once=1)
+async def test_cancelled_request_releases_its_permit() -> None:
+    upstream = Upstream(in_flight_max=1)
 
     async def hold() -> None:
-        async with upstream.turn(60):
-            came.set()
+        async with upstream.permit(60):
+            arrived.set()
             await asyncio.Event().wait()
 
     for _ in range(3):
-        came = asyncio.Event()
+        arrived = asyncio.Event()
         task = asyncio.create_task(hold())
-        await came.wait()
+        await arrived.wait()
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
 
 
-async def test_answers_that_are_being_read_take_nobodys_place(http: aiohttp.ClientSession) -> None:
+async def test_response_that_is_being_streamed_holds_no_permit(http: aiohttp.ClientSession) -> None:
     async def script(exchange: Exchange) -> None:
-        await exchange.body()
-        await exchange.answer(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX if exchange.method == "GET" else 1))
+        await exchange.read_body()
+        await exchange.respond(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX if exchange.method == "GET" else 1))
 
-    async with one_at_a_time(script) as url:
+    async with single_permit_frontend(script) as url:
         slow = [await http.get(url) for _ in range(3)]
-        async with http.put(url, data=b"x") as answer:
-            assert await answer.read() == b"x"
-        for answer in slow:
-            answer.close()
+        async with http.put(url, data=b"x") as response:
+            assert await response.read() == b"x"
+        for response in slow:
+            response.close()

@@ -11,59 +11,59 @@ import pytest
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.client.http.responses import error_of
+from raftfs.client.http.responses import parse_error
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.server.frontend.conftest import Open
+from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
 REASON = "n2 holds the only copy of 42 chunks"
 
 
 async def reject(exchange: Exchange, error: errors.RaftfsError, **headers: str) -> None:
-    await exchange.body()
+    await exchange.read_body()
     problem = {
         "type": "t", "title": error.title, "status": error.status, "code": error.code, "detail": error.detail,
         "outcome": "not_applied",
     }  # fmt: skip
     body = json.dumps(problem).encode()
-    await exchange.answer(error.status, body, Raftfs_Error=error.code, Raftfs_Outcome="not_applied", **headers)
+    await exchange.respond(error.status, body, Raftfs_Error=error.code, Raftfs_Outcome="not_applied", **headers)
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT"])
 @pytest.mark.parametrize("later", ["the same", "not leader", "cut"])
-async def test_a_frontend_that_gives_up_passes_the_reason_on(
-    open_frontend: Open, http: aiohttp.ClientSession, method: str, later: str
+async def test_frontend_reports_the_error_detail_of_the_node_when_retries_run_out(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession, method: str, later: str
 ) -> None:
     async def script(exchange: Exchange) -> None:
-        if len(node.seen) == 1 or later == "the same":
+        if len(node.requests) == 1 or later == "the same":
             await reject(exchange, errors.Unavailable(REASON))
         elif later == "not leader":
             await reject(exchange, errors.NotLeader())
         else:
-            exchange.cut()
+            exchange.abort()
 
     async with ScriptedNode(script) as node, open_frontend([node.url], deadline_s=1.0) as frontend:
-        answer = await http.request(method, f"{frontend.url}/v1/files/a")
-        assert REASON in json.loads(await answer.read())["detail"]
+        response = await http.request(method, f"{frontend.url}/v1/files/a")
+        assert REASON in json.loads(await response.read())["detail"]
 
 
-async def test_a_frontend_makes_no_attempt_for_which_no_time_is_left(
-    open_frontend: Open, http: aiohttp.ClientSession
+async def test_frontend_does_not_retry_when_too_little_time_remains(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession
 ) -> None:
     async def script(exchange: Exchange) -> None:
         await asyncio.sleep(1.1)
         await reject(exchange, errors.Unavailable(REASON), Raftfs_Retry_After_Ms="1000")
 
     async with ScriptedNode(script) as node, open_frontend([node.url], deadline_s=2.0) as frontend:
-        async with http.put(f"{frontend.url}/v1/files/a") as answer:
-            problem = json.loads(await answer.read())
-        assert (problem["detail"], problem["outcome"], len(node.seen)) == (REASON, "not_applied", 1)
+        async with http.put(f"{frontend.url}/v1/files/a") as response:
+            problem = json.loads(await response.read())
+        assert (problem["detail"], problem["outcome"], len(node.requests)) == (REASON, "not_applied", 1)
 
 
 @pytest.mark.parametrize("call", ["read", "write"])
-async def test_the_library_keeps_the_reason_when_later_attempts_get_no_response(call: str) -> None:
+async def test_client_keeps_the_error_detail_when_later_attempts_get_no_response(call: str) -> None:
     async def script(exchange: Exchange) -> None:
-        if len(node.seen) == 1:
+        if len(node.requests) == 1:
             await reject(exchange, errors.Unavailable(REASON))
         else:
             await asyncio.Event().wait()
@@ -73,10 +73,10 @@ async def test_the_library_keeps_the_reason_when_later_attempts_get_no_response(
             await (client.read("/a", timeout=1.0) if call == "read" else client.write("/a", b"", timeout=1.0))
 
 
-async def test_a_response_to_head_has_the_reason_too(tmp_path: Path, http: aiohttp.ClientSession) -> None:
+async def test_head_response_carries_the_error_detail(tmp_path: Path, http: aiohttp.ClientSession) -> None:
     async with InProcessCluster(tmp_path, nodes=3) as cluster:
         cluster.network.down |= {"n2", "n3"}
-        async with http.head(f"{cluster.urls[0]}/v1/files/a", headers={"Raftfs-Timeout": "0.2"}) as answer:
-            error = error_of(answer.status, answer.headers, b"", str(answer.url))
+        async with http.head(f"{cluster.urls[0]}/v1/files/a", headers={"Raftfs-Timeout": "0.2"}) as response:
+            error = parse_error(response.status, response.headers, b"", str(response.url))
         assert "quorum" in error.detail
         assert "returned HTTP 503" not in error.detail

@@ -14,29 +14,29 @@ from raftfs.server.frontend.upstream import Upstream
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
 
-class _Here:
+class _FailingLocalWriter:
     """Becomes the leader once the other node has disconnected, and then rejects the write."""
 
     def __init__(self, error: RaftfsError) -> None:
         self.leading = False
         self._error = error
 
-    def leads(self) -> bool:
+    def is_leader(self) -> bool:
         return self.leading
 
     async def run(self) -> Response:
         raise self._error
 
 
-class _App:
-    audited = False
+class _ForwardingApp:
+    has_audit_log = False
 
-    def __init__(self, forwarder: Forwarder, here: _Here) -> None:
+    def __init__(self, forwarder: Forwarder, local: _FailingLocalWriter) -> None:
         self.metrics, self.deadline_s = HttpMetrics(), 5.0
-        self._forwarder, self._here = forwarder, here
+        self._forwarder, self._local = forwarder, local
 
     async def respond(self, request: Request) -> Response:
-        return await self._forwarder.write(request, self._here)
+        return await self._forwarder.write(request, self._local)
 
 
 @pytest.mark.parametrize(
@@ -47,24 +47,24 @@ class _App:
         (Unavailable("n3 is away", outcome="not_applied"), "?ack=all"),
     ],
 )
-async def test_its_own_refusal_does_not_end_the_doubt_about_the_first_try(
+async def test_local_rejection_leaves_the_outcome_of_the_first_attempt_unknown(
     http: aiohttp.ClientSession, error: RaftfsError, query: str
 ) -> None:
-    here = _Here(error)
+    local = _FailingLocalWriter(error)
 
     async def apply_and_die(exchange: Exchange) -> None:
-        await exchange.body()
-        here.leading = True
-        exchange.cut()
+        await exchange.read_body()
+        local.leading = True
+        exchange.abort()
 
     upstream = Upstream()
     async with ScriptedNode(apply_and_die) as node:
-        app = _App(Forwarder(NodeDirectory(upstream, [node.url]), upstream), here)
+        app = _ForwardingApp(Forwarder(NodeDirectory(upstream, [node.url]), upstream), local)
         async with (
             HttpServer(app, "127.0.0.1:0") as server,
-            http.put(f"{server.url}/v1/files/a{query}", data=b"x") as answer,
+            http.put(f"{server.url}/v1/files/a{query}", data=b"x") as response,
         ):
-            problem = json.loads(await answer.read())
+            problem = json.loads(await response.read())
     await upstream.close()
-    assert len(node.seen) == 1
+    assert len(node.requests) == 1
     assert (problem["code"], problem["outcome"]) == ("unknown_outcome", "unknown")

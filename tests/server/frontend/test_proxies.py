@@ -10,29 +10,29 @@ import pytest
 
 from raftfs.config import FrontendConfig
 from raftfs.server.frontend import Frontend
-from tests.docs.conftest import blocks
+from tests.docs.conftest import code_blocks
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
 
-PUBLIC = "https://files.example.org/store"
-OWN = "https://files.example.org"
-PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
+PUBLIC_URL = "https://files.example.org/store"
+PUBLIC_ORIGIN = "https://files.example.org"
+MANUAL_PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
 
 
-async def say_whom(exchange: Exchange) -> None:
+async def echo_client_address(exchange: Exchange) -> None:
     """Respond with the client address that the node received, and with a Content-Location header."""
-    await exchange.body()
-    await exchange.answer(200, exchange.headers["raftfs-client"].encode(), Content_Location="/v1/files/a")
+    await exchange.read_body()
+    await exchange.respond(200, exchange.headers["raftfs-client"].encode(), Content_Location="/v1/files/a")
 
 
 @pytest.fixture
 async def node() -> AsyncIterator[ScriptedNode]:
-    async with ScriptedNode(say_whom) as node:
+    async with ScriptedNode(echo_client_address) as node:
         yield node
 
 
-def behind(node: ScriptedNode, *trusted: str, public_url: str | None = PUBLIC) -> Frontend:
+def proxied_frontend(node: ScriptedNode, *trusted: str, public_url: str | None = PUBLIC_URL) -> Frontend:
     config = FrontendConfig(
         listen=free_address(), nodes=[node.url], public_url=public_url, trusted_proxies=list(trusted)
     )
@@ -56,18 +56,23 @@ def behind(node: ScriptedNode, *trusted: str, public_url: str | None = PUBLIC) -
         (("127.0.0.1",), {}, "127.0.0.1"),
     ],
 )
-async def test_only_named_proxies_say_who_the_client_is(
+async def test_only_trusted_proxies_can_set_the_client_address(
     node: ScriptedNode, http: aiohttp.ClientSession, trusted: tuple[str, ...], headers: dict[str, str], client: str
 ) -> None:
-    async with behind(node, *trusted) as frontend, http.get(f"{frontend.url}/v1/files/a", headers=headers) as answer:
-        assert await answer.text() == client
-    assert not {"forwarded", "x-forwarded-for"} & set(node.seen[-1].headers), "a node could take it for a proxy's word"
+    async with (
+        proxied_frontend(node, *trusted) as frontend,
+        http.get(f"{frontend.url}/v1/files/a", headers=headers) as response,
+    ):
+        assert await response.text() == client
+    assert not {"forwarded", "x-forwarded-for"} & set(node.requests[-1].headers), (
+        "a node could take it for a proxy's word"
+    )
 
 
 @pytest.mark.parametrize(
     ("trusted", "headers", "status"),
     [
-        ((), {"Origin": OWN}, 200),
+        ((), {"Origin": PUBLIC_ORIGIN}, 200),
         ((), {"Origin": "http://files.example.org"}, 403),
         ((), {"Origin": "https://elsewhere.example"}, 403),
         ((), {"Origin": "null"}, 403),
@@ -77,15 +82,15 @@ async def test_only_named_proxies_say_who_the_client_is(
         (("127.0.0.1",), {"Origin": "https://elsewhere.example", "X-Forwarded-Host": "b.example"}, 403),
     ],
 )
-async def test_pages_of_the_public_url_may_write(
+async def test_writes_are_allowed_only_from_the_public_origin(
     node: ScriptedNode, http: aiohttp.ClientSession, trusted: tuple[str, ...], headers: dict[str, str], status: int
 ) -> None:
     async with (
-        behind(node, *trusted) as frontend,
-        http.put(f"{frontend.url}/v1/files/a", data=b"x", headers=headers) as answer,
+        proxied_frontend(node, *trusted) as frontend,
+        http.put(f"{frontend.url}/v1/files/a", data=b"x", headers=headers) as response,
     ):
-        assert answer.status == status
-        assert status == 200 or "set public_url" in await answer.text()
+        assert response.status == status
+        assert status == 200 or "set public_url" in await response.text()
 
 
 @pytest.mark.parametrize(
@@ -101,20 +106,22 @@ async def test_pages_of_the_public_url_may_write(
         ((), "/store/ui/main.js", 200, None),
     ],
 )
-async def test_the_folder_of_a_proxy(
+async def test_proxy_url_prefix_is_stripped_from_requests_and_added_to_locations(
     node: ScriptedNode, http: aiohttp.ClientSession, trusted: tuple[str, ...], target: str, status: int, place: str
 ) -> None:
     async with (
-        behind(node, *trusted) as frontend,
-        http.get(frontend.url + target, allow_redirects=False) as answer,
+        proxied_frontend(node, *trusted) as frontend,
+        http.get(frontend.url + target, allow_redirects=False) as response,
     ):
-        assert answer.status == status
-        assert (answer.headers.get("Location") or answer.headers.get("Content-Location")) == place
-    assert [exchange.target for exchange in node.seen] in ([], ["/v1/files/a"])
+        assert response.status == status
+        assert (response.headers.get("Location") or response.headers.get("Content-Location")) == place
+    assert [exchange.target for exchange in node.requests] in ([], ["/v1/files/a"])
 
 
-def test_the_configuration_that_the_documentation_shows() -> None:
-    (shown,) = [block.text for block in blocks(PAGE.read_text(encoding="utf-8")) if block.language == "toml"]
+def test_documented_proxy_configuration_is_valid() -> None:
+    (shown,) = [
+        block.text for block in code_blocks(MANUAL_PAGE.read_text(encoding="utf-8")) if block.language == "toml"
+    ]
     config = FrontendConfig(**tomllib.loads(shown))
-    assert config.public_url == PUBLIC
+    assert config.public_url == PUBLIC_URL
     assert config.guarded

@@ -7,14 +7,14 @@ from urllib.parse import urlsplit
 
 import pytest
 
-from tests.server.frontend.conftest import Open
+from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
-HIDDEN = b"GET /v1/files/hidden HTTP/1.1\r\nHost: x\r\n\r\n"
-CHUNKED = b"0\r\n\r\n" + HIDDEN
+SMUGGLED_REQUEST = b"GET /v1/files/hidden HTTP/1.1\r\nHost: x\r\n\r\n"
+CHUNKED = b"0\r\n\r\n" + SMUGGLED_REQUEST
 LENGTH = b"Content-Length: %d\r\n"
 
-AMBIGUOUS = {
+AMBIGUOUS_HEADERS = {
     "a length and chunks": LENGTH % len(CHUNKED) + b"Transfer-Encoding: chunked\r\n",
     "chunks and a length": b"Transfer-Encoding: chunked\r\n" + LENGTH % len(CHUNKED),
     "a blank before the colon": LENGTH % len(CHUNKED) + b"Transfer-Encoding : chunked\r\n",
@@ -34,9 +34,9 @@ AMBIGUOUS = {
 }
 
 
-@pytest.mark.parametrize("name", AMBIGUOUS)
+@pytest.mark.parametrize("name", AMBIGUOUS_HEADERS)
 @pytest.mark.parametrize("method", ["PUT", "GET"])
-async def test_no_request_hides_another_one(open_frontend: Open, name: str, method: str) -> None:
+async def test_ambiguous_framing_cannot_smuggle_a_request(open_frontend: OpenFrontend, name: str, method: str) -> None:
     """The node parses leniently: any mention of "chunked" wins over Content-Length, and the rest is the next request.
     The frontend may forward a second request that it has parsed itself, because then it has checked it."""
 
@@ -44,22 +44,24 @@ async def test_no_request_hides_another_one(open_frontend: Open, name: str, meth
         if "chunked" in str(exchange.headers).lower():
             await exchange.reader.readuntil(b"0\r\n\r\n")
         else:
-            await exchange.body()
-        await exchange.answer(200)
+            await exchange.read_body()
+        await exchange.respond(200)
 
     async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
         parts = urlsplit(frontend.url)
         reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
         head = f"{method} /v1/files/a HTTP/1.1\r\nHost: x\r\n".encode()
-        writer.write(head + AMBIGUOUS[name] + b"\r\n" + CHUNKED)
+        writer.write(head + AMBIGUOUS_HEADERS[name] + b"\r\n" + CHUNKED)
         writer.write_eof()
-        said = await reader.read()
+        received = await reader.read()
         writer.close()
-        print(said)
-        assert all("raftfs-forwarded" in exchange.headers for exchange in node.seen), "a request came past the frontend"
+        print(received)
+        assert all("raftfs-forwarded" in exchange.headers for exchange in node.requests), (
+            "a request came past the frontend"
+        )
 
 
-async def test_an_answer_without_a_body_announces_none(url: str) -> None:
+async def test_post_overridden_as_head_gets_content_length_zero(url: str) -> None:
     """The client sent a POST, so it would read a body if the response announced a length."""
     parts = urlsplit(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)

@@ -12,36 +12,40 @@ import pytest
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import PART_BYTES_MAX
-from tests.server.frontend.conftest import Open
+from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 
 DATA = os.urandom(30_000_000)
 
 
-async def test_the_next_leader_gets_what_it_lacks(open_frontend: Open, http: aiohttp.ClientSession) -> None:
+async def test_new_leader_receives_only_the_bytes_that_are_not_durable(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession
+) -> None:
     got, data = [], bytes(PART_BYTES_MAX) + DATA
 
     async def dies(exchange: Exchange) -> None:
-        if len(old.seen) == 1:
-            got.append(await exchange.body())
-            await exchange.answer(204, b"", Upload_Offset=str(PART_BYTES_MAX))
+        if len(old.requests) == 1:
+            got.append(await exchange.read_body())
+            await exchange.respond(204, b"", Upload_Offset=str(PART_BYTES_MAX))
             return
-        await exchange.go_on()
+        await exchange.send_continue()
         got.append(await exchange.reader.readexactly(20_000_000))
-        new.durable, new.leads = PART_BYTES_MAX + 8_388_608, new.url
-        exchange.cut()
+        new.durable_bytes, new.leader_url = PART_BYTES_MAX + 8_388_608, new.url
+        exchange.abort()
 
     async def works(exchange: Exchange) -> None:
-        got.append(await exchange.body())
-        await exchange.answer(201, Idempotent_Replayed="true")
+        got.append(await exchange.read_body())
+        await exchange.respond(201, Idempotent_Replayed="true")
 
     async with ScriptedNode(dies) as old, ScriptedNode(works) as new:
-        new.leads, new.term = old.url, 2
+        new.leader_url, new.term = old.url, 2
         async with open_frontend([old.url, new.url]) as frontend:
             headers = {"If-None-Match": "*"}
-            async with http.put(f"{frontend.url}/v1/files/a?parents", data=io.BytesIO(data), headers=headers) as answer:
-                assert (answer.status, "Idempotent-Replayed" in answer.headers) == (201, False)
-        sent = [*old.seen, *new.seen]
+            async with http.put(
+                f"{frontend.url}/v1/files/a?parents", data=io.BytesIO(data), headers=headers
+            ) as response:
+                assert (response.status, "Idempotent-Replayed" in response.headers) == (201, False)
+        sent = [*old.requests, *new.requests]
     assert got == [data[:PART_BYTES_MAX], DATA[:20_000_000], DATA[8_388_608:]]
     name = sent[0].target.removeprefix("/v1/files/a?parents&upload=").partition("&")[0]
     assert len(name) == 32
@@ -51,8 +55,8 @@ async def test_the_next_leader_gets_what_it_lacks(open_frontend: Open, http: aio
             assert exchange.headers[header] == sent[0].headers[header]
 
 
-async def test_a_leader_of_an_older_release_gets_parts_as_it_knows_them(
-    open_frontend: Open, http: aiohttp.ClientSession
+async def test_leader_of_an_older_release_receives_parts_as_a_staged_upload(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession
 ) -> None:
     """Staged parts create no file and carry no preconditions; only the last request does."""
     targets, taken, size = [], 0, PART_BYTES_MAX + 5
@@ -61,105 +65,109 @@ async def test_a_leader_of_an_older_release_gets_parts_as_it_knows_them(
         nonlocal taken
         if "size=" in exchange.target:
             problem = b'{"detail": "unknown query parameter \'size\'; allowed here: ack, offset"}'
-            await exchange.answer(400, problem, Raftfs_Error="invalid_request", Raftfs_Outcome="not_applied")
+            await exchange.respond(400, problem, Raftfs_Error="invalid_request", Raftfs_Outcome="not_applied")
             return
-        taken += len(await exchange.body())
+        taken += len(await exchange.read_body())
         targets.append((exchange.target.partition("upload=")[0], "if-none-match" in exchange.headers))
-        await exchange.answer(*((201,) if taken == size else (204, b"")), Upload_Offset=str(taken))
+        await exchange.respond(*((201,) if taken == size else (204, b"")), Upload_Offset=str(taken))
 
     async with ScriptedNode(older) as node, open_frontend([node.url]) as frontend:
         headers = {"If-None-Match": "*"}
         data = io.BytesIO(bytes(size))
-        async with http.put(f"{frontend.url}/v1/files/a%20b?ack=all", data=data, headers=headers) as answer:
-            assert answer.status == 201
+        async with http.put(f"{frontend.url}/v1/files/a%20b?ack=all", data=data, headers=headers) as response:
+            assert response.status == 201
     assert targets == [("/v1/uploads?path=/a%20b&ack=all&", False), ("/v1/files/a%20b?ack=all&", True)]
 
 
-async def test_a_lost_answer_is_asked_for_again(open_frontend: Open, http: aiohttp.ClientSession) -> None:
+async def test_lost_response_to_the_last_part_is_recovered_by_a_retry(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession
+) -> None:
     """The upload has become a file and no longer exists, but the idempotency key identifies the result."""
 
     async def script(exchange: Exchange) -> None:
-        if len(node.seen) == 1:
-            await exchange.body()
-            exchange.cut()
+        if len(node.requests) == 1:
+            await exchange.read_body()
+            exchange.abort()
         else:
             assert exchange.headers["expect"] == "100-continue"
-            await exchange.answer(201)
+            await exchange.respond(201)
 
     async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
-        async with http.put(f"{frontend.url}/v1/files/a", data=io.BytesIO(DATA)) as answer:
-            assert answer.status == 201
-        assert len(node.seen) == 2
-        assert len({exchange.headers["idempotency-key"] for exchange in node.seen}) == 1
+        async with http.put(f"{frontend.url}/v1/files/a", data=io.BytesIO(DATA)) as response:
+            assert response.status == 201
+        assert len(node.requests) == 2
+        assert len({exchange.headers["idempotency-key"] for exchange in node.requests}) == 1
 
 
-async def test_who_names_an_upload_goes_on_with_it_himself(open_frontend: Open, http: aiohttp.ClientSession) -> None:
+async def test_upload_with_a_client_supplied_offset_is_not_resumed_by_the_frontend(
+    open_frontend: OpenFrontend, http: aiohttp.ClientSession
+) -> None:
     async def script(exchange: Exchange) -> None:
-        await exchange.go_on()
+        await exchange.send_continue()
         await exchange.reader.readexactly(5_000_000)
-        exchange.cut()
+        exchange.abort()
 
     async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
-        async with http.put(f"{frontend.url}/v1/files/a?upload={'n' * 32}&offset=0", data=io.BytesIO(DATA)) as answer:
-            assert (answer.status, (await answer.json())["outcome"]) == (503, "not_applied")
-        assert [exchange.target for exchange in node.seen] == [f"/v1/files/a?upload={'n' * 32}&offset=0"]
+        async with http.put(f"{frontend.url}/v1/files/a?upload={'n' * 32}&offset=0", data=io.BytesIO(DATA)) as response:
+            assert (response.status, (await response.json())["outcome"]) == (503, "not_applied")
+        assert [exchange.target for exchange in node.requests] == [f"/v1/files/a?upload={'n' * 32}&offset=0"]
 
 
-async def data_while_leaders_go(cluster: InProcessCluster) -> AsyncIterator[bytes]:
+async def data_with_leader_changes(cluster: InProcessCluster) -> AsyncIterator[bytes]:
     """Yield ``DATA``, changing the leader three times along the way."""
     leaders = iter(["n2", "n3", "n2"])
     for at in range(0, len(DATA), 1_000_000):
         yield DATA[at : at + 1_000_000]
         if at in (9_000_000, 17_000_000, 25_000_000):
-            cluster.log.lead(None)
+            cluster.log.set_leader(None)
             await asyncio.sleep(0.05)
-            cluster.log.lead(next(leaders))
+            cluster.log.set_leader(next(leaders))
 
 
 @pytest.mark.parametrize("chunked", [False, True])
 @pytest.mark.parametrize("door", ["frontend", "n2", "n3"])
-async def test_leaders_go_in_the_middle_of_a_body(
+async def test_put_survives_leader_changes_in_the_middle_of_its_body(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession, door: str, chunked: bool
 ) -> None:
     """This includes the case in which the forwarding node becomes the leader itself."""
     target = f"{url if door == 'frontend' else cluster.nodes[door].url}/v1/files/a"
     headers = {} if chunked else {"Content-Length": str(len(DATA))}
-    async with http.put(target, data=data_while_leaders_go(cluster), headers=headers) as answer:
-        assert answer.status == 201, await answer.text()
+    async with http.put(target, data=data_with_leader_changes(cluster), headers=headers) as response:
+        assert response.status == 201, await response.text()
     for each in cluster.urls:
-        async with http.get(f"{each}/v1/files/a") as answer:
-            assert await answer.read() == DATA
-    async with http.get(f"{cluster.urls[1]}/v1/dirs/") as answer:
-        assert (await answer.json())["revision"] == 1, "done once"
+        async with http.get(f"{each}/v1/files/a") as response:
+            assert await response.read() == DATA
+    async with http.get(f"{cluster.urls[1]}/v1/dirs/") as response:
+        assert (await response.json())["revision"] == 1, "done once"
 
 
 @pytest.mark.parametrize("chunked", [False, True])
-async def test_leaders_go_in_the_middle_of_an_upload(
+async def test_staged_upload_survives_leader_changes_in_the_middle_of_its_body(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession, chunked: bool
 ) -> None:
     """The S3 and WebDAV gateways read a body only once, so they cannot resume an upload themselves."""
     name, headers = "u" * 32, {} if chunked else {"Content-Length": str(len(DATA))}
-    target, data = f"{url}/v1/uploads?upload={name}&path=/a", data_while_leaders_go(cluster)
-    async with http.put(target, data=data, headers=headers) as answer:
-        assert (answer.status, answer.headers.get("Upload-Offset")) == (204, str(len(DATA))), await answer.text()
+    target, data = f"{url}/v1/uploads?upload={name}&path=/a", data_with_leader_changes(cluster)
+    async with http.put(target, data=data, headers=headers) as response:
+        assert (response.status, response.headers.get("Upload-Offset")) == (204, str(len(DATA))), await response.text()
     commit = {"do": [{"op": "write", "path": "/a", "upload": name, "size": len(DATA)}]}
-    async with http.post(f"{url}/v1/transactions", json=commit) as answer:
-        assert answer.status == 200, await answer.text()
-    async with http.get(f"{url}/v1/files/a") as answer:
-        assert await answer.read() == DATA
+    async with http.post(f"{url}/v1/transactions", json=commit) as response:
+        assert response.status == 200, await response.text()
+    async with http.get(f"{url}/v1/files/a") as response:
+        assert await response.read() == DATA
 
 
-async def test_a_leader_that_dies_in_the_middle_of_a_body(
+async def test_put_survives_the_leader_dying_in_the_middle_of_its_body(
     cluster: InProcessCluster, url: str, http: aiohttp.ClientSession
 ) -> None:
     async def body() -> AsyncIterator[bytes]:
         for at in range(0, len(DATA), 1_000_000):
             yield DATA[at : at + 1_000_000]
             if at == 15_000_000:
-                cluster.log.lead("n3")
+                cluster.log.set_leader("n3")
                 await cluster.nodes["n1"].stop()
 
-    async with http.put(f"{url}/v1/files/a", data=body(), headers={"Content-Length": str(len(DATA))}) as answer:
-        assert answer.status == 201
-    async with http.get(f"{cluster.urls[2]}/v1/files/a") as answer:
-        assert await answer.read() == DATA
+    async with http.put(f"{url}/v1/files/a", data=body(), headers={"Content-Length": str(len(DATA))}) as response:
+        assert response.status == 201
+    async with http.get(f"{cluster.urls[2]}/v1/files/a") as response:
+        assert await response.read() == DATA

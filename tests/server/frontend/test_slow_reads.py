@@ -13,9 +13,9 @@ import pytest
 from yarl import URL
 
 from raftfs.client import AsyncClient
-from raftfs.client.gateway_client import DoorClient
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.server.frontend.conftest import Open
+from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, ScriptedNode
 from tests.support.three_services import until
 
@@ -31,7 +31,7 @@ def no_garbage_collection():
     gc.enable()
 
 
-def counted(cluster: InProcessCluster, route: str) -> float:
+def completed_requests(cluster: InProcessCluster, route: str) -> float:
     """Return the number of completed requests for a route, across all nodes."""
     families = [family for node in cluster.nodes.values() for family in node.app.metrics.registry.collect()]
     samples = [one for family in families for one in family.samples if one.name == "raftfs_http_request_seconds_count"]
@@ -43,10 +43,10 @@ def in_flight(cluster: InProcessCluster) -> int:
 
 
 @asynccontextmanager
-async def busy(cluster: InProcessCluster) -> AsyncIterator[Callable[[], None]]:
+async def block_list_threads(cluster: InProcessCluster) -> AsyncIterator[Callable[[], None]]:
     """Block the listing thread of every node until the yielded function is called."""
     done = threading.Event()
-    calls = asyncio.gather(*(node.service.lists.call(lambda _: done.wait()) for node in cluster.nodes.values()))
+    calls = asyncio.gather(*(node.service.list_thread.call(lambda _: done.wait()) for node in cluster.nodes.values()))
     try:
         yield done.set
     finally:
@@ -62,68 +62,70 @@ async def linked(cluster: InProcessCluster, url: str, http: aiohttp.ClientSessio
     return url
 
 
-async def test_a_frontend_waits_for_a_slow_node(
+async def test_frontend_waits_for_a_slow_node(
     cluster: InProcessCluster, linked: str, http: aiohttp.ClientSession
 ) -> None:
-    before = counted(cluster, "dirs") + counted(cluster, "history")
-    async with busy(cluster) as release:
+    before = completed_requests(cluster, "dirs") + completed_requests(cluster, "history")
+    async with block_list_threads(cluster) as release:
         reads = asyncio.gather(*(http.get(linked + target) for target in TARGETS))
-        await until(lambda: counted(cluster, "readyz") >= 8 or reads.done())  # longer than one attempt without probes
+        await until(
+            lambda: completed_requests(cluster, "readyz") >= 8 or reads.done()
+        )  # longer than one attempt without probes
         release()
-        assert [answer.status for answer in await reads] == [200, 200]
-    assert counted(cluster, "dirs") + counted(cluster, "history") == before + 2
+        assert [response.status for response in await reads] == [200, 200]
+    assert completed_requests(cluster, "dirs") + completed_requests(cluster, "history") == before + 2
 
 
-@pytest.mark.parametrize("kind", [AsyncClient, DoorClient])
-async def test_a_client_waits_for_a_slow_node(cluster: InProcessCluster, kind: type[AsyncClient]) -> None:
+@pytest.mark.parametrize("kind", [AsyncClient, GatewayClient])
+async def test_client_waits_for_a_slow_node(cluster: InProcessCluster, kind: type[AsyncClient]) -> None:
     async with kind(cluster.urls, attempt_s=0.8) as client:
         for _ in range(5):
             await client.list_page("/")
-        async with busy(cluster) as release:
+        async with block_list_threads(cluster) as release:
             read = asyncio.create_task(client.list_page("/"))
-            await until(lambda: counted(cluster, "readyz") >= 6 or read.done())
+            await until(lambda: completed_requests(cluster, "readyz") >= 6 or read.done())
             release()
             await read
-    assert counted(cluster, "dirs") == 6
+    assert completed_requests(cluster, "dirs") == 6
 
 
-async def test_a_node_without_a_quorum_is_not_waited_for(
-    cluster: InProcessCluster, open_frontend: Open, http: aiohttp.ClientSession
+async def test_read_does_not_wait_for_a_node_without_a_quorum(
+    cluster: InProcessCluster, open_frontend: OpenFrontend, http: aiohttp.ClientSession
 ) -> None:
     async def cut_off(exchange: Exchange) -> None:
         if exchange.target != "/readyz":
             await asyncio.Event().wait()
-        await exchange.answer(503, b"[-] quorum: no majority answers this leader\nnot ok\n")
+        await exchange.respond(503, b"[-] quorum: no majority answers this leader\nnot ok\n")
 
     async with ScriptedNode(cut_off) as node, open_frontend([node.url, cluster.urls[1]]) as frontend:
-        while not node.seen:
+        while not node.requests:
             assert (await http.get(f"{frontend.url}/v1/dirs/")).status == 200
 
 
 @pytest.mark.parametrize("through_frontend", [False, True])
-async def test_a_read_that_hangs_on_a_healthy_node_goes_to_the_next(
-    cluster: InProcessCluster, open_frontend: Open, through_frontend: bool
+async def test_read_that_hangs_on_a_healthy_node_fails_over(
+    cluster: InProcessCluster, open_frontend: OpenFrontend, through_frontend: bool
 ) -> None:
     async def hanging_disk(exchange: Exchange) -> None:
         if exchange.target != "/readyz":
             await asyncio.Event().wait()
-        await exchange.answer(200, b"ok\n")
+        await exchange.respond(200, b"ok\n")
 
     async with ScriptedNode(hanging_disk) as node, open_frontend([node.url, cluster.urls[1]]) as frontend:
         endpoints = [frontend.url] if through_frontend else [node.url, cluster.urls[1]]
         async with AsyncClient(endpoints, attempt_s=10 if through_frontend else 0.8, direct=False) as client:
-            while not node.seen:
+            while not node.requests:
                 await client.list_page("/", timeout=9)
 
 
 @pytest.mark.parametrize("target", TARGETS)
 @pytest.mark.parametrize("header", ["Accept: */*", "Connection: close"])  # one for each of the two HTTP parsers
 @pytest.mark.parametrize("through_frontend", [False, True])
-async def test_a_read_ends_with_its_connection(
+async def test_read_is_cancelled_when_its_connection_closes(
     cluster: InProcessCluster, linked: str, target: str, header: str, through_frontend: bool
 ) -> None:
     server = URL(linked if through_frontend else cluster.urls[0])
-    async with busy(cluster):
+    async with block_list_threads(cluster):
         _, writer = await asyncio.open_connection(server.host, server.port)
         writer.write(f"GET {target} HTTP/1.1\r\nHost: localhost\r\nRaftfs-Timeout: 3000\r\n{header}\r\n\r\n".encode())
         await until(lambda: in_flight(cluster) == 1)
@@ -132,9 +134,9 @@ async def test_a_read_ends_with_its_connection(
 
 
 @pytest.mark.parametrize("header", ["Accept: */*", "Connection: close"])
-async def test_a_half_closed_client_gets_a_slow_response(cluster: InProcessCluster, header: str) -> None:
+async def test_half_closed_client_receives_a_slow_response(cluster: InProcessCluster, header: str) -> None:
     server = URL(cluster.urls[0])
-    async with busy(cluster) as release:
+    async with block_list_threads(cluster) as release:
         reader, writer = await asyncio.open_connection(server.host, server.port)
         writer.write(f"GET /v1/dirs/ HTTP/1.1\r\nHost: localhost\r\n{header}\r\n\r\n".encode())
         writer.write_eof()

@@ -12,24 +12,24 @@ from multidict import CIMultiDict
 from raftfs.limits import ANSWER_HELD_BYTES_MAX
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS
 from raftfs.server.frontend.upstream import Upstream
-from tests.server.frontend.conftest import Open
+from tests.server.frontend.conftest import OpenFrontend
 from tests.server.frontend.scripted_node import Exchange, Script, ScriptedNode
 
 
 @asynccontextmanager
-async def asking(script: Script) -> AsyncIterator[tuple[Upstream, str]]:
+async def scripted_upstream(script: Script) -> AsyncIterator[tuple[Upstream, str]]:
     upstream = Upstream()
     async with ScriptedNode(script) as node:
         yield upstream, node.url
         await upstream.close()
 
 
-async def ask(upstream: Upstream, url: str) -> bytes:
-    answer = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
+async def fetch(upstream: Upstream, url: str) -> bytes:
+    response = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
     try:
-        return await answer.read()
+        return await response.read()
     finally:
-        answer.close()
+        response.close()
 
 
 @pytest.mark.parametrize(
@@ -44,62 +44,62 @@ async def ask(upstream: Upstream, url: str) -> bytes:
     ],
     ids=["no number", "less than nothing", "no header", "no HTTP", "the beginning of an answer", "nothing"],
 )
-async def test_what_is_no_answer_leaves_open_what_the_node_did(said: bytes) -> None:
+async def test_malformed_response_is_an_attempt_error_but_not_a_connect_error(said: bytes) -> None:
     async def script(exchange: Exchange) -> None:
         exchange.writer.write(said)
         await exchange.writer.drain()
         exchange.writer.close()
 
-    async with asking(script) as (upstream, url):
+    async with scripted_upstream(script) as (upstream, url):
         with pytest.raises(ATTEMPT_ERRORS) as error:
-            await ask(upstream, url)
+            await fetch(upstream, url)
         assert not isinstance(error.value, CONNECT_ERRORS)
 
 
-async def test_what_follows_an_answer_is_not_the_next_one() -> None:
-    asked = 0
-    read, told = asyncio.Event(), asyncio.Event()
+async def test_unsolicited_response_is_not_mistaken_for_the_next_response() -> None:
+    count = 0
+    read, extra_sent = asyncio.Event(), asyncio.Event()
 
     async def script(exchange: Exchange) -> None:
-        nonlocal asked
-        asked += 1
-        await exchange.answer(200, b"%d" % asked)
+        nonlocal count
+        count += 1
+        await exchange.respond(200, b"%d" % count)
         await read.wait()
-        await exchange.answer(200, b"another")
-        told.set()
+        await exchange.respond(200, b"another")
+        extra_sent.set()
 
-    async with asking(script) as (upstream, url):
-        assert await ask(upstream, url) == b"1"
+    async with scripted_upstream(script) as (upstream, url):
+        assert await fetch(upstream, url) == b"1"
         read.set()
-        await told.wait()
+        await extra_sent.wait()
         await asyncio.sleep(0.05)
         with pytest.raises(CONNECT_ERRORS):
-            await ask(upstream, url)
-        assert await ask(upstream, url) == b"2"
+            await fetch(upstream, url)
+        assert await fetch(upstream, url) == b"2"
 
 
-async def test_a_long_answer_waits_for_its_reader() -> None:
+async def test_unread_long_response_applies_backpressure_to_the_node() -> None:
     sent = asyncio.Event()
 
     async def script(exchange: Exchange) -> None:
-        await exchange.answer(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX))
+        await exchange.respond(200, b"x" * (64 * ANSWER_HELD_BYTES_MAX))
         sent.set()
 
-    async with asking(script) as (upstream, url):
-        answer = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
+    async with scripted_upstream(script) as (upstream, url):
+        response = await upstream.send(url, "GET", "/v1/files/a", CIMultiDict(), None)
         await asyncio.sleep(0.1)
         assert not sent.is_set()
-        assert len(await answer.read()) == 64 * ANSWER_HELD_BYTES_MAX
+        assert len(await response.read()) == 64 * ANSWER_HELD_BYTES_MAX
 
 
 @pytest.mark.parametrize("size", [1, 2_000_000])
-async def test_a_wrong_header_never_becomes_a_right_one(open_frontend: Open, size: int) -> None:
+async def test_invalid_utf8_in_a_header_is_replaced_instead_of_dropped(open_frontend: OpenFrontend, size: int) -> None:
     """aiohttp would drop the bytes, which could make an invalid header valid."""
     seen = list[str]()
 
     async def script(exchange: Exchange) -> None:
         seen.append(exchange.headers["content-type"])
-        await exchange.answer(400)
+        await exchange.respond(400)
 
     async with ScriptedNode(script) as node, open_frontend([node.url]) as frontend:
         reader, writer = await asyncio.open_connection(*frontend.url.partition("//")[2].split(":"))

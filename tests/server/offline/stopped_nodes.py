@@ -8,18 +8,18 @@ from pathlib import Path
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.consensus import NO_OP, Configuration, Journal, MemberRecord, encode_configuration
-from raftfs.server.consensus.log.entries import COMMANDS, encode_batch
+from raftfs.server.consensus.log.entries import COMMANDS_TYPE, encode_batch
 from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.state import (
     Command,
     CommitFile,
     Envelope,
     StateMachine,
-    SwitchVersion,
+    SwitchFormat,
     UploadBegin,
     UploadChunk,
     encode,
-    required_version,
+    required_format,
 )
 from raftfs.server.state.commands import ChunkRef
 
@@ -34,7 +34,7 @@ MEMBERS = Configuration(
 TERM = 4
 
 
-class Log:
+class NodeBuilder:
     """Writes the log and the state of a node's data directory."""
 
     def __init__(self, data_dir: Path) -> None:
@@ -54,14 +54,14 @@ class Log:
         self.now_ms += 1
         index, encoded = self.last_index + 1, [self._encode(command) for command in commands]
         members = None if configuration is None else encode_configuration(configuration)
-        data = members or (bytes([COMMANDS]) + encode_batch(encoded) if commands else NO_OP)
+        data = members or (bytes([COMMANDS_TYPE]) + encode_batch(encoded) if commands else NO_OP)
         self._journal.add(data, index, TERM)
         if applied:
             self._state.apply(index, TERM, encoded, members)
         return index
 
     def _encode(self, command: Command) -> bytes:
-        return encode(Envelope(command, self.now_ms, format=required_version(command)))
+        return encode(Envelope(command, self.now_ms, format=required_format(command)))
 
     def close(self) -> None:
         self._journal.flush()
@@ -69,13 +69,13 @@ class Log:
         self._state.close()
 
 
-def begin(data_dir: Path, number: int = 3, members: Configuration = MEMBERS) -> Log:
+def build_node(data_dir: Path, number: int = 3, members: Configuration = MEMBERS) -> NodeBuilder:
     """Build a node (by default n3 of n1, n2 and n3) with a small file, a large file and an unfinished upload."""
-    log = Log(data_dir)
+    log = NodeBuilder(data_dir)
     write_identity(data_dir, Identity(f"uuid-{number}", f"n{number}", "c"))
     log.add()
     log.add(configuration=members)
-    log.add(SwitchVersion(UNDECIDED, FORMAT_VERSION))
+    log.add(SwitchFormat(UNDECIDED, FORMAT_VERSION))
     log.add(CommitFile("/small", 5, data=b"small"))
     log.add(UploadBegin("/big", 1_000_000))
     for number, (data, ref) in enumerate(zip(BIG, REFS, strict=True)):
@@ -87,15 +87,15 @@ def begin(data_dir: Path, number: int = 3, members: Configuration = MEMBERS) -> 
     return log
 
 
-def whole(data_dir: Path) -> Path:
+def fully_applied_node(data_dir: Path) -> Path:
     """Build a survivor whose log is applied to its end."""
-    with closing(begin(data_dir)):
+    with closing(build_node(data_dir)):
         return data_dir
 
 
-def in_doubt(data_dir: Path) -> Path:
+def node_with_unapplied(data_dir: Path) -> Path:
     """Build a survivor whose log has entries beyond those that it knows to be committed."""
-    with closing(begin(data_dir)) as log:
+    with closing(build_node(data_dir)) as log:
         log.add(CommitFile("/small", 3, data=b"new"), CommitFile("/tail", 4, data=b"tail"), applied=False)
         log.add(applied=False)
         return data_dir

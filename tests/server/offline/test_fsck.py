@@ -71,7 +71,7 @@ def segments(data_dir: Path) -> list[Path]:
     return sorted((data_dir / "journal").glob("*.segment"))
 
 
-def flip(path: Path, *offsets: int) -> None:
+def flip_bytes(path: Path, *offsets: int) -> None:
     raw = bytearray(path.read_bytes())
     for offset in offsets:
         raw[offset] ^= 0xFF
@@ -85,7 +85,7 @@ def contents(data_dir: Path) -> dict[str, bytes]:
 
 
 def break_journal(data_dir: Path) -> str:
-    flip(segments(data_dir)[0], 100)
+    flip_bytes(segments(data_dir)[0], 100)
     return "corrupt record at offset 32"
 
 
@@ -96,7 +96,7 @@ def lose_last_segments(data_dir: Path) -> str:
 
 
 def break_term(data_dir: Path) -> str:
-    flip(data_dir / "journal" / "term", 14, 4096 + 14)
+    flip_bytes(data_dir / "journal" / "term", 14, 4096 + 14)
     return r"both copies of the Raft term and vote are corrupt \(offsets 0 and 4096\)"
 
 
@@ -106,7 +106,7 @@ def lose_term(data_dir: Path) -> str:
 
 
 def break_state(data_dir: Path) -> str:
-    flip(data_dir / "state.db", 4096 * 3 + 50)
+    flip_bytes(data_dir / "state.db", 4096 * 3 + 50)
     return "page 4, at offset 12288, is corrupt"
 
 
@@ -129,13 +129,13 @@ def lose_log_and_state(data_dir: Path) -> str:
 
 
 def empty_log_and_state(data_dir: Path) -> str:
-    words = lose_log_and_state(data_dir)
+    pattern = lose_log_and_state(data_dir)
     (data_dir / "journal" / "000000000001.segment").touch()
-    return words
+    return pattern
 
 
-Damage = Callable[[Path], str]
-DAMAGES: list[tuple[Damage, str]] = [
+Corruptor = Callable[[Path], str]
+CORRUPTIONS: list[tuple[Corruptor, str]] = [
     (break_journal, "log"),
     (lose_last_segments, "log"),
     (break_term, "terms"),
@@ -148,7 +148,7 @@ DAMAGES: list[tuple[Damage, str]] = [
 ]
 
 
-def check_repaired(data_dir: Path, stage: str, *, log_kept: bool, state_kept: bool) -> None:
+def check_repaired(data_dir: Path, stage: str, *, log_intact: bool, state_intact: bool) -> None:
     mark = RejoinFile(data_dir)
     assert mark.stage == stage
     report = examine(data_dir)
@@ -157,10 +157,10 @@ def check_repaired(data_dir: Path, stage: str, *, log_kept: bool, state_kept: bo
     check_identity(config_of(data_dir))
     state = StateMachine(data_dir / "state.db")
     journal = Journal(data_dir / "journal", commit_floor=state.applied_index)
-    assert state.applied_index == (APPLIED if state_kept else 0)
-    if log_kept:
+    assert state.applied_index == (APPLIED if state_intact else 0)
+    if log_intact:
         assert (journal.first_index, journal.last_index) == (1, LAST)
-    elif state_kept:
+    elif state_intact:
         # A new log, or the remainder after an interrupted repair: both match the state.
         assert (journal.first_index, journal.last_index, journal.last_term) in ((APPLIED, APPLIED, 3), (5, LAST, 3))
     else:
@@ -171,7 +171,7 @@ def check_repaired(data_dir: Path, stage: str, *, log_kept: bool, state_kept: bo
     state.close()
 
 
-def test_a_whole_directory_has_no_damage_and_stays_as_it_is(node: Path) -> None:
+def test_intact_directory_has_no_findings_and_is_not_modified(node: Path) -> None:
     before = contents(node)
     report = examine(node, chunks=True)
     assert (report.findings, report.notes, report.log, report.chunks) == ([], [], (1, LAST), 1)
@@ -180,20 +180,20 @@ def test_a_whole_directory_has_no_damage_and_stays_as_it_is(node: Path) -> None:
     assert contents(node) == before
 
 
-@pytest.mark.parametrize(("damage", "stage"), DAMAGES, ids=lambda value: getattr(value, "__name__", value))
-def test_damage_is_named_and_looking_changes_nothing(node: Path, damage: Damage, stage: str) -> None:
-    words = damage(node)
+@pytest.mark.parametrize(("damage", "stage"), CORRUPTIONS, ids=lambda value: getattr(value, "__name__", value))
+def test_examine_reports_corruption_without_changing_anything(node: Path, damage: Corruptor, stage: str) -> None:
+    pattern = damage(node)
     before = contents(node)
-    assert any(re.search(words, finding.detail) for finding in examine(node).findings)
+    assert any(re.search(pattern, finding.detail) for finding in examine(node).findings)
     assert contents(node) == before
 
 
-@pytest.mark.parametrize(("damage", "stage"), DAMAGES, ids=lambda value: getattr(value, "__name__", value))
-def test_a_node_does_not_start_on_damage(node: Path, damage: Damage, stage: str) -> None:
-    words = damage(node)
+@pytest.mark.parametrize(("damage", "stage"), CORRUPTIONS, ids=lambda value: getattr(value, "__name__", value))
+def test_node_does_not_start_on_a_corrupt_directory(node: Path, damage: Corruptor, stage: str) -> None:
+    pattern = damage(node)
     if damage is lose_state:
         return  # the log is intact and rebuilds the state
-    with pytest.raises(CorruptData, match=words):  # noqa: PT012  # the steps of Node's start that read data
+    with pytest.raises(CorruptData, match=pattern):  # noqa: PT012  # the steps of Node's start that read data
         check_identity(config_of(node))
         state = StateMachine(node / "state.db")
         try:
@@ -202,30 +202,30 @@ def test_a_node_does_not_start_on_damage(node: Path, damage: Damage, stage: str)
             state.close()
 
 
-@pytest.mark.parametrize(("damage", "stage"), DAMAGES, ids=lambda value: getattr(value, "__name__", value))
-def test_repairing_leaves_a_directory_that_rejoins(node: Path, damage: Damage, stage: str) -> None:
+@pytest.mark.parametrize(("damage", "stage"), CORRUPTIONS, ids=lambda value: getattr(value, "__name__", value))
+def test_repair_leaves_a_directory_that_can_rejoin(node: Path, damage: Corruptor, stage: str) -> None:
     before = contents(node)
     damage(node)
-    damaged = contents(node)
+    corrupt = contents(node)
     done = repair(examine(node), config_of(node))
     assert "rejoin.json" in done[0]
     check_repaired(
         node,
         stage,
-        log_kept=damage in (break_term, lose_term, break_state, lose_state),
-        state_kept=damage not in (break_state, lose_state, lose_log_and_state, empty_log_and_state),
+        log_intact=damage in (break_term, lose_term, break_state, lose_state),
+        state_intact=damage not in (break_state, lose_state, lose_log_and_state, empty_log_and_state),
     )
-    kept = {Path(name).name: raw for name, raw in contents(node).items() if name.startswith("damaged-")}
-    for name, raw in damaged.items():
+    set_aside = {Path(name).name: raw for name, raw in contents(node).items() if name.startswith("damaged-")}
+    for name, raw in corrupt.items():
         if raw != before[name]:
-            assert kept[Path(name).name] == raw, f"{name} was not kept"
+            assert set_aside[Path(name).name] == raw, f"{name} was not kept"
 
 
-def test_a_state_that_is_lost_with_a_log_that_was_cut_takes_both(node: Path) -> None:
+def test_corrupt_state_with_a_truncated_log_discards_both(node: Path) -> None:
     segments(node)[0].unlink()
     break_state(node)
     repair(examine(node), None)
-    check_repaired(node, "log", log_kept=False, state_kept=False)
+    check_repaired(node, "log", log_intact=False, state_intact=False)
 
 
 @pytest.mark.parametrize(("file", "offset"), [("state.db", 20), ("state.db", 4096 * 3 + 50), ("state.db-sums", 4100)])
@@ -240,11 +240,11 @@ def test_a_flipped_bit_is_corrected_if_the_log_cannot_rebuild_the_state(node: Pa
     assert contents(node) == before
 
 
-def test_a_damaged_small_file_is_named_and_left_to_the_running_node(node: Path) -> None:
+def test_corrupt_small_file_is_reported_and_left_for_the_running_node_to_repair(node: Path) -> None:
     state = StateMachine(node / "state.db")
     state.apply(APPLIED + 1, 3, [encode(Envelope(CommitFile("/small", 1000, data=bytes(1000)), 9))])
     state.close()
-    flip(node / "state.db-packs" / "1.pack", 500)
+    flip_bytes(node / "state.db-packs" / "1.pack", 500)
     before = contents(node)
     (finding,) = examine(node).findings
     assert (finding.part, "1.pack is corrupt at offset 0: /small (file of" in finding.detail) == ("pack", True)
@@ -254,7 +254,7 @@ def test_a_damaged_small_file_is_named_and_left_to_the_running_node(node: Path) 
     assert after == before
 
 
-def test_a_member_with_a_damaged_log_can_be_recovered_as_the_last_resort(node: Path) -> None:
+def test_member_with_a_corrupt_log_can_be_recovered_as_a_last_resort(node: Path) -> None:
     break_journal(node)
     repair(examine(node), None)
     with pytest.raises(Conflict, match="Corruption on all members"), survivor(node):
@@ -264,18 +264,18 @@ def test_a_member_with_a_damaged_log_can_be_recovered_as_the_last_resort(node: P
         assert found.recover(found.survey()).index > APPLIED
 
 
-def test_everything_lost_at_once(node: Path) -> None:
+def test_repair_handles_corrupt_state_log_and_term_at_once(node: Path) -> None:
     for damage in (break_state, break_journal, break_term):
         damage(node)
     repair(examine(node), None)
-    check_repaired(node, "terms", log_kept=False, state_kept=False)
+    check_repaired(node, "terms", log_intact=False, state_intact=False)
 
 
-class Stops(BaseException):
+class Killed(BaseException):
     """Simulates the death of the process."""
 
 
-class StopsAt(fsync.Kernel):
+class KillingKernel(fsync.Kernel):
     """Kills the process after ``number`` successful fsyncs."""
 
     def __init__(self, number: int) -> None:
@@ -284,7 +284,7 @@ class StopsAt(fsync.Kernel):
     def _count(self) -> None:
         self.left -= 1
         if self.left < 0:
-            raise Stops
+            raise Killed
 
     def sync_data(self, fd: int, path: Path) -> None:
         self._count()
@@ -306,8 +306,8 @@ class StopsAt(fsync.Kernel):
     ],
     ids=lambda value: value if isinstance(value, str) else "+".join(damage.__name__ for damage in value),
 )
-def test_a_repair_that_is_interrupted_anywhere_is_finished_by_the_next(
-    node: Path, tmp_path: Path, damages: list[Damage], stage: str
+def test_repair_interrupted_at_any_step_is_completed_by_the_next(
+    node: Path, tmp_path: Path, damages: list[Corruptor], stage: str
 ) -> None:
     for damage in damages:
         damage(node)
@@ -315,15 +315,17 @@ def test_a_repair_that_is_interrupted_anywhere_is_finished_by_the_next(
         again = tmp_path / f"again {number}"
         shutil.copytree(node, again)
         try:
-            with fsync.simulated(StopsAt(number)):
+            with fsync.simulated(KillingKernel(number)):
                 repair(examine(again), None)
-        except Stops:
+        except Killed:
             # Either marked as rejoining or untouched: a node started now fails to start, or does not participate.
             assert RejoinFile(again).stage == stage or contents(again).keys() - contents(node).keys() <= {
                 "rejoin.json.new"
             }
             repair(examine(again), None)
-            check_repaired(again, stage, log_kept=break_journal not in damages, state_kept=break_state not in damages)
+            check_repaired(
+                again, stage, log_intact=break_journal not in damages, state_intact=break_state not in damages
+            )
             shutil.rmtree(again)
         else:
             assert number > 3, "nothing was interrupted"
@@ -331,7 +333,7 @@ def test_a_repair_that_is_interrupted_anywhere_is_finished_by_the_next(
     pytest.fail("the repair does not end")
 
 
-def test_a_mark_stays_at_its_earliest_stage(node: Path) -> None:
+def test_repeated_repair_keeps_the_earliest_rejoin_stage(node: Path) -> None:
     break_term(node)
     repair(examine(node), None)
     break_state(node)
@@ -342,7 +344,7 @@ def test_a_mark_stays_at_its_earliest_stage(node: Path) -> None:
     assert len(mark.content.damaged) == 2
 
 
-def test_a_damaged_mark_counts_as_a_lost_term(node: Path) -> None:
+def test_corrupt_rejoin_file_counts_as_a_lost_term(node: Path) -> None:
     (node / "rejoin.json").write_bytes(b"{}")
     report = examine(node)
     assert [finding.part for finding in report.findings] == ["mark"]
@@ -350,22 +352,22 @@ def test_a_damaged_mark_counts_as_a_lost_term(node: Path) -> None:
     assert RejoinFile(node).stage == "terms"
 
 
-def test_the_identity_is_found_in_the_log_and_in_the_state(node: Path) -> None:
+def test_identity_is_reconstructed_from_the_log_or_the_state(node: Path) -> None:
     known = read_identity(node)
     assert known is not None
     for lost in ([], segments(node)):
         for path in lost:
             path.unlink()
-        flip(node / "node.json", 0)
+        flip_bytes(node / "node.json", 0)
         with pytest.raises(ConfigError, match="--config"):
             repair(examine(node), None)
         repair(examine(node), config_of(node))
         assert read_identity(node) == known
 
 
-def test_an_identity_that_nothing_tells_is_not_made_up(node: Path) -> None:
+def test_repair_fails_if_no_file_records_the_identity(node: Path) -> None:
     write_identity(node, Identity("x", "n1", "c"))
-    flip(node / "node.json", 0)
+    flip_bytes(node / "node.json", 0)
     lose_state(node)
     for path in segments(node):
         path.unlink()
@@ -373,7 +375,7 @@ def test_an_identity_that_nothing_tells_is_not_made_up(node: Path) -> None:
         repair(examine(node), config_of(node))
 
 
-def test_the_only_member_of_a_cluster_has_nobody_to_ask(node: Path) -> None:
+def test_repair_fails_for_the_only_member_of_a_cluster(node: Path) -> None:
     break_journal(node)
     before = contents(node)
     with pytest.raises(ConfigError, match="only member"):
@@ -381,9 +383,9 @@ def test_the_only_member_of_a_cluster_has_nobody_to_ask(node: Path) -> None:
     assert contents(node) == before
 
 
-def test_a_damaged_chunk_is_found_and_moved_aside(node: Path) -> None:
+def test_corrupt_chunk_is_found_and_moved_aside(node: Path) -> None:
     path = node / "chunks" / hash_chunk(b"a chunk").hex()[:2] / hash_chunk(b"a chunk").hex()
-    flip(path, 3)
+    flip_bytes(path, 3)
     assert not examine(node).findings  # chunk data is read only on request
     report = examine(node, chunks=True)
     assert [(finding.part, finding.path) for finding in report.findings] == [("chunk", path)]
@@ -392,7 +394,7 @@ def test_a_damaged_chunk_is_found_and_moved_aside(node: Path) -> None:
     assert RejoinFile(node).stage is None  # backfill restores it; no guarantee of the log is affected
 
 
-def test_chunks_that_are_gone_are_told(node: Path) -> None:
+def test_missing_chunks_are_reported_as_a_note(node: Path) -> None:
     state = StateMachine(node / "state.db")
     (begun,) = state.apply(APPLIED + 1, 3, [encode(Envelope(UploadBegin("/f", 10**9), 9))])
     assert begun.upload is not None
@@ -404,7 +406,7 @@ def test_chunks_that_are_gone_are_told(node: Path) -> None:
     assert report.notes == ["1 missing chunk (4 bytes), which the node will fetch from other members"]
 
 
-def test_a_damaged_announcement_of_a_snapshot_goes_with_the_snapshot(node: Path) -> None:
+def test_state_snapshot_with_a_corrupt_ready_file_is_moved_aside(node: Path) -> None:
     (node / "snapshot").mkdir()
     (node / "snapshot" / "ready.json").write_bytes(msgspec.json.encode({"index": "nine"}))
     report = examine(node)
@@ -414,8 +416,8 @@ def test_a_damaged_announcement_of_a_snapshot_goes_with_the_snapshot(node: Path)
     assert RejoinFile(node).stage is None
 
 
-def test_one_damaged_copy_of_the_term_is_no_damage_but_is_said(node: Path) -> None:
-    flip(node / "journal" / "term", 14)
+def test_one_corrupt_copy_of_the_term_is_only_a_note(node: Path) -> None:
+    flip_bytes(node / "journal" / "term", 14)
     report: Report = examine(node)
     assert not report.findings
     assert "the copy at offset 0 cannot be read" in report.notes[0]

@@ -16,38 +16,45 @@ from raftfs import limits
 from raftfs.server.chunks.store import chunk_path
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.offline.recovery import Survey
-from raftfs.server.state import MakeDirectory, Place
+from raftfs.server.state import MakeDirectory, SetPlacement
 from raftfs_cli.main import run
-from tests.server.offline.stopped_nodes import BIG_BYTES, MEMBERS, REFS, begin, in_doubt, whole
-from tests.server.offline.test_recovery import DECIDED, check_recovered, interrupt
+from tests.server.offline.stopped_nodes import (
+    BIG_BYTES,
+    MEMBERS,
+    REFS,
+    build_node,
+    fully_applied_node,
+    node_with_unapplied,
+)
+from tests.server.offline.test_recovery import SYNCS_TO_DECIDE, check_recovered, interrupt
 
 
-class Done(NamedTuple):
+class CliResult(NamedTuple):
     code: int
     out: str
     err: str
 
 
-Command = Callable[..., Done]
+RunRecover = Callable[..., CliResult]
 
 
 @pytest.fixture
-def recover(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Command:
+def recover(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> RunRecover:
     """Run ``raftfs recover`` in this process, with ``typed`` as its standard input."""
 
-    def call(*words: str | Path, typed: str = "") -> Done:
+    def call(*words: str | Path, typed: str = "") -> CliResult:
         (tmp_path / "typed").write_text(typed)
         with (tmp_path / "typed").open() as stdin:
             monkeypatch.setattr("sys.stdin", stdin)
             capfd.readouterr()
             code = run(["recover", *map(str, words)])
-        return Done(code, *capfd.readouterr())
+        return CliResult(code, *capfd.readouterr())
 
     return call
 
 
-def test_a_dry_run_tells_what_is_in_doubt(recover: Command, tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_dry_run_reports_entries_that_may_be_uncommitted(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     done = recover("--data-dir", data_dir, "--dry-run")
     assert (done.code, done.err) == (0, "")
     for line in (
@@ -65,8 +72,8 @@ def test_a_dry_run_tells_what_is_in_doubt(recover: Command, tmp_path: Path) -> N
     assert json.loads(recover("--data-dir", data_dir, "--dry-run", "--json").out)["recovered"] is None
 
 
-def test_what_is_lost_is_named_and_what_is_in_no_doubt_is_said(recover: Command, tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_dry_run_lists_lost_data_and_reports_no_uncommitted_entries(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     chunk_path(data_dir / "chunks", REFS[0].digest).unlink()
     done = recover("--data-dir", data_dir, "--dry-run", "--verify")
     assert "in doubt: nothing" in done.out
@@ -75,8 +82,8 @@ def test_what_is_lost_is_named_and_what_is_in_no_doubt_is_said(recover: Command,
     assert "/unfinished  100000 bytes: 100000 bytes missing" in done.out
 
 
-def test_long_lists_are_cut_for_people_and_whole_in_json(recover: Command, tmp_path: Path) -> None:
-    with closing(begin(tmp_path / "n3")) as log:
+def test_long_lists_are_truncated_in_text_but_complete_in_json(recover: RunRecover, tmp_path: Path) -> None:
+    with closing(build_node(tmp_path / "n3")) as log:
         for number in range(limits.RECOVERY_LINES_MAX + 5):
             log.add(MakeDirectory(f"/d{number:02}"), applied=False)
     text = recover("--data-dir", tmp_path / "n3", "--dry-run").out
@@ -88,8 +95,8 @@ def test_long_lists_are_cut_for_people_and_whole_in_json(recover: Command, tmp_p
     ]
 
 
-def test_a_person_has_to_type_the_name_of_the_cluster(recover: Command, tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_operator_must_confirm_by_typing_the_cluster_id(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     for typed in ("", "\n", "yes\n", "n3\n"):
         done = recover("--data-dir", data_dir, typed=typed)
         assert done.code == 2
@@ -103,8 +110,8 @@ def test_a_person_has_to_type_the_name_of_the_cluster(recover: Command, tmp_path
     assert recover("--data-dir", data_dir, "--yes").code == 4
 
 
-def test_the_address_is_that_of_the_configuration_file(recover: Command, tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_addresses_are_taken_from_the_configuration_file(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     member = {"id": "n3", "peer": "127.0.0.1:9413", "url": "http://127.0.0.1:9403"}
     values = {"id": "n3", "cluster_id": "c", "data_dir": str(data_dir), "members": [member]}
     (tmp_path / "n3.toml").write_text(tomli_w.dumps(values))
@@ -116,9 +123,9 @@ def test_the_address_is_that_of_the_configuration_file(recover: Command, tmp_pat
     assert "belongs to member 'n3' of cluster 'c'" in recover("--config", tmp_path / "other.toml", "--yes").err
 
 
-def test_a_better_survivor_is_named_and_the_worse_one_left_alone(recover: Command, tmp_path: Path) -> None:
+def test_recovery_is_rejected_if_another_survivor_has_more_data(recover: RunRecover, tmp_path: Path) -> None:
     five = Configuration(tuple(MemberRecord(f"n{n}", f"h:{n}", f"http://h:{n}", f"uuid-{n}") for n in range(1, 6)))
-    with closing(begin(tmp_path / "n3", members=five)):
+    with closing(build_node(tmp_path / "n3", members=five)):
         pass
     text = recover("--data-dir", tmp_path / "n3", "--dry-run", "--json").out
     ours = msgspec.json.decode(text, type=Survey)
@@ -137,17 +144,17 @@ def test_a_better_survivor_is_named_and_the_worse_one_left_alone(recover: Comman
 
 
 @pytest.mark.parametrize("role", ["learner", "removed"])
-def test_a_survivor_that_did_not_count_is_a_reason_for_caution(recover: Command, tmp_path: Path, role: str) -> None:
-    listens = msgspec.structs.replace(MEMBERS.members[2], voter=False)
-    with closing(begin(tmp_path / "n3", members=MEMBERS.without("n3") if role == "removed" else
-                       MEMBERS.with_member(listens))):  # fmt: skip
+def test_dry_run_warns_if_the_survivor_was_not_a_voter(recover: RunRecover, tmp_path: Path, role: str) -> None:
+    learner = msgspec.structs.replace(MEMBERS.members[2], voter=False)
+    with closing(build_node(tmp_path / "n3", members=MEMBERS.without_member("n3") if role == "removed" else
+                       MEMBERS.with_member(learner))):  # fmt: skip
         pass
     assert "CAUTION: n3" in recover("--data-dir", tmp_path / "n3", "--dry-run").out
 
 
-def test_an_interrupted_recovery_is_finished_and_nothing_else(recover: Command, tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
-    interrupt(data_dir, DECIDED)
+def test_interrupted_recovery_can_only_be_completed(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
+    interrupt(data_dir, SYNCS_TO_DECIDE)
     done = recover("--data-dir", data_dir, "--dry-run")
     assert (done.code, "was started at" in done.err) == (4, True)
     done = recover("--data-dir", data_dir)
@@ -156,15 +163,15 @@ def test_an_interrupted_recovery_is_finished_and_nothing_else(recover: Command, 
     check_recovered(data_dir)
 
 
-def test_what_names_no_node_or_two_is_refused(recover: Command, tmp_path: Path) -> None:
+def test_missing_or_conflicting_node_arguments_are_rejected(recover: RunRecover, tmp_path: Path) -> None:
     assert recover("--dry-run").code == 2
     assert recover("--dry-run", "--config", tmp_path / "c", "--data-dir", tmp_path).code == 2
     assert recover("--dry-run", "--config", tmp_path / "c").code == 2
     assert recover("--dry-run", "--data-dir", tmp_path / "absent").code == 3
 
 
-def test_another_survivor_keeps_its_chunks_when_it_joins(recover: Command, tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_another_survivor_keeps_its_chunks_when_it_joins(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     before = files(data_dir / "chunks")
     done = recover("--data-dir", data_dir, "--join", typed="yes\n")
     assert (done.code, "nothing was changed" in done.err) == (2, True)
@@ -178,8 +185,8 @@ def test_another_survivor_keeps_its_chunks_when_it_joins(recover: Command, tmp_p
     assert (again.code, "can join as it is" in again.err) == (3, True)
 
 
-def test_a_cluster_of_one_does_not_give_its_data_up(recover: Command, tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_join_is_rejected_for_a_single_member_cluster(recover: RunRecover, tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     assert recover("--data-dir", data_dir, "--yes").code == 0
     before = files(data_dir)
     done = recover("--data-dir", data_dir, "--join", "--yes")
@@ -187,12 +194,12 @@ def test_a_cluster_of_one_does_not_give_its_data_up(recover: Command, tmp_path: 
     assert files(data_dir) == before
 
 
-def test_what_another_survivor_holds_is_not_lost(recover: Command, tmp_path: Path) -> None:
+def test_chunks_held_by_another_survivor_do_not_count_as_lost(recover: RunRecover, tmp_path: Path) -> None:
     """With a placement table, each survivor has only some of the chunks."""
     five = Configuration(tuple(MemberRecord(f"n{n}", f"h:{n}", f"http://h:{n}", f"uuid-{n}") for n in range(1, 6)))
     for number, missing in ((3, [0, 1]), (4, [1, 2])):
-        with closing(begin(tmp_path / f"n{number}", number, members=five)) as log:
-            log.add(Place(0, 2, [["n3", "n4"]] * 256))
+        with closing(build_node(tmp_path / f"n{number}", number, members=five)) as log:
+            log.add(SetPlacement(0, 2, [["n3", "n4"]] * 256))
         for at in missing:
             chunk_path(tmp_path / f"n{number}" / "chunks", REFS[at].digest).unlink()
     (tmp_path / "n4.json").write_text(recover("--data-dir", tmp_path / "n4", "--dry-run", "--json").out)

@@ -17,31 +17,31 @@ from raftfs.server.consensus import Configuration, Journal, MemberRecord, Rejoin
 from raftfs.server.data_directory import lock, read_identity
 from raftfs.server.offline.recovery import Recovery, finish, survivor
 from raftfs.server.state import Reader
-from tests.server.offline.stopped_nodes import MEMBERS, TERM, begin, in_doubt, whole
+from tests.server.offline.stopped_nodes import MEMBERS, TERM, build_node, fully_applied_node, node_with_unapplied
 
 LAST = 13
 NEW_TERM = TERM + limits.RECOVERY_TERMS
-DECIDED = 2  # fsyncs after which recovery.json is durable
+SYNCS_TO_DECIDE = 2  # fsyncs after which recovery.json is durable
 
 
 class Died(BaseException):
     """Simulates the death of the process."""
 
 
-class Machine(fsync.Kernel):
+class PowerLossKernel(fsync.Kernel):
     """A kernel that kills the process at fsync number ``dies_at`` (from 0), and tracks what is durable: contents by
     inode, and names by directory."""
 
     def __init__(self, root: Path, dies_at: int | None) -> None:
         self.root, self.dies_at, self.syncs = root, dies_at, 0
-        self._folders = [root, root / "journal"]
+        self._directories = [root, root / "journal"]
         self._contents: dict[int, bytes] = {}
         self._names: dict[Path, dict[str, int]] = {}
-        for folder in self._folders:
+        for folder in self._directories:
             for path in folder.iterdir():
                 if path.is_file():
                     self._contents[path.stat().st_ino] = path.read_bytes()
-            self._note(folder)
+            self._record_names(folder)
 
     def sync_data(self, fd: int, path: Path) -> None:
         self._count()
@@ -49,19 +49,19 @@ class Machine(fsync.Kernel):
 
     def sync_directory(self, fd: int, path: Path) -> None:
         self._count()
-        self._note(path)
+        self._record_names(path)
 
     def _count(self) -> None:
         if self.syncs == self.dies_at:
             raise Died
         self.syncs += 1
 
-    def _note(self, folder: Path) -> None:
+    def _record_names(self, folder: Path) -> None:
         self._names[folder] = {path.name: path.stat().st_ino for path in folder.iterdir() if path.is_file()}
 
     def lose_power(self) -> None:
         """Discard everything that is not durable."""
-        for folder in self._folders:
+        for folder in self._directories:
             for path in folder.iterdir():
                 if path.is_file():
                     path.unlink()
@@ -72,14 +72,14 @@ class Machine(fsync.Kernel):
 def recover(data_dir: Path, kernel: fsync.Kernel | None = None) -> Recovery:
     """Recover as the command does. ``kernel`` is used for the steps after the survey."""
     with survivor(data_dir) as found:
-        survey = None if found.begun else found.survey()
+        survey = None if found.pending else found.survey()
         with fsync.simulated(kernel or fsync.Kernel()):
             return found.resume() if survey is None else found.recover(survey)
 
 
-def interrupt(data_dir: Path, step: int) -> Machine:
+def interrupt(data_dir: Path, step: int) -> PowerLossKernel:
     """Start or resume a recovery, and kill it at fsync number ``step``."""
-    kernel = Machine(data_dir, step)
+    kernel = PowerLossKernel(data_dir, step)
     with pytest.raises(Died):
         recover(data_dir, kernel)
     return kernel
@@ -92,7 +92,7 @@ def check_recovered(data_dir: Path) -> None:
     assert identity.uuid != "uuid-3"
     assert (identity.id, identity.cluster_id) == ("n3", "c")
     with closing(Reader(data_dir / "state.db")) as reader:
-        applied = reader.applied().index
+        applied = reader.applied_position().index
     with closing(Journal(data_dir / "journal", commit_floor=applied)) as journal:
         assert (journal.last_index, journal.last_term) == (LAST + 1, NEW_TERM)
         assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (NEW_TERM, "n3")
@@ -103,42 +103,42 @@ def check_recovered(data_dir: Path) -> None:
     assert members == Configuration((MemberRecord("n3", "127.0.0.1:7413", "http://127.0.0.1:7403", identity.uuid),))
     assert not (data_dir / "recovery.json").exists()
     with survivor(data_dir) as found:
-        record = found.last
-        assert found.begun is None
+        record = found.last_recovery
+        assert found.pending is None
     assert record is not None
     assert (record.uuid, record.old_uuid, record.index) == (identity.uuid, "uuid-3", LAST + 1)
     assert [member.id for member in record.former] == ["n1", "n2", "n3"]
     with survivor(data_dir) as found:
         survey = found.survey()
-        assert survey.is_alone
+        assert survey.is_only_voter
         assert survey.open_entries == 3
         with pytest.raises(Conflict, match="only voting member"):
             found.recover(survey)
 
 
-def test_a_survivor_becomes_a_cluster_of_one(tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_survivor_becomes_a_single_member_cluster(tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     assert recover(data_dir).index == LAST + 1
     check_recovered(data_dir)
     assert finish(data_dir) is None
 
 
-AGAIN: dict[str, Callable[[Path], object]] = {"command": recover, "start": finish}
+RESUMERS: dict[str, Callable[[Path], object]] = {"command": recover, "start": finish}
 
 
-def syncs_of_a_recovery(folder: Path) -> int:
-    data_dir = in_doubt(folder / "n3")
-    kernel = Machine(data_dir, None)
+def count_recovery_fsyncs(folder: Path) -> int:
+    data_dir = node_with_unapplied(folder / "n3")
+    kernel = PowerLossKernel(data_dir, None)
     recover(data_dir, kernel)
     return kernel.syncs
 
 
-@pytest.mark.parametrize("again", AGAIN)
+@pytest.mark.parametrize("again", RESUMERS)
 @pytest.mark.parametrize("power", [False, True], ids=["killed", "power"])
-def test_every_step_may_be_interrupted(tmp_path: Path, power: bool, again: str) -> None:
+def test_recovery_can_be_interrupted_at_every_step(tmp_path: Path, power: bool, again: str) -> None:
     """The process is killed, or a power loss discards everything that was not fsynced."""
-    original = in_doubt(tmp_path / "original")
-    steps = syncs_of_a_recovery(tmp_path / "count")
+    original = node_with_unapplied(tmp_path / "original")
+    steps = count_recovery_fsyncs(tmp_path / "count")
     assert steps >= 8
     undone = 0
     for step in range(steps):
@@ -150,25 +150,25 @@ def test_every_step_may_be_interrupted(tmp_path: Path, power: bool, again: str) 
         if not (data_dir / "recovery.json").exists() and not (data_dir / "recovered.json").exists():
             undone += 1
             with survivor(data_dir) as found:
-                assert found.survey().rank == (TERM, LAST), "nothing was decided, so nothing was changed"
+                assert found.survey().log_rank == (TERM, LAST), "nothing was decided, so nothing was changed"
             recover(data_dir)
-        AGAIN[again](data_dir) if (data_dir / "recovery.json").exists() else None
+        RESUMERS[again](data_dir) if (data_dir / "recovery.json").exists() else None
         check_recovered(data_dir)
     assert 1 <= undone < steps
 
 
-def test_it_may_be_interrupted_again_and_again(tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
-    for step in (DECIDED, 0, 1, 2, 0, 3):
+def test_recovery_can_be_interrupted_repeatedly(tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
+    for step in (SYNCS_TO_DECIDE, 0, 1, 2, 0, 3):
         interrupt(data_dir, step)
     assert (data_dir / "recovery.json").exists()
     finish(data_dir)
     check_recovered(data_dir)
 
 
-def test_a_recovery_that_was_decided_for_another_log_is_refused(tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
-    interrupt(data_dir, DECIDED)
+def test_recovery_decided_for_another_log_is_rejected(tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
+    interrupt(data_dir, SYNCS_TO_DECIDE)
     with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
         journal.add(b"\x10other", journal.last_index + 1, TERM)
         journal.flush()
@@ -177,9 +177,9 @@ def test_a_recovery_that_was_decided_for_another_log_is_refused(tmp_path: Path) 
 
 
 @pytest.mark.parametrize("name", ["recovery.json", "recovered.json"])
-def test_a_damaged_mark_or_record_is_named(tmp_path: Path, name: str) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
-    recover(data_dir) if name == "recovered.json" else interrupt(data_dir, DECIDED)
+def test_corrupt_recovery_file_is_reported(tmp_path: Path, name: str) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
+    recover(data_dir) if name == "recovered.json" else interrupt(data_dir, SYNCS_TO_DECIDE)
     path = data_dir / name
     raw = path.read_bytes()
     for damaged in (raw.replace(b'"old_uuid": "uuid-3"', b'"old_uuid": "uuid-2"'), raw[:-5], b""):
@@ -188,8 +188,8 @@ def test_a_damaged_mark_or_record_is_named(tmp_path: Path, name: str) -> None:
             pass
 
 
-def test_a_node_that_runs_is_left_alone(tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_running_node_cannot_be_recovered(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     fd = lock(data_dir)
     try:
         with pytest.raises(ConfigError, match="in use by another process"), survivor(data_dir):
@@ -200,7 +200,7 @@ def test_a_node_that_runs_is_left_alone(tmp_path: Path) -> None:
         lock(data_dir)
 
 
-def test_where_nothing_was_ever_started_there_is_nothing_to_recover(tmp_path: Path) -> None:
+def test_unused_data_directory_has_nothing_to_recover(tmp_path: Path) -> None:
     for name in ("absent", "empty"):
         if name == "empty":
             (tmp_path / name).mkdir()
@@ -209,8 +209,8 @@ def test_where_nothing_was_ever_started_there_is_nothing_to_recover(tmp_path: Pa
         assert not (tmp_path / name / "lock").exists()
 
 
-def test_a_node_whose_members_are_not_in_its_log_has_nothing_to_recover(tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_node_with_an_empty_log_and_no_state_cannot_be_recovered(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     for name in ("journal", "state.db"):
         path = data_dir / name
         shutil.rmtree(path) if path.is_dir() else path.unlink()
@@ -222,16 +222,16 @@ def test_a_node_whose_members_are_not_in_its_log_has_nothing_to_recover(tmp_path
 
 
 @pytest.mark.parametrize("name", ["node.json", "state.db", "journal/term"])
-def test_a_missing_part_is_named(tmp_path: Path, name: str) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_missing_file_is_reported_by_name(tmp_path: Path, name: str) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     (data_dir / name).unlink()
     with pytest.raises(CorruptData, match=rf"{name} is missing.*raftfs fsck"), survivor(data_dir) as found:
         found.survey()
 
 
 @pytest.mark.parametrize("name", ["state.db", "journal/000000000001.segment"])
-def test_damage_is_named_with_its_offset(tmp_path: Path, name: str) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_corruption_is_reported_with_its_offset(tmp_path: Path, name: str) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     with closing(Journal(data_dir / "journal", segment_bytes=1, commit_floor=None)) as journal:
         journal.add(b"\x10more", journal.last_index + 1, TERM)  # a new segment: the earlier ones count as durable
         journal.flush()
@@ -243,37 +243,37 @@ def test_damage_is_named_with_its_offset(tmp_path: Path, name: str) -> None:
         found.survey()
 
 
-def test_a_node_that_is_not_whole_again_is_refused(tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_node_that_is_rejoining_after_data_loss_is_rejected(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     (data_dir / "rejoin.json").write_text("{}")
     with pytest.raises(Conflict, match=r"rejoin\.json shows that this node lost data"), survivor(data_dir):
         pass
 
 
 def test_a_node_that_rejoins_after_a_rollback_can_be_the_survivor(tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
-    RejoinFile(data_dir).note_rollback("it had reached a later index")
+    data_dir = node_with_unapplied(tmp_path / "n3")
+    RejoinFile(data_dir).record_rollback("it had reached a later index")
     recover(data_dir)
     check_recovered(data_dir)
     assert RejoinFile(data_dir).stage is None
 
 
-def test_a_cluster_of_one_needs_none(tmp_path: Path) -> None:
-    with closing(begin(tmp_path / "n3", members=Configuration(MEMBERS.members[2:]))):
+def test_single_member_cluster_needs_no_recovery(tmp_path: Path) -> None:
+    with closing(build_node(tmp_path / "n3", members=Configuration(MEMBERS.members[2:]))):
         pass
     with survivor(tmp_path / "n3") as found, pytest.raises(Conflict, match="only voting member"):
         found.recover(found.survey())
 
 
-def test_a_member_that_was_removed_must_say_where_it_listens(tmp_path: Path) -> None:
-    with closing(begin(tmp_path / "n3", members=MEMBERS.without("n3"))):
+def test_removed_member_needs_its_configuration_file_for_its_addresses(tmp_path: Path) -> None:
+    with closing(build_node(tmp_path / "n3", members=MEMBERS.without_member("n3"))):
         pass
     with survivor(tmp_path / "n3") as found, pytest.raises(ConfigError, match="pass its configuration file"):
         found.recover(found.survey())
 
 
-def test_what_was_in_doubt_stays_in_the_log(tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_recovery_keeps_entries_that_may_be_uncommitted(tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     with closing(Journal(data_dir / "journal", commit_floor=None)) as journal:
         before = [journal.data(index) for index in range(1, LAST + 1)]
     recover(data_dir)

@@ -27,7 +27,15 @@ from raftfs.server.state import (
     UploadExpire,
 )
 from raftfs.server.state.commands import ChunkRef
-from tests.server.offline.stopped_nodes import BIG_BYTES, MEMBERS, REFS, TERM, begin, in_doubt, whole
+from tests.server.offline.stopped_nodes import (
+    BIG_BYTES,
+    MEMBERS,
+    REFS,
+    TERM,
+    build_node,
+    fully_applied_node,
+    node_with_unapplied,
+)
 
 
 def survey(data_dir: Path, *, read_chunks: bool = False) -> Survey:
@@ -39,38 +47,38 @@ def files(data_dir: Path) -> dict[str, bytes]:
     return {str(path.relative_to(data_dir)): path.read_bytes() for path in data_dir.rglob("*") if path.is_file()}
 
 
-def test_a_whole_node(tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_survey_describes_an_intact_node(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     found = survey(data_dir)
     assert (found.id, found.cluster_id, found.uuid, found.role) == ("n3", "c", "uuid-3", "voter")
     assert [(m.id, m.peer, m.uuid, m.voter) for m in found.members] == [
         (m.id, m.peer, m.uuid, True) for m in MEMBERS.members
     ]
-    assert (found.term, found.rank, found.members_index) == (TERM, (TERM, 11), 2)
+    assert (found.term, found.log_rank, found.members_index) == (TERM, (TERM, 11), 2)
     assert (found.applied_index, found.revision, found.revision_after) == (11, 2, 2)
     assert (found.open_entries, found.open_changes) == (0, [])
     assert found.last_entry_ms == 1_011
     assert (found.missing_chunks, found.lost_files, found.lost_versions, found.lost_uploads) == (0, [], [], [])
-    assert not found.is_alone
+    assert not found.is_only_voter
 
 
 def test_the_files_of_a_missing_pack_are_reported(tmp_path: Path) -> None:
-    with closing(begin(tmp_path / "n3")) as log:
+    with closing(build_node(tmp_path / "n3")) as log:
         log.add(CommitFile("/packed", 1000, data=bytes(1000)))
     (log.data_dir / "state.db-packs" / "1.pack").unlink()
     assert [(one.path, one.missing_bytes) for one in survey(log.data_dir).lost_files] == [("/packed", 1000)]
 
 
-def test_looking_changes_nothing(tmp_path: Path) -> None:
-    data_dir = in_doubt(tmp_path / "n3")
+def test_survey_changes_no_files(tmp_path: Path) -> None:
+    data_dir = node_with_unapplied(tmp_path / "n3")
     survey(data_dir)
     before = files(data_dir)
     survey(data_dir, read_chunks=True)
     assert files(data_dir) == before
 
 
-def test_entries_that_may_not_be_committed_are_told_with_what_comes_of_them(tmp_path: Path) -> None:
-    found = survey(in_doubt(tmp_path / "n3"))
+def test_unapplied_entries_are_reported_with_their_results(tmp_path: Path) -> None:
+    found = survey(node_with_unapplied(tmp_path / "n3"))
     assert (found.applied_index, found.last_index, found.open_entries) == (11, 13, 2)
     assert [(c.index, c.kind, c.paths, c.text, c.result) for c in found.open_changes] == [
         (12, "CommitFile", ["/small"], "write /small (3 bytes)", "replaced"),
@@ -80,13 +88,13 @@ def test_entries_that_may_not_be_committed_are_told_with_what_comes_of_them(tmp_
     assert found.last_entry_ms == found.open_changes[-1].time_ms == 1_012
 
 
-def test_every_command_has_words(tmp_path: Path) -> None:
+def test_every_command_has_a_description(tmp_path: Path) -> None:
     commands: list[Command] = [
         MakeDirectory("/d"), Rename("/small", "/d/s"), Copy("/d/s", "/copy"), SetMetadata("/copy", {"a": "b"}),
         Remove("/copy"), UploadBegin("/u", 1), UploadChunk(4, 0, REFS[1]),
         UploadChunk(99, 0, REFS[1]), UploadAbort(4), UploadExpire(), CommitFile("/none/f", 1, data=b"x"),
     ]  # fmt: skip
-    with closing(begin(tmp_path / "n3")) as log:
+    with closing(build_node(tmp_path / "n3")) as log:
         for command in commands:
             log.add(command, applied=False)
         log.add(configuration=Configuration(MEMBERS.members[1:]), applied=False)
@@ -108,8 +116,8 @@ def test_every_command_has_words(tmp_path: Path) -> None:
     assert found.voters == ["n2", "n3"], "the newest configuration counts, committed or not"
 
 
-def test_files_and_uploads_that_lack_a_chunk_are_named(tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_files_and_uploads_with_a_missing_chunk_are_reported(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     chunk_path(data_dir / "chunks", REFS[1].digest).unlink()
     found = survey(data_dir)
     (lost,) = found.lost_files
@@ -122,8 +130,8 @@ def test_files_and_uploads_that_lack_a_chunk_are_named(tmp_path: Path) -> None:
     assert found.lost_files[0].missing_bytes == 2 * REFS[0].length
 
 
-def test_a_file_that_the_doubtful_entries_replace_is_an_old_version(tmp_path: Path) -> None:
-    with closing(begin(tmp_path / "n3")) as log:
+def test_file_replaced_by_an_unapplied_entry_counts_as_an_old_version(tmp_path: Path) -> None:
+    with closing(build_node(tmp_path / "n3")) as log:
         log.add(CommitFile("/big", 1, data=b"x"), applied=False)
     chunk_path(tmp_path / "n3/chunks", REFS[1].digest).unlink()
     found = survey(tmp_path / "n3")
@@ -131,9 +139,9 @@ def test_a_file_that_the_doubtful_entries_replace_is_an_old_version(tmp_path: Pa
     assert [(lost.path, lost.size) for lost in found.lost_versions] == [("/big", BIG_BYTES)]
 
 
-def test_a_file_that_only_doubtful_entries_have_is_looked_at_too(tmp_path: Path) -> None:
+def test_file_created_by_unapplied_entries_is_checked_too(tmp_path: Path) -> None:
     other = ChunkRef(bytes(32), 77)
-    with closing(begin(tmp_path / "n3")) as log:
+    with closing(build_node(tmp_path / "n3")) as log:
         log.add(UploadBegin("/late", 1_000_000), applied=False)
         log.add(UploadChunk(4, 0, other), applied=False)
         log.add(CommitFile("/late", 77, upload=4), applied=False)
@@ -143,8 +151,8 @@ def test_a_file_that_only_doubtful_entries_have_is_looked_at_too(tmp_path: Path)
         assert reader.stat("/late") is None, "the node's own state was left alone"
 
 
-def test_a_chunk_that_was_cut_is_missing_and_one_that_was_flipped_too_if_it_is_read(tmp_path: Path) -> None:
-    data_dir = whole(tmp_path / "n3")
+def test_truncated_chunk_is_always_missing_but_a_flipped_one_only_if_read(tmp_path: Path) -> None:
+    data_dir = fully_applied_node(tmp_path / "n3")
     path = chunk_path(data_dir / "chunks", REFS[1].digest)
     good = path.read_bytes()
     path.write_bytes(good[:-1])
@@ -155,12 +163,12 @@ def test_a_chunk_that_was_cut_is_missing_and_one_that_was_flipped_too_if_it_is_r
     assert path.exists(), "a dry run moves nothing"
 
 
-def test_a_listener_and_a_removed_member_are_told_apart(tmp_path: Path) -> None:
-    listens = MemberRecord("n3", "127.0.0.1:7413", "http://127.0.0.1:7403", "uuid-3", voter=False)
-    with closing(begin(tmp_path / "a", members=MEMBERS.with_member(listens))):
+def test_survey_distinguishes_a_learner_from_a_removed_member(tmp_path: Path) -> None:
+    learner = MemberRecord("n3", "127.0.0.1:7413", "http://127.0.0.1:7403", "uuid-3", voter=False)
+    with closing(build_node(tmp_path / "a", members=MEMBERS.with_member(learner))):
         pass
     assert survey(tmp_path / "a").role == "learner"
-    with closing(begin(tmp_path / "b", members=MEMBERS.without("n3"))):
+    with closing(build_node(tmp_path / "b", members=MEMBERS.without_member("n3"))):
         pass
     assert survey(tmp_path / "b").role == "removed"
 
@@ -169,9 +177,9 @@ def altered(found: Survey, **values: object) -> Survey:
     return msgspec.structs.replace(found, **values)
 
 
-def test_the_survivor_with_the_most_is_chosen(tmp_path: Path) -> None:
+def test_survivor_with_the_most_data_is_chosen(tmp_path: Path) -> None:
     five = Configuration(tuple(MemberRecord(f"n{n}", f"h:{n}", f"http://h:{n}", f"uuid-{n}") for n in range(1, 6)))
-    with closing(begin(tmp_path / "n3", members=five)):
+    with closing(build_node(tmp_path / "n3", members=five)):
         pass
     ours = survey(tmp_path / "n3")
     longer = altered(ours, id="n1", uuid="uuid-1", last_index=ours.last_index + 1)
@@ -191,11 +199,11 @@ def test_the_survivor_with_the_most_is_chosen(tmp_path: Path) -> None:
         choose([ours, altered(ours, uuid="x")])
 
 
-def test_what_one_survivor_knows_to_be_committed_outweighs_a_later_term(tmp_path: Path) -> None:
+def test_entry_known_to_be_committed_outweighs_a_later_term(tmp_path: Path) -> None:
     """Raft, section 5.4.2: a leader of term 6 committed an entry of term 4 with the lost members, and n1 learned of the
     commit. n3 has an entry of term 5 at that index, from a leader that reached no other member."""
     five = Configuration(tuple(MemberRecord(f"n{n}", f"h:{n}", f"http://h:{n}", f"uuid-{n}") for n in range(1, 6)))
-    with closing(begin(tmp_path / "n3", members=five)) as log:
+    with closing(build_node(tmp_path / "n3", members=five)) as log:
         last = log.last_index
     ours = survey(tmp_path / "n3")
     assert ours.term_runs == [(1, TERM)]
@@ -203,9 +211,9 @@ def test_what_one_survivor_knows_to_be_committed_outweighs_a_later_term(tmp_path
     knows = altered(
         ours, id="n1", uuid="uuid-1", last_index=last + 1, applied_index=last + 1, term_runs=[(1, TERM)]
     )  # fmt: skip
-    assert later.rank > knows.rank
+    assert later.log_rank > knows.log_rank
     assert choose([later, knows]) is knows
-    behind = altered(knows, applied_index=last)
-    assert choose([later, behind]) is later
+    lagging = altered(knows, applied_index=last)
+    assert choose([later, lagging]) is later
     longer = altered(later, last_index=last + 2, term_runs=[(1, TERM), (last + 2, TERM + 1)])
     assert choose([longer, knows]) is longer, "it has that entry"

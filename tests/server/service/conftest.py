@@ -7,10 +7,10 @@ from pathlib import Path
 
 import pytest_asyncio
 
-from tests.support.three_services import Trio, trio
+from tests.support.three_services import FakeCluster, fake_cluster
 
 
 @pytest_asyncio.fixture
-async def three(tmp_path: Path) -> AsyncIterator[Trio]:
-    async with trio(tmp_path) as cluster:
+async def three(tmp_path: Path) -> AsyncIterator[FakeCluster]:
+    async with fake_cluster(tmp_path) as cluster:
         yield cluster

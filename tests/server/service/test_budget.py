@@ -10,12 +10,12 @@ import pytest
 from raftfs.server.service.workers import Throttle, WeightedSemaphore
 
 
-async def turns(number: int = 5) -> None:
+async def run_loop_iterations(number: int = 5) -> None:
     for _ in range(number):
         await asyncio.sleep(0)
 
 
-async def test_first_come_first_served() -> None:
+async def test_semaphore_serves_waiters_in_fifo_order() -> None:
     budget, order = WeightedSemaphore(10), []
 
     async def take(name: str, amount: int) -> None:
@@ -24,15 +24,15 @@ async def test_first_come_first_served() -> None:
 
     await budget.acquire(8)
     tasks = [asyncio.create_task(take(name, amount)) for name, amount in (("big", 9), ("small", 1), ("huge", 99))]
-    await turns()
+    await run_loop_iterations()
     assert not budget.try_acquire(1)  # capacity is available, but others are queued
     assert order == []
     budget.release(8)
-    await turns()
+    await run_loop_iterations()
     assert order == ["big", "small"]
     budget.release(9)
     budget.release(1)
-    await turns()
+    await run_loop_iterations()
     assert (order, budget.used) == (["big", "small", "huge"], 10)
     budget.release(99)
     assert budget.used == 0
@@ -40,18 +40,18 @@ async def test_first_come_first_served() -> None:
 
 
 @pytest.mark.parametrize("when", ["waiting", "granted", "cancelled and then released"])
-async def test_cancellation_gives_back(when: str) -> None:
+async def test_cancelled_acquire_leaks_no_capacity(when: str) -> None:
     budget = WeightedSemaphore(10)
     await budget.acquire(10)
     first = asyncio.create_task(budget.acquire(5))
     second = asyncio.create_task(budget.acquire(10))
-    await turns()
+    await run_loop_iterations()
     if when == "granted":
         budget.release(10)
         first.cancel()
     elif when == "waiting":
         first.cancel()
-        await turns()
+        await run_loop_iterations()
         budget.release(10)
     else:
         first.cancel()
@@ -64,35 +64,35 @@ async def test_cancellation_gives_back(when: str) -> None:
     assert budget.used == 0
 
 
-async def test_any_schedule_keeps_the_limit() -> None:
+async def test_semaphore_never_exceeds_its_limit_under_random_schedules() -> None:
     seed = random.randrange(2**32)
     print(f"seed {seed}")
     rng = random.Random(seed)
     budget = WeightedSemaphore(10)
 
     async def work(amount: int, steps: int) -> None:
-        async with budget.take(amount):
+        async with budget.hold(amount):
             assert budget.used <= 10
-            await turns(steps)
+            await run_loop_iterations(steps)
 
     tasks = [asyncio.create_task(work(rng.randrange(1, 15), rng.randrange(4))) for _ in range(300)]
     for _ in range(len(tasks)):
-        await turns(rng.randrange(3))
+        await run_loop_iterations(rng.randrange(3))
         if rng.random() < 0.3:
             rng.choice(tasks).cancel()
     for ended in await asyncio.gather(*tasks, return_exceptions=True):
         assert ended is None or isinstance(ended, asyncio.CancelledError)
     assert (budget.used, budget.try_acquire(10)) == (0, True)
-    assert budget.most <= 10
+    assert budget.peak_used <= 10
 
 
-async def test_a_pace_is_an_average_that_all_share() -> None:
-    loop, pace = asyncio.get_running_loop(), Throttle(bytes_per_s=1000)
-    began_s, order = loop.time(), []
+async def test_throttle_limits_the_average_rate_of_all_callers() -> None:
+    loop, throttle = asyncio.get_running_loop(), Throttle(bytes_per_s=1000)
+    started_s, order = loop.time(), []
 
     async def take(amount: int) -> None:
-        await pace.take(amount)
-        order.append((amount, loop.time() - began_s))
+        await throttle.acquire(amount)
+        order.append((amount, loop.time() - started_s))
 
     await asyncio.gather(*(take(amount) for amount in (30, 10, 20, 5)))
     assert [amount for amount, _ in order] == [30, 10, 20, 5]

@@ -12,38 +12,38 @@ import pytest
 from raftfs import errors, limits
 from raftfs.server.chunks import ChunkCorrupt, hash_chunk
 from raftfs.server.state import ChunkRef, Copy, UploadAbort, UploadBegin, UploadChunk
-from tests.support.three_services import GRACE_S, Diary, Trio, trio, until
+from tests.support.three_services import GRACE_S, FakeCluster, RecordingStore, fake_cluster, until
 
 BIG = os.urandom(2 * limits.CHUNK_BYTES + 1)
 
 
-async def test_a_node_that_was_away_backfills(three: Trio) -> None:
-    async with three.without("n3"):
+async def test_returning_node_backfills_missing_chunks(three: FakeCluster) -> None:
+    async with three.member_down("n3"):
         await three.put("/f", BIG)
     back = three.services["n3"]
-    seen = [three.missing("n3")]
-    await back.backfill.round()
-    seen.append(three.missing("n3"))
+    seen = [three.missing_chunks("n3")]
+    await back.backfill.run_round()
+    seen.append(three.missing_chunks("n3"))
     three.log.catch_up("n3")
     for _ in range(2):
-        await back.backfill.round()
-        seen.append(three.missing("n3"))
+        await back.backfill.run_round()
+        seen.append(three.missing_chunks("n3"))
     assert seen == [None, 0, 3, 0]  # not checked yet; entry not applied yet; found missing; fetched
     assert three.digests("n3") == three.digests("n1")
 
 
-async def test_backfill_goes_on_when_the_peers_are_back(three: Trio) -> None:
+async def test_backfill_resumes_when_the_peers_are_reachable_again(three: FakeCluster) -> None:
     three.network.down.add("n3")
     await three.put("/f", BIG)
     three.log.catch_up("n3")
     await three.backfill("n3")
-    assert three.missing("n3") == 3
+    assert three.missing_chunks("n3") == 3
     three.network.down.clear()
-    await three.services["n3"].backfill.round()
-    assert three.missing("n3") == 0
+    await three.services["n3"].backfill.run_round()
+    assert three.missing_chunks("n3") == 0
 
 
-async def test_a_chunk_that_no_member_has_any_more_holds_up_nothing(three: Trio) -> None:
+async def test_chunk_lost_on_all_members_does_not_block_backfill_completion(three: FakeCluster) -> None:
     """Otherwise, after a recovery that lost chunks, new members could never catch up and would never become voters."""
     await three.put("/f", BIG)
     lost = hash_chunk(BIG[-1:])
@@ -53,51 +53,51 @@ async def test_a_chunk_that_no_member_has_any_more_holds_up_nothing(three: Trio)
     back = three.services["n1"].backfill
     three.network.down.add("n3")
     await three.backfill("n1")
-    assert (three.missing("n1"), back.complete_index) == (1, 0), "n3 may have it"
+    assert (three.missing_chunks("n1"), back.complete_index) == (1, 0), "n3 may have it"
     three.chunk_file("n3", lost).unlink()
-    await back.round()
-    assert (three.missing("n1"), back.complete_index) == (1, 0), "nobody asked n3"
+    await back.run_round()
+    assert (three.missing_chunks("n1"), back.complete_index) == (1, 0), "nobody asked n3"
     three.network.down.clear()
-    await back.round()
-    assert (three.missing("n1"), back.complete_index) == (1, three.machines["n1"].applied_index)
+    await back.run_round()
+    assert (three.missing_chunks("n1"), back.complete_index) == (1, three.machines["n1"].applied_index)
     three.stores["n3"].put(lost, BIG[-1:])
-    await back.round()
-    assert three.missing("n1") == 0
+    await back.run_round()
+    assert three.missing_chunks("n1") == 0
     assert lost in three.digests("n1"), "it is looked for ever after"
 
 
-async def test_the_newest_chunks_come_first(tmp_path: Path) -> None:
+async def test_backfill_fetches_the_newest_chunks_first(tmp_path: Path) -> None:
     files = [os.urandom(limits.INLINE_BYTES_MAX + 1) for _ in range(3 * limits.CHUNK_TRANSFERS_AT_ONCE_MAX)]
-    async with trio(tmp_path, store=Diary) as three:
-        async with three.without("n3"):
+    async with fake_cluster(tmp_path, store=RecordingStore) as three:
+        async with three.member_down("n3"):
             for number, data in enumerate(files):
                 await three.put(f"/{number}", data)
         three.log.catch_up("n3")
         await three.backfill("n3")
         store = three.stores["n3"]
-        assert isinstance(store, Diary)
-        came = [store.came.index(hash_chunk(data)) for data in files]
+        assert isinstance(store, RecordingStore)
+        came = [store.written.index(hash_chunk(data)) for data in files]
         assert sorted(came) == list(range(len(files)))
         # Transfers run concurrently, so a slow chunk may arrive much later than its position, but none much earlier.
-        assert all(at - place < limits.CHUNK_TRANSFERS_AT_ONCE_MAX for at, place in enumerate(reversed(came)))
+        assert all(at - position < limits.CHUNK_TRANSFERS_AT_ONCE_MAX for at, position in enumerate(reversed(came)))
 
 
 async def test_a_read_does_not_wait_for_the_backfill(tmp_path: Path) -> None:
-    async with trio(tmp_path, backfill_mb_per_s=1e-6) as three:
-        async with three.without("n3"):
+    async with fake_cluster(tmp_path, backfill_mb_per_s=1e-6) as three:
+        async with three.member_down("n3"):
             await three.put("/f", BIG)
         three.log.catch_up("n3")
-        await three.services["n3"].backfill.round()
-        slow = asyncio.create_task(three.services["n3"].backfill.round())
+        await three.services["n3"].backfill.run_round()
+        slow = asyncio.create_task(three.services["n3"].backfill.run_round())
         await until(lambda: three.services["n3"].replicas.counters.fetched == 1)  # the next chunk would take weeks
         assert await three.read("n3", "/f") == BIG
         assert not slow.done()
         slow.cancel()
 
 
-async def test_a_read_finds_a_holder_that_the_backfill_did_not_know(three: Trio) -> None:
+async def test_fetch_falls_back_to_a_replica_owner_that_backfill_did_not_know(three: FakeCluster) -> None:
     """Reads and backfill share one transfer. The member that was expected to have the chunk has lost it."""
-    async with three.without("n3"):
+    async with three.member_down("n3"):
         await three.put("/f", BIG)
     three.log.catch_up("n3")
     three.chunk_file("n1", hash_chunk(BIG[-1:])).unlink()
@@ -105,7 +105,9 @@ async def test_a_read_finds_a_holder_that_the_backfill_did_not_know(three: Trio)
     assert got == BIG[-1:]
 
 
-async def test_files_that_no_member_can_make_whole_are_named(three: Trio, caplog: pytest.LogCaptureFixture) -> None:
+async def test_files_with_lost_chunks_are_named_in_the_log(
+    three: FakeCluster, caplog: pytest.LogCaptureFixture
+) -> None:
     await three.put("/f", BIG)
     await until(lambda: all(len(three.digests(name)) == 3 for name in three.names))
     for name in three.names:
@@ -118,11 +120,11 @@ async def test_files_that_no_member_can_make_whole_are_named(three: Trio, caplog
     assert "no member has an intact replica of 1 chunk. This affects 1 file: /f (file of revision 1)" in caplog.text
     await three.put("/again", BIG)
     await three.backfill("n1")
-    assert three.services["n1"].backfill.lost == 0
+    assert three.services["n1"].backfill.lost_chunk_count == 0
     assert await three.read("n1", "/f") == BIG
 
 
-async def test_a_copy_that_a_disk_can_read_again_is_taken_back(three: Trio) -> None:
+async def test_quarantined_replica_is_restored_when_it_is_readable_again(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     await until(lambda: all(len(three.digests(name)) == 3 for name in three.names))
     lost = hash_chunk(BIG[-1:])
@@ -130,17 +132,17 @@ async def test_a_copy_that_a_disk_can_read_again_is_taken_back(three: Trio) -> N
         three.chunk_file(name, lost).write_bytes(b"??")
         with pytest.raises(ChunkCorrupt):
             three.stores[name].get(lost)
-    aside = three.chunk_file("n1", lost).parents[1] / "quarantine" / lost.hex()
-    aside.write_bytes(BIG[-1:])
+    quarantined = three.chunk_file("n1", lost).parents[1] / "quarantine" / lost.hex()
+    quarantined.write_bytes(BIG[-1:])
     await three.backfill("n1")
-    assert three.missing("n1") == 0
-    aside = three.chunk_file("n2", lost).parents[1] / "quarantine" / lost.hex()
-    aside.write_bytes(BIG[-1:])
+    assert three.missing_chunks("n1") == 0
+    quarantined = three.chunk_file("n2", lost).parents[1] / "quarantine" / lost.hex()
+    quarantined.write_bytes(BIG[-1:])
     three.network.down.update(("n1", "n3"))
     assert await three.services["n2"].replicas.get(ChunkRef(lost, 1)) == BIG[-1:], "a read does not wait for that"
 
 
-async def test_damage_to_what_nobody_needs_any_more_is_over(three: Trio) -> None:
+async def test_corruption_record_of_an_unreferenced_chunk_is_cleared(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     stray = os.urandom(100)
     node = three.services["n1"]
@@ -148,50 +150,50 @@ async def test_damage_to_what_nobody_needs_any_more_is_over(three: Trio) -> None
     three.chunk_file("n1", hash_chunk(stray)).write_bytes(b"??")
     with pytest.raises(ChunkCorrupt):
         three.stores["n1"].get(hash_chunk(stray))
-    await until(lambda: node.replicas.damages == {hash_chunk(stray): None})
+    await until(lambda: node.replicas.recent_corruptions == {hash_chunk(stray): None})
     await three.backfill("n1")
-    assert node.replicas.damages == {}
+    assert node.replicas.recent_corruptions == {}
 
 
-async def test_what_others_rightly_deleted_is_not_lost(three: Trio) -> None:
+async def test_chunk_that_other_members_collected_is_not_reported_as_lost(three: FakeCluster) -> None:
     """A lagging member's state still has an upload whose chunks the other members have collected."""
-    begun = await three.leader.proposer.propose(UploadBegin("/f", 10**9))
-    assert begun.upload is not None
+    started = await three.leader.proposer.propose(UploadBegin("/f", 10**9))
+    assert started.upload is not None
     data = os.urandom(1000)
     for name in ("n1", "n2"):
         three.stores[name].put(hash_chunk(data), data)
-    await three.leader.proposer.propose(UploadChunk(begun.upload.id, 0, ChunkRef(hash_chunk(data), 1000)))
+    await three.leader.proposer.propose(UploadChunk(started.upload.id, 0, ChunkRef(hash_chunk(data), 1000)))
     three.log.slow.add("n3")
-    await three.leader.proposer.propose(UploadAbort(begun.upload.id))
+    await three.leader.proposer.propose(UploadAbort(started.upload.id))
     for seconds in (0, GRACE_S + 1):
         three.clock.advance(seconds)
         for name in ("n1", "n2"):
-            await three.services[name].collector.round()
+            await three.services[name].collector.run_round()
     assert three.digests("n1") == three.digests("n2") == set()
-    await three.services["n3"].backfill.round()
-    assert three.missing("n3") == 1
-    await three.services["n3"].backfill.round()
-    assert (three.missing("n3"), three.services["n3"].backfill.lost) == (0, 0)
+    await three.services["n3"].backfill.run_round()
+    assert three.missing_chunks("n3") == 1
+    await three.services["n3"].backfill.run_round()
+    assert (three.missing_chunks("n3"), three.services["n3"].backfill.lost_chunk_count) == (0, 0)
 
 
-async def test_backfill_drops_what_is_no_longer_referenced(three: Trio) -> None:
+async def test_backfill_skips_chunks_that_are_no_longer_referenced(three: FakeCluster) -> None:
     with pytest.raises(errors.NotFound):
         await three.put("/no/f", BIG)
-    await three.services["n3"].backfill.round()
-    await three.collect_everything()
+    await three.services["n3"].backfill.run_round()
+    await three.collect_garbage()
     await three.backfill("n3")
-    assert three.missing("n3") == 0
+    assert three.missing_chunks("n3") == 0
 
 
-async def test_chunks_of_files_are_never_collected(three: Trio) -> None:
+async def test_chunks_of_files_are_never_collected(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await three.collect_everything()
+    await three.collect_garbage()
     assert await three.read("n1", "/f") == BIG
     assert len(three.digests("n1")) == 3
 
 
-async def test_the_rounds_run_by_themselves(tmp_path: Path) -> None:
-    async with trio(tmp_path, backfill_period_s=0.01, collect_period_s=0.01) as three:
+async def test_started_service_runs_backfill_and_collection_periodically(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, backfill_period_s=0.01, collect_period_s=0.01) as three:
         for service in three.services.values():
             await service.start()
         three.network.down.add("n3")
@@ -206,10 +208,10 @@ async def test_the_rounds_run_by_themselves(tmp_path: Path) -> None:
         assert await three.read("n3", "/f") == BIG
 
 
-async def test_status(three: Trio) -> None:
+async def test_cluster_status_reports_leader_roles_and_lag(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     for service in three.services.values():
-        await service.backfill.round()
+        await service.backfill.run_round()
     three.network.down.add("n3")
     status = await three.leader.cluster.status()
     assert status.leader is not None
@@ -224,17 +226,17 @@ async def test_status(three: Trio) -> None:
     assert status.members[0].missing_chunks == 0
 
 
-async def test_readiness(three: Trio) -> None:
-    def failing(name: str) -> list[str]:
-        return [check for check, passed, _ in three.services[name].cluster.ready() if not passed]
+async def test_readiness_checks_fail_without_a_quorum_or_leader(three: FakeCluster) -> None:
+    def failing_checks(name: str) -> list[str]:
+        return [check for check, passed, _ in three.services[name].cluster.readiness_checks() if not passed]
 
-    assert [failing(name) for name in three.names] == [[], [], []]
+    assert [failing_checks(name) for name in three.names] == [[], [], []]
     three.network.down |= {"n2", "n3"}
     three.clock.advance(60.0)
-    assert failing("n1") == ["quorum"]
-    assert failing("n2") == ["quorum"]
-    three.log.lead(None)
-    assert failing("n2") == ["leader", "quorum"]
+    assert failing_checks("n1") == ["quorum"]
+    assert failing_checks("n2") == ["quorum"]
+    three.log.set_leader(None)
+    assert failing_checks("n2") == ["leader", "quorum"]
     assert three.services["n2"].cluster.leader is None
 
 
@@ -254,14 +256,14 @@ async def test_readiness(three: Trio) -> None:
         ("chunk.get", b"../x"),
     ],
 )
-async def test_garbage_on_the_peer_port_is_refused(tmp_path: Path, kind: str, payload: bytes) -> None:
-    async with trio(tmp_path, count=2) as two:
+async def test_malformed_chunk_requests_from_a_peer_are_rejected(tmp_path: Path, kind: str, payload: bytes) -> None:
+    async with fake_cluster(tmp_path, count=2) as two:
         with pytest.raises(errors.InvalidRequest):
             await two.network.deliver("n1", "n2", kind, payload)
         assert two.digests("n2") == set()
 
 
-async def test_moved_files_need_no_bytes(three: Trio) -> None:
+async def test_copying_a_file_transfers_no_chunks(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     copies = 2 * len(three.digests("n1"))
     await until(lambda: three.leader.replicas.counters.sent == copies)  # the third replica follows the response

@@ -18,7 +18,7 @@ from raftfs.server.state import (
     Envelope,
     Page,
     Reader,
-    Reclaimed,
+    ReclaimResult,
     Result,
     Stat,
     StateMachine,
@@ -26,18 +26,18 @@ from raftfs.server.state import (
 )
 from raftfs.server.state.rules import RULES, Rules
 from raftfs.server.state.storage.pack_writer import PackSizes
-from raftfs.server.state.storage.repacking import Pressure
+from raftfs.server.state.storage.repacking import DiskPressure
 
 FINGERPRINT = b"a request"
 
 
-def in_format(path: Path, **rules: Any) -> StateMachine:
+def open_test_machine(path: Path, **rules: Any) -> StateMachine:
     """Open a state machine that starts in the newest format without a switch entry, and packs even the smallest
     contents. ``rules`` override the rules of all formats."""
-    return StateMachine(path, version=FORMAT_VERSION, formats=formats_with(**rules), packs=PackSizes(1, 100_000))
+    return StateMachine(path, version=FORMAT_VERSION, formats=formats_with_rules(**rules), packs=PackSizes(1, 100_000))
 
 
-def formats_with(**rules: Any) -> dict[int, Rules]:
+def formats_with_rules(**rules: Any) -> dict[int, Rules]:
     """Return the rules of all formats, with these fields overridden."""
     return {version: msgspec.structs.replace(each, **rules) for version, each in RULES.items()}
 
@@ -45,7 +45,7 @@ def formats_with(**rules: Any) -> dict[int, Rules]:
 class Driver:
     """A state machine and a reader on one database. ``do`` applies a command as an entry of its own."""
 
-    def __init__(self, path: Path, open_machine: Callable[[Path], StateMachine] = in_format) -> None:
+    def __init__(self, path: Path, open_machine: Callable[[Path], StateMachine] = open_test_machine) -> None:
         self.path = path
         self._open_machine = open_machine
         self.machine = open_machine(path)
@@ -69,15 +69,15 @@ class Driver:
         self.machine = self._open_machine(self.path)
         self.reader = Reader(self.path)
 
-    def entry(self, *envelopes: bytes) -> list[Result]:
+    def apply_entry(self, *envelopes: bytes) -> list[Result]:
         results = self.machine.apply(self.machine.applied_index + 1, 1, envelopes)
-        if self.machine.is_untidy:
-            self.machine.tidy()
+        if self.machine.needs_maintenance:
+            self.machine.run_maintenance()
         return results
 
-    def reclaim(self, pressure: Pressure = Pressure.NONE) -> Reclaimed:
+    def reclaim(self, pressure: DiskPressure = DiskPressure.NONE) -> ReclaimResult:
         """Reclaim space until nothing is left or a reader blocks progress."""
-        while (result := self.machine.reclaim(2**40, pressure)) is Reclaimed.PART:
+        while (result := self.machine.reclaim(2**40, pressure)) is ReclaimResult.PART:
             pass
         return result
 
@@ -88,29 +88,29 @@ class Driver:
         if at_ms is None:
             self.now_ms += 1
             at_ms = self.now_ms
-        (result,) = self.entry(encode(Envelope(command, at_ms, key, fingerprint if key else b"", token=token)))
+        (result,) = self.apply_entry(encode(Envelope(command, at_ms, key, fingerprint if key else b"", token=token)))
         return result
 
     def put(self, path: str, data: bytes = b"", **options: object) -> Result:
         command = CommitFile(path, len(data), data=data, **options)  # type: ignore[arg-type]
         return self.do(command)
 
-    def refused(self, command: Command, code: Code) -> Result:
+    def assert_rejected(self, command: Command, code: Code) -> Result:
         """Apply a command, and assert that it is rejected with ``code`` and changes nothing."""
-        before = self.everything()
+        before = self.observable_state()
         result = self.do(command)
         assert result.code is code, result
         assert result.detail
         assert result.revision == self.machine.revision
-        assert self.everything() == before
+        assert self.observable_state() == before
         return result
 
-    def everything(self) -> tuple[object, ...]:
+    def observable_state(self) -> tuple[object, ...]:
         """Return the state that a command might change, excluding the applied index and the hash."""
         return (
             self.machine.revision,
             self.all_entries("/"),
-            self.reader.chunk_changes(0, 1_000),
+            self.reader.chunks_by_seq(0, 1_000),
             [self.reader.upload(upload_id) for upload_id in range(1, 50)],
             self.reader.tokens(),
         )
@@ -156,7 +156,7 @@ class Driver:
         query = {"recursive": True, **query}
         return [stat for page in self.pages(path, limit=limit, **query) for stat in page.entries]
 
-    def names(self, path: str, **query: object) -> list[str]:
+    def list_paths(self, path: str, **query: object) -> list[str]:
         return [stat.path for stat in self.all_entries(path, **query)]
 
 

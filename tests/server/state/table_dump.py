@@ -8,12 +8,12 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from raftfs.server.state.storage.packs import Packs
+from raftfs.server.state.storage.packs import PackReader
 
 
-def every_row(path: Path) -> Iterator[tuple[str, tuple[Any, ...]]]:
+def dump_rows(path: Path) -> Iterator[tuple[str, tuple[Any, ...]]]:
     """Yield (table, row) for all tables except the node-local ``pack`` table. Raises CorruptData for corrupt packs."""
-    with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as db, closing(Packs(path)) as packs:
+    with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as db, closing(PackReader(path)) as packs:
         for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall():
             for row in db.execute(f"SELECT * FROM {table} ORDER BY 1") if table != "pack" else ():
                 yield table, (row[0], packs.read(*row)) if table == "content" else row

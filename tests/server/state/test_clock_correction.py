@@ -24,7 +24,7 @@ from raftfs.server.state import (
     UploadExpire,
     encode,
 )
-from raftfs.server.state.commands import Leap
+from raftfs.server.state.commands import ClockStep
 from tests.server.state.driver import Driver
 
 DAY_MS = 86_400_000
@@ -39,25 +39,25 @@ def driver(tmp_path: Path) -> Iterator[Driver]:
         yield one
 
 
-def jump(driver: Driver, time_ms: int) -> None:
+def set_time(driver: Driver, time_ms: int) -> None:
     driver.now_ms = time_ms
 
 
-def set_back(driver: Driver) -> None:
+def correct_clock(driver: Driver) -> None:
     """Set the state's time back to one minute after the clocks went wrong."""
-    jump(driver, NOW_MS + 60_000)
+    set_time(driver, NOW_MS + 60_000)
     assert driver.do(SetClock(driver.now_ms)).code is Code.OK
     assert driver.machine.time_ms == NOW_MS + 60_000
 
 
-def test_files_removed_before_and_meanwhile_have_their_full_age_left(driver: Driver) -> None:
+def test_deleted_files_keep_their_full_retention_period(driver: Driver) -> None:
     driver.do(SetSettings({"history_age_s": 3600}))
     for path in ("/before", "/meanwhile"):
         driver.put(path, b"precious")
     driver.do(Remove("/before"))
-    jump(driver, AHEAD_MS)
+    set_time(driver, AHEAD_MS)
     driver.do(Remove("/meanwhile"))
-    set_back(driver)
+    correct_clock(driver)
     driver.do(Prune(), at_ms=NOW_MS + 3_500_000)
     for path in ("/before", "/meanwhile"):
         assert driver.do(Undelete(path)).code is Code.CREATED
@@ -66,14 +66,14 @@ def test_files_removed_before_and_meanwhile_have_their_full_age_left(driver: Dri
     assert driver.do(Undelete("/before")).code is not Code.CREATED
 
 
-def test_no_date_is_in_the_future(driver: Driver) -> None:
+def test_no_timestamp_stays_in_the_future(driver: Driver) -> None:
     right = driver.put("/before", b"1").stat
     driver.put("/changed", b"1")
-    jump(driver, AHEAD_MS)
+    set_time(driver, AHEAD_MS)
     driver.put("/changed", b"2")
     driver.put("/new", b"1")
-    assert driver.reader.dates_around(NOW_MS + 60_000) == (NOW_MS + 1, AHEAD_MS + 1)
-    set_back(driver)
+    assert driver.reader.nearest_changes(NOW_MS + 60_000) == (NOW_MS + 1, AHEAD_MS + 1)
+    correct_clock(driver)
     assert driver.stat("/before") == right
     assert (driver.stat("/changed").created_ms, driver.stat("/changed").modified_ms) == (NOW_MS + 2, NOW_MS + 60_000)
     assert driver.stat("/new").created_ms == driver.stat("/new").modified_ms == NOW_MS + 60_000
@@ -81,12 +81,12 @@ def test_no_date_is_in_the_future(driver: Driver) -> None:
     assert driver.put("/after", b"1").stat.modified_ms == NOW_MS + 60_002
 
 
-def test_a_lease_of_a_dead_holder_ends_after_its_normal_length(driver: Driver) -> None:
-    jump(driver, AHEAD_MS)
+def test_lease_of_a_dead_holder_expires_after_its_normal_ttl(driver: Driver) -> None:
+    set_time(driver, AHEAD_MS)
     lease = driver.do(LeaseAcquire("/job", "dead", 30_000)).lease
     assert lease is not None
     driver.do(LockSet("/f", Claim("/job", lease.token), 1, "write", 0, 10))
-    set_back(driver)
+    correct_clock(driver)
     assert driver.do(LeaseAcquire("/job", "next", 30_000), at_ms=NOW_MS + 89_000).code is Code.LEASE_HELD
     assert len(driver.reader.locks("/f", NOW_MS + 89_000)) == 1
     taken = driver.do(LeaseAcquire("/job", "next", 30_000), at_ms=NOW_MS + 90_002).lease
@@ -95,49 +95,51 @@ def test_a_lease_of_a_dead_holder_ends_after_its_normal_length(driver: Driver) -
     assert not driver.reader.locks("/f", NOW_MS + 90_002)
 
 
-def test_a_leap_of_the_clocks_ends_no_lease(driver: Driver) -> None:
+def test_clock_step_does_not_expire_leases(driver: Driver) -> None:
     """For example, when a single node is started with a wrong clock."""
     lease = driver.do(LeaseAcquire("/job", "alive", 30_000)).lease
-    over = driver.do(LeaseAcquire("/over", "dead", 1_000)).lease
+    expired = driver.do(LeaseAcquire("/over", "dead", 1_000)).lease
     assert lease is not None
-    assert over is not None
+    assert expired is not None
     for wait_ms in (0, 5_000):  # the second envelope reports the same clock step
         acquire = LeaseAcquire("/job", "other", 30_000)
-        leap = Leap(NOW_MS + 10_000, AHEAD_MS - NOW_MS - 10_000)
-        (refused,) = driver.entry(encode(Envelope(acquire, AHEAD_MS + wait_ms, format=4, leap=leap)))
-        assert refused.code is Code.LEASE_HELD
+        leap = ClockStep(NOW_MS + 10_000, AHEAD_MS - NOW_MS - 10_000)
+        (rejected,) = driver.apply_entry(encode(Envelope(acquire, AHEAD_MS + wait_ms, format=4, clock_step=leap)))
+        assert rejected.code is Code.LEASE_HELD
     assert [one.name for one in driver.reader.leases(AHEAD_MS + 5_000)] == ["/job"]
-    set_back(driver)
+    correct_clock(driver)
     assert driver.do(LeaseRenew("/job", lease.token, 30_000)).code is Code.OK
-    assert driver.do(LeaseRenew("/over", over.token, 30_000)).code is Code.LEASE_LOST
+    assert driver.do(LeaseRenew("/over", expired.token, 30_000)).code is Code.LEASE_LOST
 
 
-def test_a_refused_command_tells_of_a_leap_as_well(driver: Driver) -> None:
+def test_clock_step_is_applied_even_if_its_command_is_rejected(driver: Driver) -> None:
     driver.do(LeaseAcquire("/job", "alive", 30_000))
-    leap = Leap(NOW_MS + 10_000, DAY_MS)
-    (refused,) = driver.entry(encode(Envelope(Remove("/f"), NOW_MS + DAY_MS + 10_000, format=4, token=7, leap=leap)))
-    assert refused.code is Code.NOT_ALLOWED
+    leap = ClockStep(NOW_MS + 10_000, DAY_MS)
+    (rejected,) = driver.apply_entry(
+        encode(Envelope(Remove("/f"), NOW_MS + DAY_MS + 10_000, format=4, token=7, clock_step=leap))
+    )
+    assert rejected.code is Code.NOT_ALLOWED
     assert [one.name for one in driver.reader.leases(NOW_MS + DAY_MS + 10_000)] == ["/job"]
 
 
-def test_a_short_error_ends_no_lease_too_early(driver: Driver) -> None:
+def test_small_clock_error_does_not_shorten_a_lease(driver: Driver) -> None:
     """It is unknown whether the lease was renewed while the clock was wrong."""
     lease = driver.do(LeaseAcquire("/job", "alive", 7_200_000)).lease
     assert lease is not None
-    jump(driver, NOW_MS + 3_600_000)
+    set_time(driver, NOW_MS + 3_600_000)
     driver.put("/f")
-    set_back(driver)
+    correct_clock(driver)
     assert [one.expires_at_ms for one in driver.reader.leases(NOW_MS + 60_000)] == [lease.expires_at_ms]
 
 
-def test_uploads_snapshots_and_keys_keep_their_length(driver: Driver) -> None:
+def test_uploads_snapshots_and_idempotency_keys_keep_their_lifetime(driver: Driver) -> None:
     driver.do(UploadBegin("/before", 10 * DAY_MS))
     driver.do(SnapshotCreate("before", expires_ms=DAY_MS))
-    jump(driver, AHEAD_MS)
+    set_time(driver, AHEAD_MS)
     driver.do(UploadBegin("/meanwhile", DAY_MS))
     driver.do(SnapshotCreate("meanwhile", expires_ms=DAY_MS))
     driver.do(Remove("/none"), key="k")
-    set_back(driver)
+    correct_clock(driver)
     driver.do(UploadExpire())
     uploads = [driver.reader.upload(number) for number in (1, 2)]
     ends = [upload.expires_at_ms for upload in uploads if upload is not None]
@@ -146,10 +148,10 @@ def test_uploads_snapshots_and_keys_keep_their_length(driver: Driver) -> None:
     assert driver.do(Remove("/none"), key="k").replayed
 
 
-def test_a_time_that_is_not_ahead_stays(driver: Driver) -> None:
+def test_set_clock_never_moves_the_time_forward(driver: Driver) -> None:
     driver.put("/f", b"1")
-    before = driver.everything()
+    before = driver.observable_state()
     driver.do(SetClock(AHEAD_MS))
     assert driver.machine.time_ms == driver.now_ms
-    assert driver.everything() == before
-    driver.refused(SetClock(-1), Code.INVALID)
+    assert driver.observable_state() == before
+    driver.assert_rejected(SetClock(-1), Code.INVALID)

@@ -11,13 +11,13 @@ from raftfs.server.state import CommitFile, Envelope, Reader, StateMachine, enco
 ENTRIES = 300
 
 
-def read_until_the_end(path: Path, failures: list[str], seen: list[int]) -> None:
+def read_until_last_entry(path: Path, failures: list[str], seen: list[int]) -> None:
     reader = Reader(path)
     try:
         revision = -1
         while revision < 2 * ENTRIES:
-            with reader.snapshot():
-                applied = reader.applied()
+            with reader.transaction():
+                applied = reader.applied_position()
                 first, second = reader.open("/one"), reader.open("/two")
             if applied.revision < revision:
                 failures.append(f"went back from {revision} to {applied.revision}")
@@ -36,11 +36,11 @@ def read_until_the_end(path: Path, failures: list[str], seen: list[int]) -> None
         reader.close()
 
 
-def test_two_readers_beside_the_writer(tmp_path: Path) -> None:
+def test_concurrent_readers_see_only_whole_entries(tmp_path: Path) -> None:
     machine = StateMachine(tmp_path / "state.db", version=FORMAT_VERSION)
     failures: list[str] = []
     seen: list[list[int]] = [[], []]
-    threads = [threading.Thread(target=read_until_the_end, args=(tmp_path / "state.db", failures, s)) for s in seen]
+    threads = [threading.Thread(target=read_until_last_entry, args=(tmp_path / "state.db", failures, s)) for s in seen]
     for thread in threads:
         thread.start()
     for index in range(1, ENTRIES + 1):

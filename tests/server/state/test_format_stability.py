@@ -12,7 +12,7 @@ import msgspec
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.server.state import StateMachine
-from raftfs.server.state.rules import RULES, Rules, Setting
+from raftfs.server.state.rules import RULES, Rules, SettingSpec
 
 FORMAT_1 = Rules(
     clock_ms_max=9_007_199_254_740_992,
@@ -40,8 +40,8 @@ FORMAT_1 = Rules(
     idempotency_key_age_ms_max=86_400_000,
     outcomes_pruned_max=1024,
     settings={
-        "history_age_s": Setting(default=2_592_000, low=0, high=3_153_600_000),
-        "history_versions": Setting(default=20, low=0, high=1_000_000),
+        "history_age_s": SettingSpec(default=2_592_000, low=0, high=3_153_600_000),
+        "history_versions": SettingSpec(default=20, low=0, high=1_000_000),
     },
     history_read_s=300,
     snapshots_max=1000,
@@ -81,15 +81,15 @@ FORMAT_4 = msgspec.structs.replace(FORMAT_1, metadata_leave_contents=True, event
 FORMAT_5 = msgspec.structs.replace(FORMAT_4, timelines_max=10_000)
 
 
-def test_the_rules_of_a_format_are_what_they_were() -> None:
+def test_rules_of_existing_formats_are_unchanged() -> None:
     assert RULES == {UNDECIDED: FORMAT_1, 1: FORMAT_1, 2: FORMAT_1, 3: FORMAT_1, 4: FORMAT_4, 5: FORMAT_5}
 
 
-def test_every_format_that_the_code_understands_has_rules() -> None:
+def test_every_supported_format_has_rules() -> None:
     assert set(RULES) == {UNDECIDED, *range(FORMAT_VERSION_MIN, FORMAT_VERSION + 1)}
 
 
-def test_a_log_of_format_1_comes_to_the_same_state_for_ever(tmp_path: Path) -> None:
+def test_recorded_format_1_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
     """The first release of format 1 encoded this log and computed these hashes. The log has commands of all kinds, on
     both sides of each limit."""
     data = gzip.decompress((Path(__file__).parent / "format-1.log.gz").read_bytes())
@@ -99,10 +99,10 @@ def test_a_log_of_format_1_comes_to_the_same_state_for_ever(tmp_path: Path) -> N
     state_hash = machine.state_hash.hex()
     machine.close()
     assert state_hash == "90db732f9a749bbec45beace56c354b1b455e4f13f876311d1a51cd0db4011dc"
-    assert _rows(tmp_path / "state.db") == "2ac6949f482e407258837eefb69c73ab623ccd000fe6fc6a1689af8086203baf"
+    assert _hash_rows(tmp_path / "state.db") == "2ac6949f482e407258837eefb69c73ab623ccd000fe6fc6a1689af8086203baf"
 
 
-def test_a_log_of_format_4_comes_to_the_same_state_for_ever(tmp_path: Path) -> None:
+def test_recorded_format_4_log_reproduces_its_hash_and_rows(tmp_path: Path) -> None:
     """The log has random commands that format 5 handles differently: overwrites with attributes, renames of locked
     files, leases and shares of several tokens, and a standby. The last release of format 4 computed these hashes."""
     data = gzip.decompress((Path(__file__).parent / "format-4.log.gz").read_bytes())
@@ -112,16 +112,16 @@ def test_a_log_of_format_4_comes_to_the_same_state_for_ever(tmp_path: Path) -> N
     state_hash = machine.state_hash.hex()
     machine.close()
     assert state_hash == "e8753fa04fe4cd41df0609a43173f415e4a1316df638f2b0d43a0bf3a3147051"
-    assert _rows(tmp_path / "state.db") == "84ef73780320bb4e4852acabc469bee6d43c29181cb521bf296aa1c58b645747"
+    assert _hash_rows(tmp_path / "state.db") == "84ef73780320bb4e4852acabc469bee6d43c29181cb521bf296aa1c58b645747"
 
 
-def _rows(path: Path) -> str:
+def _hash_rows(path: Path) -> str:
     """Hash all tables except the results stored for retries, whose error messages may be reworded."""
     found = hashlib.sha256()
     with sqlite3.connect(path) as db:
         for (table,) in db.execute("SELECT name FROM sqlite_master WHERE type = 'table' ORDER BY name").fetchall():
             columns = [column for _, column, *_ in db.execute(f"PRAGMA table_info({table})")]
-            kept = ", ".join(column for column in columns if (table, column) != ("outcome", "result"))
-            found.update(repr((table, sorted(db.execute(f"SELECT {kept} FROM {table}"), key=repr))).encode())
+            selected = ", ".join(column for column in columns if (table, column) != ("outcome", "result"))
+            found.update(repr((table, sorted(db.execute(f"SELECT {selected} FROM {table}"), key=repr))).encode())
     db.close()
     return found.hexdigest()

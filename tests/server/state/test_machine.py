@@ -20,7 +20,7 @@ import pytest
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state import (
-    Applied,
+    AppliedPosition,
     Code,
     Command,
     CommitFile,
@@ -38,61 +38,61 @@ from raftfs.server.state import (
     UploadChunk,
     encode,
 )
-from raftfs.server.state.storage.batch_insert import NewRows
+from raftfs.server.state.storage.batch_insert import InsertBuffer
 from tests.server.state.driver import Driver, chunk
-from tests.server.state.table_dump import every_row
+from tests.server.state.table_dump import dump_rows
 
-REPLAY = Path(__file__).with_name("replay.py")
+REPLAY_SCRIPT = Path(__file__).with_name("replay.py")
 
 
 def random_entries(seed: int, count: int) -> list[list[bytes]]:
     """Return reproducible entries of random commands, most of which succeed."""
-    draw = random.Random(seed)
+    rng = random.Random(seed)
 
     def path() -> str:
-        return "".join(f"/{draw.choice('abcd')}" for _ in range(draw.randint(1, 3)))
+        return "".join(f"/{rng.choice('abcd')}" for _ in range(rng.randint(1, 3)))
 
     def command() -> Command:
-        data = draw.randbytes(draw.randint(0, 6_000))
-        return draw.choice(
+        data = rng.randbytes(rng.randint(0, 6_000))
+        return rng.choice(
             [
                 MakeDirectory(path(), parents=True, exist_ok=True),
-                CommitFile(path(), len(data), data=data, parents=True, metadata={"k": str(draw.random())}),
-                CommitFile(path(), 100, upload=draw.randint(1, 20)),
+                CommitFile(path(), len(data), data=data, parents=True, metadata={"k": str(rng.random())}),
+                CommitFile(path(), 100, upload=rng.randint(1, 20)),
                 Rename(path(), path(), replace=True, parents=True),
                 Copy(path(), path(), replace=True, parents=True),
-                Remove(path(), recursive=draw.random() < 0.3),
-                SetMetadata(path(), {"m": str(draw.random())}),
+                Remove(path(), recursive=rng.random() < 0.3),
+                SetMetadata(path(), {"m": str(rng.random())}),
                 UploadBegin(path(), 10_000),
-                UploadChunk(draw.randint(1, 20), 0, chunk(draw.randint(1, 9))),
+                UploadChunk(rng.randint(1, 20), 0, chunk(rng.randint(1, 9))),
             ]
         )
 
     def envelope(number: int) -> bytes:
-        key = f"key-{draw.randint(1, 50)}" if draw.random() < 0.3 else None
-        return encode(Envelope(command(), number + draw.randint(-5, 5) + 10, key, b"f" if key else b""))
+        key = f"key-{rng.randint(1, 50)}" if rng.random() < 0.3 else None
+        return encode(Envelope(command(), number + rng.randint(-5, 5) + 10, key, b"f" if key else b""))
 
-    return [[envelope(number) for _ in range(draw.randint(0, 20))] for number in range(count)]
+    return [[envelope(number) for _ in range(rng.randint(0, 20))] for number in range(count)]
 
 
 def new_files(seed: int, count: int) -> list[list[bytes]]:
     """Return entries that mostly create files, alone or in transactions. Some overwrite a file or are rejected."""
-    draw = random.Random(seed)
+    rng = random.Random(seed)
 
     def operation() -> Operation:
-        path = draw.choice(["", "/a", "/a/b", "/c"]) + f"/{draw.randint(1, 900)}"
-        if draw.random() < 0.02:
-            return draw.choice([Remove(path), Rename(path, "/a", replace=True), MakeDirectory(path), Remove("/a")])
-        data = draw.randbytes(draw.choice([0, 9, 3_000]))
-        options = draw.choice([{}] * 20 + [{"if_absent": True}, {"if_match": 7}, {"metadata": {"k": "v"}}])
-        return CommitFile(path, len(data), data=data, parents=draw.random() < 0.9, **options)
+        path = rng.choice(["", "/a", "/a/b", "/c"]) + f"/{rng.randint(1, 900)}"
+        if rng.random() < 0.02:
+            return rng.choice([Remove(path), Rename(path, "/a", replace=True), MakeDirectory(path), Remove("/a")])
+        data = rng.randbytes(rng.choice([0, 9, 3_000]))
+        options = rng.choice([{}] * 20 + [{"if_absent": True}, {"if_match": 7}, {"metadata": {"k": "v"}}])
+        return CommitFile(path, len(data), data=data, parents=rng.random() < 0.9, **options)
 
     def envelope(number: int) -> bytes:
-        several = Transaction([], [operation() for _ in range(draw.randint(1, 50))])
-        key = f"key-{draw.randint(1, 500)}" if draw.random() < 0.3 else None
-        return encode(Envelope(several if draw.random() < 0.1 else operation(), number, key, b"f" if key else b""))
+        several = Transaction([], [operation() for _ in range(rng.randint(1, 50))])
+        key = f"key-{rng.randint(1, 500)}" if rng.random() < 0.3 else None
+        return encode(Envelope(several if rng.random() < 0.1 else operation(), number, key, b"f" if key else b""))
 
-    return [[envelope(number) for _ in range(draw.choice([1, 3, 60]))] for number in range(count)]
+    return [[envelope(number) for _ in range(rng.choice([1, 3, 60]))] for number in range(count)]
 
 
 def apply_all(path: Path, entries: Sequence[Sequence[bytes]]) -> bytes:
@@ -105,48 +105,52 @@ def apply_all(path: Path, entries: Sequence[Sequence[bytes]]) -> bytes:
         machine.close()
 
 
-def replay(state: Path, entries: Path) -> subprocess.Popen[str]:
-    return subprocess.Popen([sys.executable, str(REPLAY), str(state), str(entries)], stdout=subprocess.PIPE, text=True)
+def start_replay(state: Path, entries: Path) -> subprocess.Popen[str]:
+    return subprocess.Popen(
+        [sys.executable, str(REPLAY_SCRIPT), str(state), str(entries)], stdout=subprocess.PIPE, text=True
+    )
 
 
-def content(path: Path) -> list[object]:
-    return list(every_row(path))
+def all_rows(path: Path) -> list[object]:
+    return list(dump_rows(path))
 
 
-def test_new_state_is_at_zero(driver: Driver) -> None:
+def test_new_state_starts_at_index_and_revision_0(driver: Driver) -> None:
     machine = driver.machine
     assert (machine.applied_index, machine.applied_term, machine.revision) == (0, 0, 0)
-    assert driver.reader.applied() == Applied(0, 0, 0, bytes(32), FORMAT_VERSION)
+    assert driver.reader.applied_position() == AppliedPosition(0, 0, 0, bytes(32), FORMAT_VERSION)
 
 
-def test_empty_entry_moves_the_index(driver: Driver) -> None:
+def test_empty_entry_advances_the_index_but_not_the_revision(driver: Driver) -> None:
     before = driver.machine.state_hash
     assert driver.machine.apply(1, 3, []) == []
     assert (driver.machine.applied_index, driver.machine.applied_term, driver.machine.revision) == (1, 3, 0)
     assert repr(driver.machine).endswith(": entry 1, revision 0>")
     assert driver.machine.state_hash != before
-    assert driver.reader.applied() == Applied(1, 3, 0, driver.machine.state_hash, FORMAT_VERSION)
+    assert driver.reader.applied_position() == AppliedPosition(1, 3, 0, driver.machine.state_hash, FORMAT_VERSION)
 
 
 def test_applied_entries_are_skipped_and_gaps_are_an_error(driver: Driver) -> None:
     driver.do(MakeDirectory("/a"))
     driver.do(MakeDirectory("/b"))
-    before = driver.reader.applied()
+    before = driver.reader.applied_position()
     for index in (0, 1, 2):
         assert driver.machine.apply(index, 1, [encode(Envelope(MakeDirectory("/c"), 1))]) == []
     with pytest.raises(ValueError):
         driver.machine.apply(4, 1, [])
-    assert driver.reader.applied() == before
+    assert driver.reader.applied_position() == before
 
 
-def test_restart_goes_on_where_it_was(driver: Driver) -> None:
+def test_restart_resumes_at_the_applied_position(driver: Driver) -> None:
     driver.put("/f", b"1")
-    before = driver.reader.applied()
+    before = driver.reader.applied_position()
     driver.reopen()
-    assert driver.reader.applied() == before
+    assert driver.reader.applied_position() == before
     machine = driver.machine
     assert (
-        Applied(machine.applied_index, machine.applied_term, machine.revision, machine.state_hash, machine.version)
+        AppliedPosition(
+            machine.applied_index, machine.applied_term, machine.revision, machine.state_hash, machine.active_format
+        )
         == before
     )
     assert machine.apply(1, 1, [encode(Envelope(MakeDirectory("/c"), 1))]) == []
@@ -155,7 +159,7 @@ def test_restart_goes_on_where_it_was(driver: Driver) -> None:
     assert driver.stat("/g").inode > inode
 
 
-def test_clock_never_goes_back(driver: Driver) -> None:
+def test_state_time_never_decreases(driver: Driver) -> None:
     driver.do(MakeDirectory("/a"), at_ms=9_000)
     driver.do(MakeDirectory("/b"), at_ms=4_000)
     driver.reopen()
@@ -164,7 +168,7 @@ def test_clock_never_goes_back(driver: Driver) -> None:
 
 
 @pytest.mark.parametrize("time_ms", [-1, 2**53 + 1, 2**64 - 1])
-def test_impossible_time_is_refused(driver: Driver, time_ms: int) -> None:
+def test_out_of_range_timestamp_is_rejected(driver: Driver, time_ms: int) -> None:
     assert driver.do(MakeDirectory("/a"), at_ms=time_ms).code is Code.INVALID
     driver.do(MakeDirectory("/b"), at_ms=5)
     assert driver.stat("/b").created_ms == 5
@@ -185,16 +189,16 @@ def test_impossible_time_is_refused(driver: Driver, time_ms: int) -> None:
         encode(Envelope(MakeDirectory("/a"), 1))[:-1],
     ],
 )
-def test_undecodable_command_is_refused_and_the_rest_of_the_entry_applied(driver: Driver, data: bytes) -> None:
-    results = driver.entry(data, encode(Envelope(MakeDirectory("/b"), 1)))
+def test_undecodable_command_is_rejected_and_the_rest_of_the_entry_is_applied(driver: Driver, data: bytes) -> None:
+    results = driver.apply_entry(data, encode(Envelope(MakeDirectory("/b"), 1)))
     assert [result.code for result in results] == [Code.INVALID, Code.CREATED]
-    assert driver.names("/") == ["/b"]
+    assert driver.list_paths("/") == ["/b"]
 
 
-def test_failed_transaction_leaves_nothing_behind(driver: Driver) -> None:
+def test_exception_rolls_back_the_whole_entry(driver: Driver) -> None:
     """A handler raises in the middle of an entry, and neither the database nor the counters keep any trace of it."""
     driver.put("/f", b"1")
-    before, rows = driver.reader.applied(), driver.everything()
+    before, rows = driver.reader.applied_position(), driver.observable_state()
 
     def bug(command: object) -> object:
         raise ZeroDivisionError
@@ -206,16 +210,16 @@ def test_failed_transaction_leaves_nothing_behind(driver: Driver) -> None:
         for command, key in ((CommitFile("/d/x", 1, data=b"x", parents=True), "k"), (Remove("/f"), None))
     ]
     with pytest.raises(ZeroDivisionError):
-        driver.entry(*entry)
-    assert (driver.reader.applied(), driver.everything()) == (before, rows)
-    assert driver.reader.outcome("k") is None
+        driver.apply_entry(*entry)
+    assert (driver.reader.applied_position(), driver.observable_state()) == (before, rows)
+    assert driver.reader.stored_result("k") is None
     driver.machine._handlers[Remove] = good
-    results = driver.entry(*entry)
+    results = driver.apply_entry(*entry)
     assert [(result.code, result.revision) for result in results] == [(Code.CREATED, 2), (Code.OK, 3)]
     assert {driver.stat(path).inode for path in ("/d", "/d/x")} == {3, 4}, "counters went back too"
 
 
-def test_command_that_writes_before_it_refuses_is_a_bug(driver: Driver) -> None:
+def test_handler_that_writes_before_rejecting_raises_runtime_error(driver: Driver) -> None:
     make = driver.machine._handlers[MakeDirectory]
 
     def wrong(command: Remove) -> object:
@@ -229,19 +233,19 @@ def test_command_that_writes_before_it_refuses_is_a_bug(driver: Driver) -> None:
     assert driver.reader.stat("/half") is None
 
 
-def test_two_processes_compute_the_same(tmp_path: Path) -> None:
+def test_separate_processes_compute_the_same_state(tmp_path: Path) -> None:
     entries = random_entries(seed=1, count=60)
     (tmp_path / "entries").write_bytes(msgspec.msgpack.encode(entries))
-    processes = [replay(tmp_path / name, tmp_path / "entries") for name in ("one", "two")]
+    processes = [start_replay(tmp_path / name, tmp_path / "entries") for name in ("one", "two")]
     hashes = [process.communicate()[0].split()[-1] for process in processes]
     assert [process.returncode for process in processes] == [0, 0]
     assert hashes[0] == hashes[1] == apply_all(tmp_path / "three", entries).hex()
-    assert content(tmp_path / "one") == content(tmp_path / "two") == content(tmp_path / "three")
+    assert all_rows(tmp_path / "one") == all_rows(tmp_path / "two") == all_rows(tmp_path / "three")
 
 
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("draw", [random_entries, new_files])
-def test_new_files_are_the_same_one_by_one(
+def test_batching_of_new_files_does_not_change_the_state(
     tmp_path: Path, draw: Callable[[int, int], list[list[bytes]]], seed: int
 ) -> None:
     """Compare with a machine that has no insert buffer, no name prefetching and no fast path for new files."""
@@ -249,22 +253,22 @@ def test_new_files_are_the_same_one_by_one(
     many = [[command for entry in entries[at : at + 20] for command in entry] for at in range(0, len(entries), 20)]
     with closing(StateMachine(tmp_path / "each", version=FORMAT_VERSION)) as machine:
         rows = machine._rows
-        rows.ahead.expect = lambda files: None  # type: ignore[method-assign]
-        machine._tree._needs_no_check = lambda command: False  # type: ignore[method-assign]
+        rows.prefetcher.expect_paths = lambda files: None  # type: ignore[method-assign]
+        machine._tree._can_skip_checks = lambda command: False  # type: ignore[method-assign]
 
         def add(table: str, row: Sequence[Any]) -> None:
-            NewRows.add(rows, table, row)
-            rows.insert()
+            InsertBuffer.add(rows, table, row)
+            rows.flush()
 
         rows.add = add  # type: ignore[method-assign]
         for index, commands in enumerate(many, 1):
             machine.apply(index, 1, commands)
         expected = machine.state_hash
     assert apply_all(tmp_path / "waiting", many) == expected
-    assert content(tmp_path / "waiting") == content(tmp_path / "each")
+    assert all_rows(tmp_path / "waiting") == all_rows(tmp_path / "each")
 
 
-def test_hash_shows_a_planted_difference(tmp_path: Path) -> None:
+def test_state_hash_detects_a_difference_in_file_contents(tmp_path: Path) -> None:
     """One byte of one file differs. The results are the same, but all later hashes differ."""
     entries = random_entries(seed=2, count=20)
     hashes = []
@@ -275,7 +279,7 @@ def test_hash_shows_a_planted_difference(tmp_path: Path) -> None:
     assert hashes[0] != hashes[1]
 
 
-def test_hash_shows_a_different_result(tmp_path: Path) -> None:
+def test_state_hash_detects_a_different_result(tmp_path: Path) -> None:
     """Apply the same commands to a machine whose inode counter is off by one."""
     entries = random_entries(seed=3, count=20)
     right = apply_all(tmp_path / "right", entries)
@@ -299,10 +303,10 @@ def test_hash_depends_on_index_and_term(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("stop_after", [1, 7, 23])
-def test_killed_in_the_middle_of_applying(tmp_path: Path, stop_after: int) -> None:
+def test_killed_process_recovers_a_prefix_of_the_log_and_catches_up(tmp_path: Path, stop_after: int) -> None:
     entries = random_entries(seed=stop_after, count=40)
     (tmp_path / "entries").write_bytes(msgspec.msgpack.encode(entries))
-    process = replay(tmp_path / "killed", tmp_path / "entries")
+    process = start_replay(tmp_path / "killed", tmp_path / "entries")
     assert process.stdout is not None
     with process.stdout:
         for line in process.stdout:
@@ -319,10 +323,10 @@ def test_killed_in_the_middle_of_applying(tmp_path: Path, stop_after: int) -> No
         machine.apply(index, 1, commands)
     machine.close()
     apply_all(tmp_path / "whole", entries)
-    assert content(tmp_path / "killed") == content(tmp_path / "whole")
+    assert all_rows(tmp_path / "killed") == all_rows(tmp_path / "whole")
 
 
-def test_checkpoint_leaves_all_in_the_database_file(driver: Driver, tmp_path: Path) -> None:
+def test_checkpoint_moves_the_whole_wal_into_the_database_file(driver: Driver, tmp_path: Path) -> None:
     driver.put("/f", b"1" * 5_000)
     driver.machine.checkpoint()
     assert driver.path.with_name("state.db-wal").stat().st_size == 0
@@ -333,9 +337,9 @@ def test_checkpoint_leaves_all_in_the_database_file(driver: Driver, tmp_path: Pa
         assert other.read("/f") == b"1" * 5_000
 
 
-def test_checkpoint_beside_a_reader_in_a_snapshot(driver: Driver) -> None:
+def test_checkpoint_does_not_disturb_an_open_read_transaction(driver: Driver) -> None:
     driver.put("/f", b"1")
-    with driver.reader.snapshot():
+    with driver.reader.transaction():
         assert driver.read("/f") == b"1"
         driver.put("/f", b"2")
         driver.machine.checkpoint()
@@ -357,20 +361,20 @@ def test_reader_cannot_write(driver: Driver) -> None:
         driver.reader._db.execute("DELETE FROM dirent")
 
 
-def test_reader_needs_a_file(tmp_path: Path) -> None:
+def test_reader_fails_if_the_database_is_missing(tmp_path: Path) -> None:
     with pytest.raises(sqlite3.OperationalError):
         Reader(tmp_path / "none.db")
 
 
-def test_path_with_odd_characters(tmp_path: Path) -> None:
-    folder = tmp_path / "a b?c#d%41\u00e9"
-    folder.mkdir()
-    with Driver(folder / "state.db") as driver:
+def test_database_path_may_contain_uri_special_characters(tmp_path: Path) -> None:
+    directory = tmp_path / "a b?c#d%41\u00e9"
+    directory.mkdir()
+    with Driver(directory / "state.db") as driver:
         driver.put("/f", b"1")
-    assert (folder / "state.db").exists()
+    assert (directory / "state.db").exists()
 
 
-def test_foreign_database_is_refused(tmp_path: Path) -> None:
+def test_database_of_another_application_is_rejected(tmp_path: Path) -> None:
     db = sqlite3.connect(tmp_path / "other.db")
     db.execute("CREATE TABLE t (x)")
     db.commit()
@@ -381,7 +385,7 @@ def test_foreign_database_is_refused(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("damage", ["text", "header", "cut", "no meta", "schema"])
-def test_damaged_file_is_refused_by_name(driver: Driver, damage: str) -> None:
+def test_corrupt_database_is_rejected_with_its_file_name(driver: Driver, damage: str) -> None:
     driver.put("/f", b"1" * 9_000)
     if damage == "no meta":
         driver.machine._db.execute("DELETE FROM meta")
@@ -400,7 +404,7 @@ def test_damaged_file_is_refused_by_name(driver: Driver, damage: str) -> None:
             opened(driver.path)
 
 
-def test_damage_found_later_is_told_by_name(driver: Driver) -> None:
+def test_corruption_after_opening_is_reported_with_the_file_name(driver: Driver) -> None:
     driver.put("/f", b"1")
     (page,) = driver.machine._db.execute("SELECT rootpage FROM sqlite_master WHERE name = 'dirent'").fetchone()
     driver.close()
@@ -417,22 +421,22 @@ def test_damage_found_later_is_told_by_name(driver: Driver) -> None:
     machine.close()
 
 
-def test_full_disk_is_told_and_the_entry_can_be_applied_later(driver: Driver) -> None:
+def test_full_disk_raises_storage_full_and_the_entry_can_be_retried(driver: Driver) -> None:
     driver.put("/f", b"1")
-    before = driver.reader.applied()
+    before = driver.reader.applied_position()
     db = driver.machine._db
     (pages,) = db.execute("PRAGMA page_count").fetchone()
     db.execute(f"PRAGMA max_page_count = {pages}")
     big = [encode(Envelope(CommitFile(f"/big{number}", 200, data=bytes(200)), 1)) for number in range(100)]
     with pytest.raises(StorageFull, match=r"state\.db"):
-        driver.entry(encode(Envelope(MakeDirectory("/d"), 1)), *big)
-    assert driver.reader.applied() == before
-    assert driver.names("/") == ["/f"]
+        driver.apply_entry(encode(Envelope(MakeDirectory("/d"), 1)), *big)
+    assert driver.reader.applied_position() == before
+    assert driver.list_paths("/") == ["/f"]
     db.execute("PRAGMA max_page_count = 1000000")
-    assert driver.entry(*big)[0].code is Code.CREATED
+    assert driver.apply_entry(*big)[0].code is Code.CREATED
 
 
-OPEN_WITHOUT_ROOM = """
+OPEN_ON_FULL_DISK_SCRIPT = """
 import resource, sys
 from pathlib import Path
 from raftfs.errors import StorageFull
@@ -445,15 +449,15 @@ except StorageFull as error:
 """
 
 
-def test_a_disk_too_full_to_open_the_database_is_told(tmp_path: Path) -> None:
+def test_opening_the_database_on_a_full_disk_raises_storage_full(tmp_path: Path) -> None:
     """SQLite reports a lack of space for the WAL index as an I/O error. A file size limit has the same effect."""
     StateMachine(tmp_path / "state.db").close()
-    command = [sys.executable, "-c", OPEN_WITHOUT_ROOM, str(tmp_path / "state.db")]
-    said = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout
-    assert said == f"no space left for {tmp_path / 'state.db'}\n"
+    command = [sys.executable, "-c", OPEN_ON_FULL_DISK_SCRIPT, str(tmp_path / "state.db")]
+    output = subprocess.run(command, capture_output=True, text=True, timeout=60, check=True).stdout
+    assert output == f"no space left for {tmp_path / 'state.db'}\n"
 
 
-def test_relative_path_outlives_its_working_directory(tmp_path: Path) -> None:
+def test_relative_database_path_survives_a_change_of_working_directory(tmp_path: Path) -> None:
     before = Path.cwd()
     os.chdir(tmp_path)
     try:

@@ -9,23 +9,23 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, call
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
 from raftfs.fault_injection.powercut.disk import check_fuse
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 
 
 @contextmanager
-def hollow_disk(folder: Path, size: int, *how: str) -> Iterator[None]:
+def no_fallocate_disk(folder: Path, size: int, *modes: str) -> Iterator[None]:
     """Mount a disk of ``size`` bytes at ``folder`` during a ``with`` block. For ``modes``, see ``__main__.py``."""
     try:
         check_fuse()
     except CannotRun as error:
-        not_shown(f"a file system that reserves nothing: {error}")
-    below = folder.with_name(f"{folder.name}.below")
-    below.mkdir()
-    call("mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(below))
+        skip_unsupported(f"a file system that reserves nothing: {error}")
+    backing = folder.with_name(f"{folder.name}.below")
+    backing.mkdir()
+    run_cmd("mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(backing))
     with subprocess.Popen(
-        [sys.executable, "-m", "tests.support.no_fallocate_disk", str(below), str(folder), *how]
+        [sys.executable, "-m", "tests.support.no_fallocate_disk", str(backing), str(folder), *modes]
     ) as process:
         try:
             while not folder.is_mount():
@@ -33,7 +33,7 @@ def hollow_disk(folder: Path, size: int, *how: str) -> Iterator[None]:
                 time.sleep(0.01)
             yield
         finally:
-            call("umount", "--lazy", str(folder), check=False)
+            run_cmd("umount", "--lazy", str(folder), check=False)
             process.kill()
             process.wait()
-            call("umount", "--lazy", str(below))
+            run_cmd("umount", "--lazy", str(backing))

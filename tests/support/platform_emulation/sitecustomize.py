@@ -31,9 +31,9 @@ SYSTEM_VARIABLE = "RAFTFS_TEST_SYSTEM"
 SYSTEM = os.environ.get(SYSTEM_VARIABLE, sys.platform)
 TESTS = str(Path(__file__).parents[2])
 RUNS_TESTS = "pytest" in sys.orig_argv
-SERVER = r"client\.procfs|dashboard|fault_injection|http|server|testing"
-CLIENT = re.compile(rf"raftfs_cli\b|raftfs\b(?!\.({SERVER})\b)" if RUNS_TESTS else "raftfs")
-ONLY_THERE = {
+SERVER_MODULES = r"client\.procfs|dashboard|fault_injection|http|server|testing"
+EMULATED_MODULES = re.compile(rf"raftfs_cli\b|raftfs\b(?!\.({SERVER_MODULES})\b)" if RUNS_TESTS else "raftfs")
+NON_LINUX_NAMES = {
     "win32": {"os": {"O_BINARY": 0}},
     "darwin": {"fcntl": {"F_FULLFSYNC": fcntl.F_GETFD}, "socket": {"TCP_KEEPALIVE": socket.TCP_KEEPIDLE}},
 }
@@ -42,39 +42,39 @@ ONLY_THERE = {
 _import = builtins.__import__
 
 
-def import_as_there(name, globals=None, locals=None, fromlist=(), level=0):
+def emulated_import(name, globals=None, locals=None, fromlist=(), level=0):
     importer = globals or {}
     if name == "sys" and str(importer.get("__file__")).startswith(TESTS):
-        return seen(sys)
-    if level or not CLIENT.match(str(importer.get("__name__"))):
+        return emulated_module(sys)
+    if level or not EMULATED_MODULES.match(str(importer.get("__name__"))):
         return _import(name, globals, locals, fromlist, level)
     if is_missing(name.partition(".")[0]):
         raise ModuleNotFoundError(f"No module named {name!r}", name=name)
-    return seen(_import(name, globals, locals, fromlist, level))
+    return emulated_module(_import(name, globals, locals, fromlist, level))
 
 
 @functools.cache
 def is_missing(name: str) -> bool:
     if name in sys.stdlib_module_names:
-        return bool(names(name, sys.platform)) and not names(name, SYSTEM)
+        return bool(stdlib_names(name, sys.platform)) and not stdlib_names(name, SYSTEM)
     project = Path(__file__).parents[3].joinpath("pyproject.toml").read_text(encoding="utf-8")
     left_out = re.findall(r'"([a-z0-9-]+)[^"]*; sys_platform != .win32."', project)
     return SYSTEM == "win32" and name.replace("_", "-") in left_out
 
 
 @functools.cache
-def seen(module: ModuleType) -> ModuleType:
+def emulated_module(module: ModuleType) -> ModuleType:
     """Return the module as it appears on the emulated system."""
     name = module.__name__
     if name == "sys":
-        return Seen(module, frozenset(), {"platform": SYSTEM})
+        return FilteredModule(module, frozenset(), {"platform": SYSTEM})
     if name not in sys.stdlib_module_names:
         return module
-    hidden, more = names(name, sys.platform) - names(name, SYSTEM), ONLY_THERE[SYSTEM].get(name, {})
-    return Seen(module, hidden, more) if hidden or more else module
+    hidden, more = stdlib_names(name, sys.platform) - stdlib_names(name, SYSTEM), NON_LINUX_NAMES[SYSTEM].get(name, {})
+    return FilteredModule(module, hidden, more) if hidden or more else module
 
 
-class Seen(ModuleType):
+class FilteredModule(ModuleType):
     def __init__(self, module: ModuleType, hidden: frozenset[str], more: dict[str, object]) -> None:
         vars(self).update(more, __name__=module.__name__, _module=module, _hidden=hidden)
 
@@ -91,20 +91,24 @@ class Seen(ModuleType):
 
 
 @functools.cache
-def names(module: str, system: str) -> frozenset[str]:
+def stdlib_names(module: str, system: str) -> frozenset[str]:
     """Return the names that a standard library module has on a system; empty if typeshed does not know the module."""
     stubs = Path(str(find_spec("mypy").origin)).parent / "typeshed" / "stdlib"
     found = [path for path in (stubs / f"{module}.pyi", stubs / module / "__init__.pyi") if path.exists()]
-    return frozenset(_defined(ast.parse(found[0].read_text(encoding="utf-8")).body, system)) if found else frozenset()
+    return (
+        frozenset(_defined_names(ast.parse(found[0].read_text(encoding="utf-8")).body, system))
+        if found
+        else frozenset()
+    )
 
 
-def _defined(body: list[ast.stmt], system: str) -> Iterator[str]:
+def _defined_names(body: list[ast.stmt], system: str) -> Iterator[str]:
     for part in body:
         match part:
             case ast.If():
                 known = {"sys": SimpleNamespace(platform=system, version_info=sys.version_info)}
                 holds = eval(compile(ast.Expression(part.test), "typeshed", "eval"), known)
-                yield from _defined(part.body if holds else part.orelse, system)
+                yield from _defined_names(part.body if holds else part.orelse, system)
             case ast.FunctionDef() | ast.AsyncFunctionDef() | ast.ClassDef():
                 yield part.name
             case ast.AnnAssign(target=ast.Name(id=name)) | ast.Assign(targets=[ast.Name(id=name)]):
@@ -114,17 +118,17 @@ def _defined(body: list[ast.stmt], system: str) -> Iterator[str]:
                 yield from (alias.name for alias in part.names if alias.asname == alias.name)
 
 
-def as_on_windows() -> None:
-    def refuse(*arguments: object) -> None:
+def emulate_windows() -> None:
+    def unsupported(*arguments: object) -> None:
         raise NotImplementedError
 
     for name in ("add_reader", "add_writer", "add_signal_handler"):
-        setattr(asyncio.SelectorEventLoop, name, refuse)
+        setattr(asyncio.SelectorEventLoop, name, unsupported)
     for name in ("replace", "rename", "unlink", "remove"):
-        setattr(os, name, _unless_open(getattr(os, name)))
+        setattr(os, name, _reject_if_open(getattr(os, name)))
 
 
-def as_on_macos() -> None:
+def emulate_macos() -> None:
     def without_proc(path, *arguments, **options):
         if str(path).startswith("/proc/"):
             raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), str(path))
@@ -133,7 +137,7 @@ def as_on_macos() -> None:
     opened, io.open = io.open, without_proc  # which pathlib calls
 
 
-def _unless_open(change):
+def _reject_if_open(change):
     def checked(*paths, **options):
         if not options:
             for path in paths:
@@ -161,8 +165,8 @@ def _check_closed(path) -> None:
 if sys.platform != SYSTEM:
     if RUNS_TESTS:
         del os.environ[SYSTEM_VARIABLE]  # the servers that they start run as usual
-    builtins.__import__ = import_as_there
+    builtins.__import__ = emulated_import
     if SYSTEM == "win32":
-        as_on_windows()
+        emulate_windows()
     elif not RUNS_TESTS:
-        as_on_macos()
+        emulate_macos()

@@ -21,7 +21,7 @@ def fs() -> Iterator[Client]:
 
 
 @pytest.mark.parametrize("name", ["con", "NUL.txt", "com1.tar.gz", "a:b", "a\\b", "what?", "end.", "end ", "tab\there"])
-def test_a_name_that_windows_reads_in_another_way(fs: Client, name: str, tmp_path: Path) -> None:
+def test_names_that_are_invalid_on_windows_are_rejected(fs: Client, name: str, tmp_path: Path) -> None:
     fs.write(f"/names/deep/{name}", b"x", parents=True)
     fs.write("/names/a", b"x")
     for fetch in (lambda: fs.get_tree("/names", tmp_path / "all"), lambda: fs.sync_get("/names", tmp_path / "all")):
@@ -37,7 +37,7 @@ def test_a_name_that_windows_reads_in_another_way(fs: Client, name: str, tmp_pat
     fs.remove("/names", recursive=True)
 
 
-def test_names_that_look_alike_are_allowed(fs: Client, tmp_path: Path) -> None:
+def test_names_similar_to_reserved_names_are_allowed(fs: Client, tmp_path: Path) -> None:
     names = [".hidden", "a.b", "com", "com10", "console", "größe", "nul-1"]
     for name in names:
         fs.write(f"/alike/{name}", b"", parents=True)
@@ -45,12 +45,14 @@ def test_names_that_look_alike_are_allowed(fs: Client, tmp_path: Path) -> None:
     assert sorted(path.name for path in tmp_path.iterdir()) == names
 
 
-def test_two_way_sync_is_refused(fs: Client, tmp_path: Path) -> None:
+def test_two_way_sync_is_rejected(fs: Client, tmp_path: Path) -> None:
     with pytest.raises(errors.ConfigError, match="`raftfs sync --both` needs Linux or macOS"):
         fs.sync_both(tmp_path, "/both")
 
 
-def test_patterns_of_local_files(fs: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_put_expands_local_globs_and_the_home_directory(
+    fs: Client, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("HOME", str(tmp_path))
     for name in ("a.txt", "b.txt", "c", "[d]"):
         (tmp_path / name).write_text(name)
@@ -59,7 +61,7 @@ def test_patterns_of_local_files(fs: Client, tmp_path: Path, monkeypatch: pytest
     assert [entry.name for entry in fs.list("/patterns")] == ["[d]", "a.txt", "b.txt", "c"]
 
 
-def test_a_backslash_in_the_shell() -> None:
+def test_shell_keeps_backslashes_in_paths() -> None:
     lines, seen = iter([r'put C:\new\a.txt "D:\two words\b" /  # both', None]), []
-    assert Shell(lambda words: seen.append(words) or 0, lambda _: next(lines), ["put"], []).loop("") == 0
+    assert Shell(lambda words: seen.append(words) or 0, lambda _: next(lines), ["put"], []).run_session("") == 0
     assert seen == [["put", r"C:\new\a.txt", r"D:\two words\b", "/"]]

@@ -14,16 +14,16 @@ import tempfile
 from pathlib import Path
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import CALM
+from tests.support.clusters import NO_ELECTIONS
 from tests.support.repository import ROOT
 
 CONFIG = Path(__file__).with_name("schemathesis.toml")
-BUG = "internal error while handling"
+INTERNAL_ERROR_MESSAGE = "internal error while handling"
 
 
 def main(arguments: list[str]) -> int:
     failed = []
-    with LocalCluster(nodes=3, **CALM) as cluster:
+    with LocalCluster(nodes=3, **NO_ELECTIONS) as cluster:
         servers = [*cluster.nodes, "frontend"]
         pids = {name: cluster.pid(name) for name in servers}
         follower = next(node for node in cluster.nodes if node != cluster.leader())
@@ -32,13 +32,13 @@ def main(arguments: list[str]) -> int:
             (follower, cluster.url_of(follower), "fuzzing"),
         ):
             print(f"--- {name}, {url}: {phase}", flush=True)
-            if ask(url, ["--phases", phase, *arguments]) != 0:
+            if run_schemathesis(url, ["--phases", phase, *arguments]) != 0:
                 failed.append(f"answers of {name} are not as documented")
         failed += [f"{name} died" for name in servers if cluster.pid(name) != pids[name]]
         for name in servers:
             log = cluster.log_path(name).read_text(errors="replace")
-            if BUG in log:
-                failed.append(f"{name} reports a bug:\n{log[log.index(BUG) :][:3000]}")
+            if INTERNAL_ERROR_MESSAGE in log:
+                failed.append(f"{name} reports a bug:\n{log[log.index(INTERNAL_ERROR_MESSAGE) :][:3000]}")
         with cluster.client() as client:
             client.write("/after", b"it serves")
             assert client.read("/after") == b"it serves"
@@ -46,12 +46,14 @@ def main(arguments: list[str]) -> int:
     return 1 if failed else 0
 
 
-def ask(url: str, arguments: list[str]) -> int:
+def run_schemathesis(url: str, arguments: list[str]) -> int:
     """Return schemathesis's exit code. It runs in a temporary directory because it leaves files behind."""
     command = [str(Path(sys.executable).with_name("schemathesis")), "--config-file", str(CONFIG), "run"]
     environment = os.environ | {"PYTHONPATH": str(ROOT)}
-    with tempfile.TemporaryDirectory() as folder:
-        done = subprocess.run([*command, f"{url}/openapi.json", *arguments], cwd=folder, env=environment, check=False)
+    with tempfile.TemporaryDirectory() as directory:
+        done = subprocess.run(
+            [*command, f"{url}/openapi.json", *arguments], cwd=directory, env=environment, check=False
+        )
     return done.returncode
 
 

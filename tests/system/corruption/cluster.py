@@ -20,7 +20,7 @@ from raftfs.server.node import Node
 
 NAMES = ("n1", "n2", "n3")
 CONVERGE_S_MAX = 60.0
-NOBODY = 0
+NO_RESPONSE = 0
 """A pseudo status: there was no response, or it was detectably truncated."""
 
 _TIMES = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout_ms_max=300)
@@ -33,7 +33,7 @@ _SETTINGS: dict[str, Any] = {
 }
 
 
-class Refused(Exception):
+class NodeStopped(Exception):
     """The node failed to start or stopped itself. The argument is its error message."""
 
 
@@ -42,22 +42,22 @@ class Ledger:
     """The writes of a test. ``acknowledged``: path → last acknowledged bytes. ``attempted``: path → all bytes sent."""
 
     acknowledged: dict[str, bytes] = field(default_factory=dict)
-    ever: dict[str, list[bytes]] = field(default_factory=dict)
+    attempted: dict[str, list[bytes]] = field(default_factory=dict)
 
-    def possible(self, path: str) -> list[bytes]:
+    def possible_contents(self, path: str) -> list[bytes]:
         """Return the valid contents of a path: the last acknowledged write, and later writes of unknown outcome."""
-        sent = self.ever[path]
+        sent = self.attempted[path]
         return sent[len(sent) - 1 - sent[::-1].index(self.acknowledged[path]) :]
 
     def copy(self) -> Ledger:
-        return Ledger(dict(self.acknowledged), {path: list(sent) for path, sent in self.ever.items()})
+        return Ledger(dict(self.acknowledged), {path: list(sent) for path, sent in self.attempted.items()})
 
 
-class Nodes:
+class NodeGroup:
     """Up to three in-process nodes. ``urls`` lists the running ones."""
 
-    def __init__(self, folder: Path, port: int, node: type[Node] = Node) -> None:
-        self.folder, self._node = folder, node
+    def __init__(self, directory: Path, port: int, node: type[Node] = Node) -> None:
+        self.directory, self._node = directory, node
         ports = [
             *range(port + 11, port + 14),
             *range(port + 1, port + 4),
@@ -71,7 +71,7 @@ class Nodes:
         self.http: aiohttp.ClientSession
 
     def data_dir(self, name: str) -> Path:
-        return self.folder / name
+        return self.directory / name
 
     @property
     def urls(self) -> dict[str, str]:
@@ -91,7 +91,7 @@ class Nodes:
         try:
             self._nodes[name] = await stack.enter_async_context(self._node(config))
         except (CorruptData, ConfigError) as error:
-            raise Refused(error.detail) from error
+            raise NodeStopped(error.detail) from error
         self._running[name] = stack
 
     async def stop(self, *names: str) -> None:
@@ -101,17 +101,17 @@ class Nodes:
                 del self._nodes[name]
                 await stack.aclose()
 
-    def running(self, name: str) -> Node:
+    def running_node(self, name: str) -> Node:
         return self._nodes[name]
 
-    def ended(self, name: str) -> str | None:
+    def stop_reason(self, name: str) -> str | None:
         """Return the error with which a started node stopped itself, or None."""
-        life = self._nodes[name]._life
+        life = self._nodes[name]._supervisor
         return str(life.result()) if life.done() and not life.cancelled() else None
 
     async def put(self, name: str, path: str, data: bytes, ledger: Ledger, key: str) -> bool:
         """Write a file, and return True if the write was acknowledged."""
-        ledger.ever.setdefault(path, []).append(data)
+        ledger.attempted.setdefault(path, []).append(data)
         try:
             async with self.http.put(
                 f"{self.urls[name]}/v1/files{path}?parents=true",
@@ -134,7 +134,7 @@ class Nodes:
                 data = await answer.read()
                 return data if answer.status == 200 else answer.status
         except (aiohttp.ClientConnectionError, aiohttp.ClientPayloadError):
-            return NOBODY
+            return NO_RESPONSE
 
     async def status(self, name: str) -> dict[str, Any]:
         """Return the cluster status as one node sees it; empty while the node restarts from a state snapshot."""
@@ -145,7 +145,7 @@ class Nodes:
         except aiohttp.ClientConnectionError:
             return {}
 
-    async def level(self, *names: str, third_is_down: bool = False) -> None:
+    async def wait_converged(self, *names: str, third_is_down: bool = False) -> None:
         """Wait until these nodes have the same applied index and all chunks, and assert that their states are equal.
         Raise NodeStopped if one stops, or if ``third_is_down`` and one waits for a state snapshot that perhaps only the
         third can provide. Raise AssertionError on timeout."""
@@ -154,21 +154,21 @@ class Nodes:
             async with asyncio.timeout(CONVERGE_S_MAX):
                 while True:
                     for name in names:
-                        if (why := self.ended(name)) is not None:
-                            raise Refused(why)
+                        if (why := self.stop_reason(name)) is not None:
+                            raise NodeStopped(why)
                     seen = {name: await self.status(name) for name in names}
-                    if self._are_level(names, seen):
+                    if self._have_converged(names, seen):
                         return
                     await asyncio.sleep(0.03)
         except TimeoutError:
             members = [member for view in seen.values() for member in view.get("members", ())]
             for why in [member["rejoining"] for member in members if member.get("rejoining")]:
                 if third_is_down:
-                    raise Refused(why) from None
+                    raise NodeStopped(why) from None
             raise AssertionError(f"not level after {CONVERGE_S_MAX:g} s: {seen}") from None
 
     @staticmethod
-    def _are_level(names: tuple[str, ...], seen: dict[str, Any]) -> bool:
+    def _have_converged(names: tuple[str, ...], seen: dict[str, Any]) -> bool:
         if not all(seen.values()) or len({view["applied_index"] for view in seen.values()}) > 1:
             return False
         hashes = {name: view["state_hash"] for name, view in seen.items()}
@@ -182,8 +182,8 @@ class Nodes:
 
 
 @asynccontextmanager
-async def nodes(folder: Path, port: int, node: type[Node] = Node) -> AsyncIterator[Nodes]:
-    group = Nodes(folder, port, node)
+async def node_group(directory: Path, port: int, node: type[Node] = Node) -> AsyncIterator[NodeGroup]:
+    group = NodeGroup(directory, port, node)
     timeout = aiohttp.ClientTimeout(total=30)
     async with aiohttp.ClientSession(timeout=timeout) as group.http:
         try:
@@ -192,19 +192,21 @@ async def nodes(folder: Path, port: int, node: type[Node] = Node) -> AsyncIterat
             await group.stop(*NAMES)
 
 
-def restore(images: Path, group: Nodes, *names: str) -> None:
+def restore_images(images: Path, group: NodeGroup, *names: str) -> None:
     for name in names:
         shutil.rmtree(group.data_dir(name), ignore_errors=True)
         shutil.copytree(images / name, group.data_dir(name))
 
 
-async def fill(group: Nodes, ledger: Ledger, dice: random.Random, *, writes: int, through: str, tag: str) -> None:
+async def write_small_files(
+    group: NodeGroup, ledger: Ledger, rng: random.Random, *, writes: int, through: str, tag: str
+) -> None:
     for number in range(writes):
-        size = dice.choice((0, 10, 200, 200, 3000, 30_000))
-        path = f"/d{number % 5}/f{dice.randrange(40)}"
-        await group.put(through, path, f"{tag} {number} ".encode() + dice.randbytes(size), ledger, f"{tag}-{number}")
+        size = rng.choice((0, 10, 200, 200, 3000, 30_000))
+        path = f"/d{number % 5}/f{rng.randrange(40)}"
+        await group.put(through, path, f"{tag} {number} ".encode() + rng.randbytes(size), ledger, f"{tag}-{number}")
 
 
-async def fill_large(group: Nodes, ledger: Ledger, dice: random.Random, *, through: str) -> None:
+async def write_large_files(group: NodeGroup, ledger: Ledger, rng: random.Random, *, through: str) -> None:
     for number, size in enumerate((40_000, 5_000_000)):
-        assert await group.put(through, f"/large/{number}", dice.randbytes(size), ledger, f"large-{number}")
+        assert await group.put(through, f"/large/{number}", rng.randbytes(size), ledger, f"large-{number}")

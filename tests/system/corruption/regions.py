@@ -20,7 +20,7 @@ _PAGE_TYPES = {2: "interior index", 5: "interior table", 10: "leaf index", 13: "
 
 
 @dataclass(frozen=True)
-class Damage:
+class FileCorruption:
     """A corruption of type ``kind`` at ``offset`` in ``file`` (a relative path). ``part`` names the region."""
 
     file: str
@@ -31,7 +31,7 @@ class Damage:
     def __str__(self) -> str:
         return f"{self.kind} {self.file} at {self.offset} ({self.part})"
 
-    def inflict(self, root: Path) -> None:
+    def inject(self, root: Path) -> None:
         path = root / self.file
         if self.kind == "delete":
             path.unlink()
@@ -46,45 +46,45 @@ class Damage:
             data[self.offset] ^= 1 << self.offset % 8
         path.write_bytes(data)
 
-    def changes(self, root: Path) -> bool:
+    def has_effect(self, root: Path) -> bool:
         """Return True if this corruption changes any byte."""
         data = (root / self.file).read_bytes()
         start = self.offset - self.offset % SECTOR_BYTES
         return self.kind != "zero" or bool(data[start : start + SECTOR_BYTES].strip(b"\0"))
 
 
-def all_damages(root: Path, *, step: int) -> list[Damage]:
+def all_corruptions(root: Path, *, step: int) -> list[FileCorruption]:
     """Return every kind of corruption for each region of each file, and additionally for every ``step`` bytes."""
     found = []
     for path in sorted(root.rglob("*")):
         if not path.is_file():
             continue
         name, size = str(path.relative_to(root)), path.stat().st_size
-        parts = dict(_parts(path, root))
+        parts = dict(_file_regions(path, root))
         for offset in range(step, size, step):
             parts.setdefault(offset, "anywhere")
         for offset, part in parts.items():
             if offset < size:
-                found += [Damage(name, offset, part, kind) for kind in KINDS if kind != "delete"]
-        found.append(Damage(name, 0, "all of it", "delete"))
-    return [damage for damage in found if damage.changes(root)]
+                found += [FileCorruption(name, offset, part, kind) for kind in KINDS if kind != "delete"]
+        found.append(FileCorruption(name, 0, "all of it", "delete"))
+    return [corruption for corruption in found if corruption.has_effect(root)]
 
 
-def sample(damages: Sequence[Damage], number: int, dice: random.Random) -> list[Damage]:
+def stratified_sample(corruptions: Sequence[FileCorruption], number: int, rng: random.Random) -> list[FileCorruption]:
     """Return ``number`` corruptions, covering as many file types, regions and kinds as possible."""
-    groups: dict[tuple[str, str, str], list[Damage]] = defaultdict(list)
-    for damage in damages:
-        groups[_family(damage.file), damage.part, damage.kind].append(damage)
-    chosen: list[Damage] = []
-    queues = [dice.sample(group, len(group)) for _, group in sorted(groups.items())]
+    groups: dict[tuple[str, str, str], list[FileCorruption]] = defaultdict(list)
+    for corruption in corruptions:
+        groups[_file_type(corruption.file), corruption.part, corruption.kind].append(corruption)
+    chosen: list[FileCorruption] = []
+    queues = [rng.sample(group, len(group)) for _, group in sorted(groups.items())]
     while len(chosen) < number and queues:
-        dice.shuffle(queues)
+        rng.shuffle(queues)
         chosen += [queue.pop() for queue in queues]
         queues = [queue for queue in queues if queue]
     return chosen[:number]
 
 
-def _family(name: str) -> str:
+def _file_type(name: str) -> str:
     if name.startswith("journal/"):
         return name if name.endswith("term") else "segment"
     if name.endswith(".pack"):
@@ -92,16 +92,16 @@ def _family(name: str) -> str:
     return "chunk" if name.startswith("chunks/") else name
 
 
-def _parts(path: Path, root: Path) -> Iterator[tuple[int, str]]:
+def _file_regions(path: Path, root: Path) -> Iterator[tuple[int, str]]:
     reader: Callable[[Path], Iterator[tuple[int, str]]] | None = None
     if path.suffix == ".segment":
-        reader = _segment
+        reader = _segment_regions
     elif path.name == "term":
-        reader = _term
+        reader = _term_file_regions
     elif path.name == "state.db":
-        reader = _database
+        reader = _database_regions
     elif path.name == "state.db-wal":
-        reader = _log
+        reader = _wal_regions
     if reader is not None:
         yield from reader(path)
         return
@@ -112,25 +112,25 @@ def _parts(path: Path, root: Path) -> Iterator[tuple[int, str]]:
     yield max(size - 1, 0), "end"
 
 
-def _segment(path: Path) -> Iterator[tuple[int, str]]:
+def _segment_regions(path: Path) -> Iterator[tuple[int, str]]:
     for offset, part in ((0, "magic"), (8, "number"), (16, "flags"), (20, "header crc"), (31, "header end")):
         yield offset, part
-    records: list[segments.Record] = []
+    records: list[segments.SegmentRecord] = []
     segments.read_segment(path, records.append, last=True)
     for record in records:
         for offset, part in ((0, "length"), (4, "crc"), (8, "index"), (16, "term"), (24, "synced")):
             yield record.offset + offset, part
         yield record.offset + segments.RECORD_HEADER_BYTES, "body"
-        yield record.end - 1, "body's end"
+        yield record.end_offset - 1, "body's end"
 
 
-def _term(path: Path) -> Iterator[tuple[int, str]]:
+def _term_file_regions(path: Path) -> Iterator[tuple[int, str]]:
     for slot in (0, PAGE_BYTES):
         for offset, part in ((0, "magic"), (4, "crc"), (8, "length"), (16, "vote"), (20, "vote"), (200, "nothing")):
             yield slot + offset, f"slot {slot // PAGE_BYTES}: {part}"
 
 
-def _database(path: Path) -> Iterator[tuple[int, str]]:
+def _database_regions(path: Path) -> Iterator[tuple[int, str]]:
     for offset, part in ((0, "magic"), (16, "page size"), (24, "change counter"), (28, "size"), (32, "freelist"),
                          (40, "schema"), (60, "version"), (68, "application")):  # fmt: skip
         yield offset, f"header: {part}"
@@ -146,7 +146,7 @@ def _database(path: Path) -> Iterator[tuple[int, str]]:
             yield start + offset, f"{kind}: {part}"
 
 
-def _log(path: Path) -> Iterator[tuple[int, str]]:
+def _wal_regions(path: Path) -> Iterator[tuple[int, str]]:
     for offset, part in ((0, "magic"), (8, "page size"), (16, "salt"), (24, "checksum")):
         yield offset, f"header: {part}"
     for start in range(32, path.stat().st_size, PAGE_BYTES + 24):
@@ -154,7 +154,7 @@ def _log(path: Path) -> Iterator[tuple[int, str]]:
             yield start + offset, f"frame: {part}"
 
 
-def spoil_both_votes(root: Path) -> None:
+def corrupt_both_term_copies(root: Path) -> None:
     """Corrupt both copies of the term and vote, which no single corrupted region does."""
     path = root / "journal" / "term"
     data = bytearray(path.read_bytes())

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import CALM, running, settle, wait_until
+from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
 from tests.support.host_resources import MIB, check_chunks, chunk_files
 from tests.support.http_requests import fetch, put, sha256
 
@@ -21,7 +21,7 @@ def _flip(path: Path) -> None:
     path.write_bytes(data)
 
 
-def _cut(path: Path) -> None:
+def _truncate(path: Path) -> None:
     path.write_bytes(path.read_bytes()[:-1])
 
 
@@ -29,83 +29,88 @@ def _empty(path: Path) -> None:
     path.write_bytes(b"")
 
 
-DAMAGES: dict[str, Callable[[Path], None]] = {"flipped": _flip, "cut": _cut, "empty": _empty, "deleted": Path.unlink}
+CORRUPTIONS: dict[str, Callable[[Path], None]] = {
+    "flipped": _flip,
+    "cut": _truncate,
+    "empty": _empty,
+    "deleted": Path.unlink,
+}
 
 
-def _is_whole(cluster: LocalCluster, node: str) -> bool:
+def _has_intact_chunks(cluster: LocalCluster, node: str) -> bool:
     try:
         return check_chunks(cluster.data_dir(node)) > 0
     except AssertionError:
         return False
 
 
-def test_damage_on_one_disk_is_never_served_and_is_repaired() -> None:
-    with running(**CALM) as cluster:
+def test_corruption_on_one_disk_is_never_served_and_is_repaired() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
-        settle(cluster)
+        verify_converged(cluster)
         leader = cluster.leader()
         for node in (leader, next(name for name in cluster.nodes if name != leader)):
-            for name, damage in DAMAGES.items():
-                _damage_and_read(cluster, node, damage)
+            for name, corrupt in CORRUPTIONS.items():
+                _corrupt_and_read(cluster, node, corrupt)
                 print(f"{node}, where {leader} leads: {name}, read right, repaired")
-        settle(cluster)
+        verify_converged(cluster)
 
 
-def _damage_and_read(cluster: LocalCluster, node: str, damage: Callable[[Path], None]) -> None:
+def _corrupt_and_read(cluster: LocalCluster, node: str, corrupt: Callable[[Path], None]) -> None:
     files = sorted(chunk_files(cluster.data_dir(node)).values())
     # Pause the node, or a repair triggered by the previous corruption could repair this one too.
     cluster.pause(node)
     for path in files:
-        damage(path)
-    assert not _is_whole(cluster, node)
+        corrupt(path)
+    assert not _has_intact_chunks(cluster, node)
     cluster.resume(node)
-    answer = fetch(cluster.node_urls[node], "/f")
-    assert (answer.status, answer.sha256) == (200, sha256(DATA)), str(answer)
-    wait_until("the disk to be whole again", lambda: _is_whole(cluster, node))
+    response = fetch(cluster.node_urls[node], "/f")
+    assert (response.status, response.sha256) == (200, sha256(DATA)), str(response)
+    wait_until("the disk to be whole again", lambda: _has_intact_chunks(cluster, node))
 
 
-def test_damage_before_a_restart_is_not_served_either() -> None:
-    with running(**CALM) as cluster:
+def test_chunks_corrupted_while_the_node_is_stopped_are_never_served() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
-        settle(cluster)
+        verify_converged(cluster)
         node = cluster.leader()
         cluster.stop(node)
         files = sorted(chunk_files(cluster.data_dir(node)).values())
-        for damage, path in zip(DAMAGES.values(), files, strict=False):
-            damage(path)
+        for corrupt, path in zip(CORRUPTIONS.values(), files, strict=False):
+            corrupt(path)
         cluster.start(node)
         assert fetch(cluster.node_urls[node], "/f").sha256 == sha256(DATA)
-        wait_until("the disk to be whole again", lambda: _is_whole(cluster, node))
-        settle(cluster)
+        wait_until("the disk to be whole again", lambda: _has_intact_chunks(cluster, node))
+        verify_converged(cluster)
 
 
-def test_a_chunk_that_no_reachable_node_has_undamaged_is_an_error_and_not_a_short_file() -> None:
-    with running(**CALM) as cluster:
+def test_chunk_without_an_intact_replica_causes_an_error_not_a_truncated_file() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
-        settle(cluster)
+        verify_converged(cluster)
         victim = sorted(chunk_files(cluster.data_dir("n1")))[0]
         for node in cluster.nodes:
             _flip(chunk_files(cluster.data_dir(node))[victim])
         for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
             try:
-                answer = fetch(url, "/f")
+                response = fetch(url, "/f")
             except (OSError, http.client.HTTPException) as error:
                 print(f"through {name}: {error!r}")
             else:
-                assert answer.status in (500, 503), str(answer)
-                print(f"through {name}: {answer}")
+                assert response.status in (500, 503), str(response)
+                print(f"through {name}: {response}")
 
 
-def test_a_node_that_was_down_during_an_upload_backfills() -> None:
+def test_node_that_was_down_during_an_upload_backfills_its_chunks() -> None:
     data = random.randbytes(100 * MIB)
-    with running(**CALM) as cluster:
+    with run_cluster(**NO_ELECTIONS) as cluster:
         leader = cluster.leader()
         away = next(node for node in cluster.nodes if node != leader)
         cluster.kill(away)
-        answer = put(cluster.url, "/large", data)
-        assert answer.status == 201, str(answer)
+        response = put(cluster.url, "/large", data)
+        assert response.status == 201, str(response)
         cluster.start(away)
-        settle(cluster)
+        verify_converged(cluster)
         others = [node for node in cluster.nodes if node != away]
         for node in others:
             cluster.stop(node)

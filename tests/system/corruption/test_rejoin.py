@@ -14,45 +14,45 @@ from typing import Any
 import pytest
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, settle, wait_until
-from tests.support.http_requests import ask, status_of
-from tests.support.stages import first
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.http_requests import send, status_of
+from tests.support.stages import quick_first
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 from tests.system.operations.test_state_transfer import oldest_segment
 
-Damage = Callable[[Path], str]
+Corruptor = Callable[[Path], str]
 
 
-def flip(path: Path, *offsets: int) -> None:
+def flip_bytes(path: Path, *offsets: int) -> None:
     raw = bytearray(path.read_bytes())
     for offset in offsets:
         raw[offset] ^= 0xFF
     path.write_bytes(raw)
 
 
-def break_journal(data_dir: Path) -> str:
+def corrupt_journal(data_dir: Path) -> str:
     segment = min((data_dir / "journal").glob("*.segment"))
-    flip(segment, 40)
+    flip_bytes(segment, 40)
     return f"{segment}: corrupt record at offset 32"
 
 
-def break_term(data_dir: Path) -> str:
-    flip(data_dir / "journal" / "term", 10, 4096 + 10)
+def corrupt_term(data_dir: Path) -> str:
+    flip_bytes(data_dir / "journal" / "term", 10, 4096 + 10)
     return f"{data_dir / 'journal' / 'term'}: both copies of the Raft term and vote are corrupt (offsets 0 and 4096)"
 
 
-def break_state(data_dir: Path) -> str:
-    flip(data_dir / "state.db", 4096 * 3 + 50)
+def corrupt_state(data_dir: Path) -> str:
+    flip_bytes(data_dir / "state.db", 4096 * 3 + 50)
     return f"{data_dir / 'state.db'}: page 4, at offset 12288, is corrupt"
 
 
-def break_all(data_dir: Path) -> str:
-    break_state(data_dir)
-    break_journal(data_dir)
-    return break_term(data_dir)
+def corrupt_all(data_dir: Path) -> str:
+    corrupt_state(data_dir)
+    corrupt_journal(data_dir)
+    return corrupt_term(data_dir)
 
 
-DAMAGES = (break_all, break_journal, break_term, break_state)
+CORRUPTORS = (corrupt_all, corrupt_journal, corrupt_term, corrupt_state)
 
 
 def fsck(data_dir: Path, *options: str) -> tuple[int, dict[str, Any]]:
@@ -66,7 +66,7 @@ def follower(cluster: LocalCluster) -> str:
     return next(node for node in cluster.nodes if node != cluster.leader())
 
 
-def write_and_damage(cluster: LocalCluster, ledger: Ledger, damage: Damage) -> str:
+def write_and_corrupt_follower(cluster: LocalCluster, ledger: WriteLedger, corrupt: Corruptor) -> str:
     """Stop a follower during writes, corrupt it, and check that it fails to start. Return its name."""
     broken = follower(cluster)
     with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
@@ -74,27 +74,27 @@ def write_and_damage(cluster: LocalCluster, ledger: Ledger, damage: Damage) -> s
         cluster.stop(broken)
         goal = ledger.acknowledged + 20
         wait_until("writes without it", lambda: ledger.acknowledged >= goal)
-    words = damage(cluster.data_dir(broken))
+    message = corrupt(cluster.data_dir(broken))
     cluster.start(broken, wait=False)
     wait_until("it to end again", lambda: cluster.pid(broken) is None)
-    said = cluster.log_tail(broken, 60)
-    assert words in said
-    assert f"raftfs fsck --repair --data-dir {cluster.data_dir(broken)}" in said
+    log_tail = cluster.log_tail(broken, 60)
+    assert message in log_tail
+    assert f"raftfs fsck --repair --data-dir {cluster.data_dir(broken)}" in log_tail
     return broken
 
 
 def readiness(url: str) -> str:
     try:
-        return ask(url, "GET", "/readyz?verbose").body.decode()
+        return send(url, "GET", "/readyz?verbose").body.decode()
     except OSError:
         return "not there yet"
 
 
-@pytest.mark.parametrize("damage", first(1, DAMAGES, lambda one: one.__name__))
-def test_a_damaged_node_refuses_is_repaired_and_rejoins_under_traffic(damage: Damage) -> None:
-    with running() as cluster:
-        ledger = Ledger()
-        broken = write_and_damage(cluster, ledger, damage)
+@pytest.mark.parametrize("damage", quick_first(1, CORRUPTORS, lambda one: one.__name__))
+def test_corrupted_node_fails_to_start_then_rejoins_after_repair_under_load(damage: Corruptor) -> None:
+    with run_cluster() as cluster:
+        ledger = WriteLedger()
+        broken = write_and_corrupt_follower(cluster, ledger, damage)
         data_dir = cluster.data_dir(broken)
         code, found = fsck(data_dir)
         assert code == 9
@@ -109,14 +109,14 @@ def test_a_damaged_node_refuses_is_repaired_and_rejoins_under_traffic(damage: Da
             cluster.start(broken)
             wait_until("it to be whole", lambda: not (data_dir / "rejoin.json").exists())
             wait_until("writes meanwhile", lambda: ledger.acknowledged >= goal)
-        settle(cluster)
+        verify_converged(cluster)
         assert not ledger.check(fetcher(cluster.node_urls[broken]))
 
 
-def test_while_it_rejoins_it_makes_no_majority_and_serves_nobody() -> None:
-    with running() as cluster:
-        ledger = Ledger()
-        broken = write_and_damage(cluster, ledger, break_term)
+def test_rejoining_node_serves_no_reads_and_does_not_count_towards_the_quorum() -> None:
+    with run_cluster() as cluster:
+        ledger = WriteLedger()
+        broken = write_and_corrupt_follower(cluster, ledger, corrupt_term)
         data_dir = cluster.data_dir(broken)
         assert fsck(data_dir, "--repair")[0] == 0
         third = next(node for node in cluster.nodes if node not in (broken, cluster.leader()))
@@ -125,43 +125,43 @@ def test_while_it_rejoins_it_makes_no_majority_and_serves_nobody() -> None:
         cluster.start(broken, wait=False)
         url = cluster.node_urls[broken]
         wait_until("it to say that it rejoins", lambda: f"waiting for {third} to report the current" in readiness(url))
-        answer = ask(url, "GET", "/v1/dirs/?consistency=stale")
-        assert answer.status == 503, answer
-        assert b"restoring corrupt or lost data" in answer.body
+        response = send(url, "GET", "/v1/dirs/?consistency=stale")
+        assert response.status == 503, response
+        assert b"restoring corrupt or lost data" in response.body
         wait_until("the leader to give up", lambda: not status_of(cluster.node_urls[last])["quorum"])
-        answer = ask(cluster.node_urls[last], "PUT", "/v1/files/without-a-majority", body=b"x")
-        assert answer.status in (503, 504), answer
+        response = send(cluster.node_urls[last], "PUT", "/v1/files/without-a-majority", body=b"x")
+        assert response.status in (503, 504), response
         assert (data_dir / "rejoin.json").exists()
         cluster.start(third)
         wait_until("it to be whole", lambda: not (data_dir / "rejoin.json").exists())
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
             goal = ledger.acknowledged + 20
             wait_until("writes", lambda: ledger.acknowledged >= goal)
-        settle(cluster)
+        verify_converged(cluster)
         for name, node_url in cluster.node_urls.items():
             assert not ledger.check(fetcher(node_url)), name
 
 
-def test_a_state_is_fetched_as_a_copy_if_the_log_was_cut() -> None:
-    with running(journal_segment_bytes=128 * 1024, journal_segments_kept=3) as cluster:
-        ledger = Ledger()
+def test_repaired_node_fetches_a_state_snapshot_if_the_log_was_truncated() -> None:
+    with run_cluster(journal_segment_bytes=128 * 1024, journal_segments_kept=3) as cluster:
+        ledger = WriteLedger()
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
             logs = [cluster.data_dir(node) / "journal" for node in cluster.nodes]
             wait_until("the logs to be cut", lambda: all(oldest_segment(log) > 3 for log in logs))
-        broken = write_and_damage(cluster, ledger, break_state)
+        broken = write_and_corrupt_follower(cluster, ledger, corrupt_state)
         assert fsck(cluster.data_dir(broken), "--repair")[0] == 0
         cluster.start(broken)
         wait_until("it to be whole", lambda: not (cluster.data_dir(broken) / "rejoin.json").exists())
         assert "installing the snapshot" in cluster.log_tail(broken, 400)
-        settle(cluster)
+        verify_converged(cluster)
         assert not ledger.check(fetcher(cluster.node_urls[broken]))
 
 
 @pytest.mark.deep
-def test_killed_again_and_again_while_it_rejoins_it_goes_on() -> None:
-    with running() as cluster:
-        ledger = Ledger()
-        broken = write_and_damage(cluster, ledger, break_all)
+def test_rejoin_completes_despite_repeated_kills() -> None:
+    with run_cluster() as cluster:
+        ledger = WriteLedger()
+        broken = write_and_corrupt_follower(cluster, ledger, corrupt_all)
         data_dir = cluster.data_dir(broken)
         assert fsck(data_dir, "--repair")[0] == 0
         seed = secrets.randbits(32)
@@ -174,5 +174,5 @@ def test_killed_again_and_again_while_it_rejoins_it_goes_on() -> None:
                     cluster.kill(broken)
             cluster.start(broken)
             wait_until("it to be whole", lambda: not (data_dir / "rejoin.json").exists())
-        settle(cluster)
+        verify_converged(cluster)
         assert not ledger.check(fetcher(cluster.node_urls[broken]))

@@ -16,8 +16,8 @@ from raftfs import Client
 from raftfs.errors import CorruptData
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from raftfs_cli.terminal.exit_codes import DAMAGED, OK
-from tests.support.clusters import CALM, running, settle, wait_until
+from raftfs_cli.terminal.exit_codes import CORRUPT_DATA, OK
+from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
 from tests.support.host_resources import MIB, chunk_files
 from tests.support.http_requests import fetch, put, sha256
 
@@ -38,34 +38,34 @@ def _fsck(cluster: LocalCluster, code: int, *options: str) -> str:
     return done.stdout
 
 
-def _damages(said: str) -> dict[str, dict[str, Any]]:
+def _parse_corruptions(output: str) -> dict[str, dict[str, Any]]:
     return {
         member["id"]: {damage["what"].removeprefix("chunk "): damage["repaired_from"] for damage in member["damages"]}
-        for member in json.loads(said)["members"]
+        for member in json.loads(output)["members"]
     }
 
 
-def test_fsck_finds_damage_on_any_disk_and_says_from_whom_it_was_repaired() -> None:
-    with running(**CALM) as cluster:
+def test_fsck_finds_corruption_on_any_disk_and_reports_the_repair_source() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster:
         assert put(cluster.url, "/f", DATA).status == 201
-        settle(cluster)
+        verify_converged(cluster)
         first, second, lost, *_ = sorted(chunk_files(cluster.data_dir("n1")))
         _flip(chunk_files(cluster.data_dir("n1"))[first])
         chunk_files(cluster.data_dir("n2"))[second].unlink()
-        found = _damages(_fsck(cluster, OK, "--json"))
+        found = _parse_corruptions(_fsck(cluster, OK, "--json"))
         assert found["n1"][first] in ("n2", "n3")
         assert found["n2"][second] in ("n1", "n3")
         assert found["n3"] == {}
-        settle(cluster)
+        verify_converged(cluster)
 
         for node in cluster.nodes:
             _flip(chunk_files(cluster.data_dir(node))[lost])
-        said = _fsck(cluster, DAMAGED)
-        assert said.count(f"chunk {lost}: NOT REPAIRED YET") == 3
-        assert "no member has an intact replica of 1 chunk:" in said
+        output = _fsck(cluster, CORRUPT_DATA)
+        assert output.count(f"chunk {lost}: NOT REPAIRED YET") == 3
+        assert "no member has an intact replica of 1 chunk:" in output
         assert "This affects 1 file: /f" in cluster.log_tail("n1", 100)
         assert put(cluster.url, "/again", DATA).status == 201
-        settle(cluster)
+        verify_converged(cluster)
         assert fetch(cluster.url, "/f").sha256 == sha256(DATA)
         assert "NOT REPAIRED" not in _fsck(cluster, OK)
 
@@ -80,17 +80,17 @@ def _flip_in_place(path: Path, part: float) -> None:
         file.write(bytes([byte ^ 0x40]))
 
 
-def _put_some(cluster: LocalCluster, files: dict[str, bytes]) -> None:
+def _put_small_files(cluster: LocalCluster, files: dict[str, bytes]) -> None:
     for _ in range(20):
         path, data = f"/small-{len(files)}", random.randbytes(3000)
         assert put(cluster.url, path, data).status == 201
         files[path] = data
 
 
-def test_a_damaged_log_or_database_of_a_running_node_is_replaced() -> None:
-    with running(**CALM) as cluster, Client(cluster.url) as client:
+def test_corrupt_log_or_database_of_a_running_node_is_replaced() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client:
         files: dict[str, bytes] = {}
-        _put_some(cluster, files)
+        _put_small_files(cluster, files)
         node = next(name for name in cluster.nodes if name != cluster.leader())
         cluster.stop(node)  # moves all data from the write-ahead log into the database file
         cluster.start(node)
@@ -99,16 +99,16 @@ def test_a_damaged_log_or_database_of_a_running_node_is_replaced() -> None:
         segment = min((cluster.data_dir(other) / "journal").glob("*.segment"))
         _flip_in_place(segment, 0.1)  # the rest of the segment is zero padding
         _flip_in_place(cluster.data_dir(node) / "state.db", 0.6)
-        found = _damages(_fsck(cluster, OK, "--json"))
+        found = _parse_corruptions(_fsck(cluster, OK, "--json"))
         ((what, source),) = found[node].items()
         assert what.startswith(f"{cluster.data_dir(node) / 'state.db'}: page ")
         assert source in (good, other)
         ((what, source),) = found[other].items()
         assert (what.startswith(f"{segment}: corrupt record at offset "), source) == (True, other)
         assert b"raftfs_scrub_damages_total 1.0" in urlopen(f"{cluster.node_urls[node]}/metrics", timeout=30).read()
-        _put_some(cluster, files)
+        _put_small_files(cluster, files)
         wait_until("the damaged part of the log to go", lambda: not segment.exists())
-        settle(cluster)
+        verify_converged(cluster)
         cluster.kill(other)
         cluster.start(other)
         for url in cluster.node_urls.values():
@@ -116,11 +116,11 @@ def test_a_damaged_log_or_database_of_a_running_node_is_replaced() -> None:
                 assert fetch(url, path).sha256 == sha256(data)
 
 
-def test_damaged_small_files_on_all_members_are_repaired_without_an_election() -> None:
-    with running(**CALM) as cluster, Client(cluster.url) as client:
+def test_corrupt_small_files_on_all_members_are_repaired_without_an_election() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client:
         files: dict[str, bytes] = {}
-        _put_some(cluster, files)
-        settle(cluster)
+        _put_small_files(cluster, files)
+        verify_converged(cluster)
         term = client.cluster_status().term
         packs = {node: cluster.data_dir(node) / "state.db-packs" / "1.pack" for node in cluster.nodes}
         for number, pack in enumerate(packs.values()):
@@ -128,30 +128,30 @@ def test_damaged_small_files_on_all_members_are_repaired_without_an_election() -
         assert {path: fetch(cluster.node_urls["n1"], path).sha256 for path in files} == {
             path: sha256(data) for path, data in files.items()
         }
-        for node, found in _damages(_fsck(cluster, OK, "--json")).items():
+        for node, found in _parse_corruptions(_fsck(cluster, OK, "--json")).items():
             ((what, source),) = found.items()
             assert (what.startswith(f"{packs[node]} is corrupt at offset "), source in packs) == (True, True)
         assert client.cluster_status().term == term
 
         for pack in packs.values():
             _flip_in_place(pack, 0.0)
-        assert _fsck(cluster, DAMAGED).count("/small-0 (file of revision 1)") == 3
+        assert _fsck(cluster, CORRUPT_DATA).count("/small-0 (file of revision 1)") == 3
         with pytest.raises(CorruptData, match="/small-0 is corrupt, and no member has an intact replica"):
             client.read("/small-0")
         assert client.read("/small-1") == files["/small-1"]
 
 
 @pytest.mark.deep
-def test_a_flipped_bit_in_the_database_and_the_log_of_every_member_is_survived() -> None:
-    with running(**CALM) as cluster, Client(cluster.url) as client:
+def test_cluster_survives_a_flipped_bit_in_every_database_and_log() -> None:
+    with run_cluster(**NO_ELECTIONS) as cluster, Client(cluster.url) as client:
         client.write("/tiny", tiny := random.randbytes(100))
-        settle(cluster)
+        verify_converged(cluster)
         _restart_all(cluster)  # moves all data into the database files
         for node in cluster.nodes:
             database = cluster.data_dir(node) / "state.db"
             _flip_in_place(database, (database.read_bytes().index(tiny) + 50) / database.stat().st_size)
-        assert all(len(found) == 1 for found in _damages(_fsck(cluster, OK, "--json")).values())
-        settle(cluster)
+        assert all(len(found) == 1 for found in _parse_corruptions(_fsck(cluster, OK, "--json")).values())
+        verify_converged(cluster)
         segments = [max((cluster.data_dir(node) / "journal").glob("*.segment")) for node in cluster.nodes]
         for segment in segments:
             _flip_in_place(segment, 60 / segment.stat().st_size)
@@ -166,4 +166,4 @@ def _restart_all(cluster: LocalCluster) -> None:
         cluster.stop(node)
     for node in cluster.nodes:
         cluster.start(node, wait=False)
-    settle(cluster)
+    verify_converged(cluster)

@@ -12,7 +12,7 @@ import pandas
 import pytest
 
 from raftfs import Client
-from tests.docs.conftest import blocks
+from tests.docs.conftest import code_blocks
 from tests.support.repository import ROOT
 
 FRAME = pandas.DataFrame({"region": ["north", "south", "north"], "sales": [12, 7, 5], "price": [1.5, 2.5, 0.25]})
@@ -24,7 +24,7 @@ def store(raftfs_client: Client) -> Client:
     return raftfs_client
 
 
-def test_pandas(store: Client) -> None:
+def test_pandas_round_trips_csv_and_parquet(store: Client) -> None:
     FRAME.to_csv("raftfs:///reports/q3.csv", index=False)
     assert pandas.read_csv("raftfs:///reports/q3.csv").equals(FRAME)
     FRAME.to_csv("raftfs:///reports/q3.csv", index=False, header=False, mode="a")
@@ -39,7 +39,7 @@ def test_pandas(store: Client) -> None:
         pandas.read_csv("raftfs:///reports/q4.csv")
 
 
-def test_pyarrow() -> None:
+def test_pyarrow_round_trips_parquet_files_and_partitioned_datasets() -> None:
     import pyarrow
     from pyarrow import dataset, parquet
 
@@ -52,7 +52,7 @@ def test_pyarrow() -> None:
     assert found.to_table(filter=dataset.field("region") == "north")["sales"].to_pylist() == [12, 5]
 
 
-def test_zarr() -> None:
+def test_zarr_round_trips_a_chunked_array() -> None:
     import zarr
 
     data = numpy.arange(1_000_000, dtype="int32").reshape(1000, 1000)
@@ -63,7 +63,7 @@ def test_zarr() -> None:
     assert list(again.array_keys()) == ["heights"]
 
 
-def test_xarray() -> None:
+def test_xarray_round_trips_a_zarr_dataset() -> None:
     import xarray
 
     weather = xarray.Dataset(
@@ -74,7 +74,7 @@ def test_xarray() -> None:
     xarray.testing.assert_identical(again.load(), weather)
 
 
-def test_dask() -> None:
+def test_dask_reads_partitions_with_thread_and_process_schedulers() -> None:
     import dask
     from dask import dataframe
 
@@ -88,7 +88,7 @@ def test_dask() -> None:
         assert dataframe.read_parquet("raftfs:///dask/sales")["sales"].sum().compute() == 2400
 
 
-def test_duckdb() -> None:
+def test_duckdb_exports_and_queries_parquet_and_csv() -> None:
     import duckdb
 
     with duckdb.connect() as db:
@@ -100,7 +100,7 @@ def test_duckdb() -> None:
             assert db.sql(f"select sum(sales) from 'raftfs:///duck/{name}'").fetchall() == [(19,)], name
 
 
-def test_universal_pathlib() -> None:
+def test_universal_pathlib_reads_writes_renames_and_deletes_files() -> None:
     from upath import UPath
 
     top = UPath("raftfs:///notes")
@@ -125,12 +125,12 @@ def test_universal_pathlib() -> None:
     assert [path.name for path in (top / "d [1]").glob("*")] == ["f"]
 
 
-def test_the_page_about_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_examples_in_the_fsspec_guide_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     page = ROOT / "docs" / "how-to" / "fsspec.md"
     monkeypatch.chdir(tmp_path)
     names: dict[str, Any] = {}
-    for block in blocks(page.read_text(encoding="utf-8")):
-        if block.language == "python" and block.not_run is None:
+    for block in code_blocks(page.read_text(encoding="utf-8")):
+        if block.language == "python" and block.skip_reason is None:
             # Leading blank lines make the line numbers in a traceback match the page.
             exec(compile("\n" * (block.line - 1) + block.text, page.name, "exec"), names)
     assert names

@@ -28,7 +28,7 @@ def options(endpoint: Endpoint, monkeypatch: pytest.MonkeyPatch) -> dict[str, An
     return options
 
 
-def test_s3fs(options: dict[str, Any]) -> None:
+def test_s3fs_uploads_appends_moves_and_sets_metadata(options: dict[str, Any]) -> None:
     fs = s3fs.S3FileSystem(**options)
     with fs.open("frames/a/big", "wb", block_size=5 << 20) as file:
         for number in range(12):
@@ -42,7 +42,7 @@ def test_s3fs(options: dict[str, Any]) -> None:
     assert (fs.size("frames/b/big"), fs.metadata("frames/b/big")["colour"]) == ((12 << 20) + 3, "red")
 
 
-def test_pandas(options: dict[str, Any]) -> None:
+def test_pandas_round_trips_csv_and_parquet_over_s3(options: dict[str, Any]) -> None:
     FRAME.to_csv("s3://frames/q3.csv.gz", index=False, storage_options=options)
     assert pandas.read_csv("s3://frames/q3.csv.gz", storage_options=options).equals(FRAME)
     FRAME.to_parquet("s3://frames/parts", partition_cols=["region"], storage_options=options)
@@ -50,7 +50,7 @@ def test_pandas(options: dict[str, Any]) -> None:
     assert list(north["sales"]) == [12, 5]
 
 
-def test_pyarrow(options: dict[str, Any], endpoint: Endpoint) -> None:
+def test_pyarrow_native_s3_client_round_trips_datasets_and_streams(options: dict[str, Any], endpoint: Endpoint) -> None:
     import pyarrow
     from pyarrow import dataset, fs
 
@@ -72,7 +72,7 @@ def test_pyarrow(options: dict[str, Any], endpoint: Endpoint) -> None:
     assert [found.path for found in native.get_file_info(fs.FileSelector("frames"))] == ["frames/stream"]
 
 
-def test_duckdb(options: dict[str, Any]) -> None:
+def test_duckdb_exports_and_queries_parquet_over_s3(options: dict[str, Any]) -> None:
     """Uses s3fs, because duckdb would have to download its own S3 extension."""
     import duckdb
 

@@ -12,19 +12,21 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import HOST, free_ports
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.cli.commands.admin.test_doctor import wait_for
-from tests.support.clusters import level, running, wait_until
-from tests.support.http_requests import ask, status_of
+from tests.cli.commands.admin.test_doctor import wait_for_findings
+from tests.support.clusters import run_cluster, wait_caught_up, wait_until
+from tests.support.http_requests import send, status_of
 
 
 def metric(cluster: LocalCluster, node: str, series: str) -> float:
-    found = re.search(rf"^{re.escape(series)} (\S+)$", ask(cluster.url_of(node), "GET", "/metrics").body.decode(), re.M)
+    found = re.search(
+        rf"^{re.escape(series)} (\S+)$", send(cluster.url_of(node), "GET", "/metrics").body.decode(), re.M
+    )
     assert found is not None
     return float(found[1])
 
 
-def test_a_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp_path: Path) -> None:
-    with running(tmp_path / "cluster") as cluster, cluster.client() as fs:
+def test_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp_path: Path) -> None:
+    with run_cluster(tmp_path / "cluster") as cluster, cluster.client() as fs:
         fs.cluster_wait()
         leader = cluster.leader()
         restored, third = (node for node in cluster.nodes if node != leader)
@@ -32,7 +34,7 @@ def test_a_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp
         image = shutil.copytree(cluster.data_dir(restored), tmp_path / "image")
         cluster.start(restored)
         fs.write("/on-all", b"1", ack="all")
-        level(cluster)
+        wait_caught_up(cluster)
         fs.write("/on-all", b"2", ack="all")
         cluster.stop(third)
         fs.write("/on-two", b"3" * 2**21)
@@ -62,7 +64,7 @@ def test_a_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp
         command = [*raftfs_command(), "node", "run", "--config", str(tmp_path / "clone.toml")]
         with subprocess.Popen(command, env=raftfs_environment(), stderr=subprocess.DEVNULL) as clone:
             try:
-                wait_for(cluster, "clone", [restored])
+                wait_for_findings(cluster, "clone", [restored])
                 wait_until("the metric", lambda: metric(cluster, third, f'raftfs_member_cloned{{member="{restored}"}}'))
                 fs.write("/beside-the-clone", b"4", ack="all")
             finally:
@@ -70,9 +72,9 @@ def test_a_restored_member_waits_for_the_dead_leader_and_a_clone_is_reported(tmp
 
 
 @pytest.mark.deep
-def test_a_member_that_was_away_while_all_others_were_replaced_gives_advice_that_works(tmp_path: Path) -> None:
-    with running(tmp_path / "cluster") as cluster:
-        level(cluster)
+def test_member_that_missed_the_replacement_of_all_others_gives_working_advice(tmp_path: Path) -> None:
+    with run_cluster(tmp_path / "cluster") as cluster:
+        wait_caught_up(cluster)
         config = cluster.dir / "n3" / "raftfs.toml"
         old = shutil.copy(config, tmp_path / "old.toml")
         cluster.stop("n3")

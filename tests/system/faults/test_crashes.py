@@ -10,27 +10,27 @@ from typing import Any
 import pytest
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import kill_all, running, settle, start_all, wait_until
+from tests.support.clusters import kill_all, run_cluster, start_all, verify_converged, wait_until
 from tests.support.host_resources import check_chunks
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 
 CRASH_OPTIONS: dict[str, Any] = {"chunk_grace_s": 4.0}
 """A short grace period, so that garbage collection runs while nodes are killed."""
 
 
-def _writes_more(ledger: Ledger, number: int) -> None:
+def _wait_for_more_writes(ledger: WriteLedger, number: int) -> None:
     goal = ledger.acknowledged + number
     wait_until(f"{number} more acknowledged writes", lambda: ledger.acknowledged >= goal)
 
 
-def _check_everywhere(cluster: LocalCluster, ledger: Ledger) -> None:
+def _check_all_endpoints(cluster: LocalCluster, ledger: WriteLedger) -> None:
     print(ledger)
     for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
         complaints = ledger.check(fetcher(url))
         assert not complaints, f"through {name}: {complaints}"
 
 
-def _check_own_disk(cluster: LocalCluster, node: str, ledger: Ledger) -> None:
+def _check_own_disk(cluster: LocalCluster, node: str, ledger: WriteLedger) -> None:
     """Check that a node serves every byte from its own disk, with the other nodes stopped."""
     check_chunks(cluster.data_dir(node))
     others = [other for other in cluster.nodes if other != node]
@@ -43,17 +43,17 @@ def _check_own_disk(cluster: LocalCluster, node: str, ledger: Ledger) -> None:
     cluster.wait_ready()
 
 
-def test_a_node_killed_in_a_stream_of_writes() -> None:
-    ledger = Ledger()
-    with running(**CRASH_OPTIONS) as cluster:
+def test_killing_a_follower_then_the_leader_loses_no_acknowledged_write() -> None:
+    ledger = WriteLedger()
+    with run_cluster(**CRASH_OPTIONS) as cluster:
         for victim in ("follower", "leader"):
             with Writers(ledger, cluster.url, seed=secrets.randbits(32)):
-                _writes_more(ledger, 50)
+                _wait_for_more_writes(ledger, 50)
                 leader = cluster.leader()
                 dead = leader if victim == "leader" else next(node for node in cluster.nodes if node != leader)
-                ledger.forget_pauses()
+                ledger.reset_longest_pause()
                 cluster.kill(dead)
-                _writes_more(ledger, 50)
+                _wait_for_more_writes(ledger, 50)
             print(f"the longest time without an acknowledgement was {ledger.longest_pause_s:.2f} s")
             print(f"killed {dead}, the {victim}; {cluster.leader()} leads; {ledger}")
             for node in cluster.nodes:
@@ -61,42 +61,42 @@ def test_a_node_killed_in_a_stream_of_writes() -> None:
                 assert not complaints, f"through {node}: {complaints}"
             with Writers(ledger, cluster.url, seed=secrets.randbits(32)):
                 cluster.start(dead, wait=False)
-                _writes_more(ledger, 50)
-            assert not ledger.noticed()
-        settle(cluster)
-        _check_everywhere(cluster, ledger)
+                _wait_for_more_writes(ledger, 50)
+            assert not ledger.visible_failures()
+        verify_converged(cluster)
+        _check_all_endpoints(cluster, ledger)
         _check_own_disk(cluster, dead, ledger)
-        settle(cluster)
+        verify_converged(cluster)
 
 
-def test_all_nodes_killed_at_once_again_and_again() -> None:
+def test_repeatedly_killing_all_nodes_at_once_loses_no_acknowledged_write() -> None:
     rounds = 3
-    with running(**CRASH_OPTIONS) as cluster:
-        ledger = Ledger()
+    with run_cluster(**CRASH_OPTIONS) as cluster:
+        ledger = WriteLedger()
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=5):
             for number in range(rounds):
-                _writes_more(ledger, 30)
+                _wait_for_more_writes(ledger, 30)
                 kill_all(cluster)
                 start_all(cluster)
                 print(f"round {number + 1} of {rounds}: {ledger.acknowledged} acknowledged, {cluster.leader()} leads")
-            _writes_more(ledger, 20)
-        settle(cluster)
-        _check_everywhere(cluster, ledger)
+            _wait_for_more_writes(ledger, 20)
+        verify_converged(cluster)
+        _check_all_endpoints(cluster, ledger)
 
 
 @pytest.mark.deep
-def test_nodes_killed_and_restarted_one_after_the_other_without_a_rest() -> None:
-    dice_seed = secrets.randbits(32)
-    print(f"seed of the victims: {dice_seed}")
-    dice = random.Random(dice_seed)
-    with running(**CRASH_OPTIONS) as cluster:
-        ledger = Ledger()
+def test_back_to_back_kills_and_restarts_lose_no_acknowledged_write() -> None:
+    seed = secrets.randbits(32)
+    print(f"seed of the victims: {seed}")
+    rng = random.Random(seed)
+    with run_cluster(**CRASH_OPTIONS) as cluster:
+        ledger = WriteLedger()
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
             for _ in range(4):
-                dead = dice.choice([cluster.leader(), *cluster.nodes])
+                dead = rng.choice([cluster.leader(), *cluster.nodes])
                 cluster.kill(dead)
-                _writes_more(ledger, 15)
+                _wait_for_more_writes(ledger, 15)
                 cluster.start(dead)
-        assert not ledger.noticed()
-        settle(cluster)
-        _check_everywhere(cluster, ledger)
+        assert not ledger.visible_failures()
+        verify_converged(cluster)
+        _check_all_endpoints(cluster, ledger)

@@ -12,11 +12,11 @@ from pathlib import Path
 from raftfs.disk.fsync import FSYNC_FAILED_EXIT
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_environment
-from tests.support.clusters import WAIT_S_MAX, running, settle, wait_until
-from tests.support.http_requests import ask
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.clusters import WAIT_S_MAX, run_cluster, verify_converged, wait_until
+from tests.support.http_requests import send
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 
-FAILING_NODE = """
+FAILING_NODE_SCRIPT = """
 import errno, sys
 from pathlib import Path
 from raftfs.disk import fsync
@@ -39,7 +39,7 @@ with fsync.simulated(Failing()):
 
 
 @contextmanager
-def failing(cluster: LocalCluster, node: str, script: Path) -> Iterator[subprocess.Popen[str]]:
+def node_with_failing_disk(cluster: LocalCluster, node: str, script: Path) -> Iterator[subprocess.Popen[str]]:
     """Run the stopped ``node`` with a script that lets the test make an fsync fail."""
     config = cluster.dir / node / "raftfs.toml"
     process = subprocess.Popen(
@@ -53,36 +53,36 @@ def failing(cluster: LocalCluster, node: str, script: Path) -> Iterator[subproce
         process.communicate()
 
 
-def test_a_node_whose_fsync_fails_ends_and_comes_back_without_a_loss(tmp_path: Path) -> None:
+def test_node_exits_on_fsync_failure_and_recovers_without_data_loss(tmp_path: Path) -> None:
     script = tmp_path / "failing_node.py"
-    script.write_text(FAILING_NODE, encoding="utf-8")
-    ledger = Ledger()
-    with running(journal_segment_bytes=64 * 1024, journal_segments_kept=2) as cluster:
+    script.write_text(FAILING_NODE_SCRIPT, encoding="utf-8")
+    ledger = WriteLedger()
+    with run_cluster(journal_segment_bytes=64 * 1024, journal_segments_kept=2) as cluster:
         for file in (".segment", "state.db-sums"):
             node = next(name for name in cluster.nodes if name != cluster.leader())
             cluster.stop(node)
             with (
                 Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=3, large=False),
-                failing(cluster, node, script) as process,
+                node_with_failing_disk(cluster, node, script) as process,
             ):
-                wait_until("the node to serve", lambda node=node: _serves(cluster, node))
+                wait_until("the node to serve", lambda node=node: _is_ready(cluster, node))
                 # Create the file atomically with its content: an empty file would make every fsync fail.
                 (tmp_path / "fails").write_text(file)
                 (tmp_path / "fails").rename(cluster.dir / node / "fails")
-                _, said = process.communicate(timeout=WAIT_S_MAX)
-                assert process.returncode == FSYNC_FAILED_EXIT, said[-2000:]
-                assert f"{file} failed: [Errno 5] Input/output error. Stopping now" in said
+                _, stderr = process.communicate(timeout=WAIT_S_MAX)
+                assert process.returncode == FSYNC_FAILED_EXIT, stderr[-2000:]
+                assert f"{file} failed: [Errno 5] Input/output error. Stopping now" in stderr
                 (cluster.dir / node / "failed").unlink()
                 goal = ledger.acknowledged + 20
                 wait_until("writes without it", lambda goal=goal: ledger.acknowledged >= goal)
             cluster.start(node)
-        settle(cluster)
+        verify_converged(cluster)
         for name, url in cluster.node_urls.items():
             assert not ledger.check(fetcher(url)), f"through {name}"
 
 
-def _serves(cluster: LocalCluster, node: str) -> bool:
+def _is_ready(cluster: LocalCluster, node: str) -> bool:
     try:
-        return ask(cluster.node_urls[node], "GET", "/readyz").status == 200
+        return send(cluster.node_urls[node], "GET", "/readyz").status == 200
     except OSError:
         return False

@@ -20,9 +20,9 @@ from raftfs.disk.fsync import FSYNC_FAILED_EXIT
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
-from tests.support.clusters import running, settle, wait_until
-from tests.support.host_resources import MIB, fill_disk, not_shown
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.host_resources import MIB, fill_disk, skip_unsupported
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 from tests.system.corruption.test_rejoin import fsck
 
 DISK_BYTES = 768 * MIB  # more than the writers can fill during the test
@@ -59,7 +59,7 @@ def disks(tmp_path: Path) -> Iterator[Path]:
                     file.truncate(DISK_BYTES)
                 why = _run("mkfs.ext4", "-q", "-F", str(image)) or _mount(image, target)
             if why:
-                not_shown(f"disks that hang or fail; no file system can be mounted here: {why}")
+                skip_unsupported(f"disks that hang or fail; no file system can be mounted here: {why}")
             mounted.append(target)
             target.chmod(0o700)
         yield tmp_path / "cluster"
@@ -69,17 +69,17 @@ def disks(tmp_path: Path) -> Iterator[Path]:
 
 
 @contextmanager
-def _hanging(disk: Path) -> Iterator[None]:
+def _frozen_disk(disk: Path) -> Iterator[None]:
     why = _run("fsfreeze", "--freeze", str(disk))
     if why:
-        not_shown(f"hanging disks; no file system can be frozen here: {why}")
+        skip_unsupported(f"hanging disks; no file system can be frozen here: {why}")
     try:
         yield
     finally:
         subprocess.run(["fsfreeze", "--unfreeze", str(disk)], check=True)
 
 
-def _repair(disk: Path, image: Path) -> None:
+def _repair_file_system(disk: Path, image: Path) -> None:
     """Repair and remount the file system, as an operator would. Use a copy of the image, because the kernel reuses the
     broken file system for as long as any mount namespace on this machine has it."""
     subprocess.run(["umount", str(disk)], check=True)
@@ -95,22 +95,22 @@ def _start_again(cluster: LocalCluster, node: str) -> subprocess.CompletedProces
     return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False)
 
 
-def test_a_leader_whose_disk_hangs_or_fails_is_replaced_and_loses_nothing(disks: Path) -> None:
-    ledger = Ledger()
+def test_leader_with_a_hanging_or_failing_disk_is_replaced_without_data_loss(disks: Path) -> None:
+    ledger = WriteLedger()
 
-    def more(what: str, number: int) -> None:
+    def wait_for_writes(what: str, number: int) -> None:
         goal = ledger.acknowledged + number
         wait_until(f"writes {what}", lambda: ledger.acknowledged >= goal)
 
-    with running(disks) as cluster:
+    with run_cluster(disks) as cluster:
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
-            more("at first", 20)
+            wait_for_writes("at first", 20)
             leader = cluster.leader()
-            with _hanging(cluster.data_dir(leader)):
-                ledger.forget_pauses()
-                more("while the disk hangs", 60)
+            with _frozen_disk(cluster.data_dir(leader)):
+                ledger.reset_longest_pause()
+                wait_for_writes("while the disk hangs", 60)
             print(f"the disk of {leader} hung; the longest time without an answer: {ledger.longest_pause_s:.2f} s")
-            more("after that", 20)
+            wait_for_writes("after that", 20)
 
             leader = cluster.leader()
             pid, below = cluster.pid(leader), disks.parent / "below" / leader
@@ -120,18 +120,18 @@ def test_a_leader_whose_disk_hangs_or_fails_is_replaced_and_loses_nothing(disks:
             assert ended is not None
             assert ended.si_status == FSYNC_FAILED_EXIT
             assert "Stopping now, because written data may not have reached the disk" in cluster.log_tail(leader)
-            more("without it", 20)
+            wait_for_writes("without it", 20)
             again = _start_again(cluster, leader)
             # The node either detects the read-only file system at startup, or fails on its next write.
-            refused = {2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now"}
-            assert refused.get(again.returncode, "another code") in again.stderr, again
+            messages = {2: "Read-only file system", FSYNC_FAILED_EXIT: "Stopping now"}
+            assert messages.get(again.returncode, "another code") in again.stderr, again
             ballast.unlink()
-            _repair(cluster.data_dir(leader), below / "image")
+            _repair_file_system(cluster.data_dir(leader), below / "image")
             # Data that the node acknowledged just before the failure may still be missing from its disk.
-            if fsck(cluster.data_dir(leader))[0] == exit_codes.DAMAGED:
+            if fsck(cluster.data_dir(leader))[0] == exit_codes.CORRUPT_DATA:
                 assert fsck(cluster.data_dir(leader), "--repair")[0] == 0
             cluster.start(leader)
-        settle(cluster)
+        verify_converged(cluster)
         for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
             complaints = ledger.check(fetcher(url))
             assert not complaints, f"through {name}: {complaints}"

@@ -16,36 +16,36 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.support.clusters import running, settle, wait_until
-from tests.support.host_resources import MIB, fill_disk, not_shown
-from tests.support.http_requests import ask, get, put, status_of
-from tests.support.no_fallocate_disk import hollow_disk
-from tests.support.write_ledger import Ledger, fetcher
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.host_resources import MIB, fill_disk, skip_unsupported
+from tests.support.http_requests import get, put, send, status_of
+from tests.support.no_fallocate_disk import no_fallocate_disk
+from tests.support.write_ledger import WriteLedger, fetcher
 
 DISK_BYTES = 160 * MIB
 NODES = ("n1", "n2", "n3")
 
 
 @contextmanager
-def small_disk(folder: Path, size: int) -> Iterator[None]:
-    command = ["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(folder)]
+def small_disk(directory: Path, size: int) -> Iterator[None]:
+    command = ["mount", "-t", "tmpfs", "-o", f"size={size},mode=0700", "tmpfs", str(directory)]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
-        not_shown(f"full disks; this user may not mount a tmpfs: {done.stderr.strip()}")
+        skip_unsupported(f"full disks; this user may not mount a tmpfs: {done.stderr.strip()}")
     try:
         yield
     finally:
-        subprocess.run(["umount", str(folder)], check=True)
+        subprocess.run(["umount", str(directory)], check=True)
 
 
-@pytest.fixture(params=[small_disk, pytest.param(hollow_disk, marks=pytest.mark.deep)])
+@pytest.fixture(params=[small_disk, pytest.param(no_fallocate_disk, marks=pytest.mark.deep)])
 def disks(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Path]:
     """A cluster directory in which each node has a small disk."""
     with ExitStack() as mounted:
         for node in NODES:
-            folder = tmp_path / "cluster" / node / "data"
-            folder.mkdir(parents=True)
-            mounted.enter_context(request.param(folder, DISK_BYTES))
+            directory = tmp_path / "cluster" / node / "data"
+            directory.mkdir(parents=True)
+            mounted.enter_context(request.param(directory, DISK_BYTES))
         yield tmp_path / "cluster"
 
 
@@ -53,43 +53,43 @@ def full_members(cluster: LocalCluster) -> set[str]:
     return {member["id"] for member in status_of(cluster.url)["members"] if member["full"]}
 
 
-def refuses(cluster: LocalCluster, data: bytes) -> None:
+def check_write_rejected(cluster: LocalCluster, data: bytes) -> None:
     """Check that a write is rejected with a clear error and advice, and leaves no file behind."""
-    answer = put(cluster.url, "/refused", data)
-    assert (answer.status, answer.code, answer.outcome) == (507, "storage_full", "not_applied"), str(answer)
-    assert "Delete unneeded files and shorten the history retention" in answer.json["detail"]
+    response = put(cluster.url, "/refused", data)
+    assert (response.status, response.code, response.outcome) == (507, "storage_full", "not_applied"), str(response)
+    assert "Delete unneeded files and shorten the history retention" in response.json["detail"]
     assert get(cluster.url, "/refused").status == 404
 
 
 def delete(cluster: LocalCluster, path: str) -> None:
-    assert ask(cluster.url, "DELETE", f"/v1/files{path}").status == 204
+    assert send(cluster.url, "DELETE", f"/v1/files{path}").status == 204
     for url in [cluster.url, *cluster.node_urls.values()]:
         assert get(url, path).status == 404
 
 
-def raftfs(cluster: LocalCluster, *arguments: str) -> str:
+def run_cli(cluster: LocalCluster, *arguments: str) -> str:
     command = [*raftfs_command(), "-e", cluster.url, *arguments]
     return subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, check=False).stdout
 
 
-def reads(cluster: LocalCluster, ledger: Ledger) -> None:
+def check_reads(cluster: LocalCluster, ledger: WriteLedger) -> None:
     for url in [cluster.url, *cluster.node_urls.values()]:
         complaints = ledger.check(fetcher(url))
         assert not complaints, complaints
 
 
-def test_one_two_and_all_disks_full_to_the_last_byte(disks: Path) -> None:
+def test_cluster_degrades_and_recovers_as_one_two_and_all_disks_fill_up(disks: Path) -> None:
     """With one full disk, everything works. With more, deletions, reads and elections still work, and writes resume
     without a restart as soon as there is free space."""
-    dice, ledger = random.Random(1), Ledger()
-    small, large = dice.randbytes(30_000), dice.randbytes(5 * MIB)
+    rng, ledger = random.Random(1), WriteLedger()
+    small, large = rng.randbytes(30_000), rng.randbytes(5 * MIB)
 
     def write(*paths: str) -> None:
         for path in paths:
-            data = dice.randbytes(5 * MIB if "large" in path else 30_000)
+            data = rng.randbytes(5 * MIB if "large" in path else 30_000)
             assert ledger.write(cluster.url, path, data) == "acknowledged", str(ledger)
 
-    with running(dir=disks) as cluster:
+    with run_cluster(dir=disks) as cluster:
         write("/large", "/small")
         for number in range(3):
             assert put(cluster.url, f"/old-{number}", large + bytes([number])).status == 201
@@ -99,8 +99,8 @@ def test_one_two_and_all_disks_full_to_the_last_byte(disks: Path) -> None:
         ballast = {first: fill_disk(cluster.data_dir(first))}
         wait_until("a leader with room", lambda: cluster.leader() != first)
         assert full_members(cluster) == {first}
-        assert f"the disk of {first} is full" in raftfs(cluster, "cluster", "status")
-        findings = json.loads(raftfs(cluster, "doctor", "--json"))["findings"]
+        assert f"the disk of {first} is full" in run_cli(cluster, "cluster", "status")
+        findings = json.loads(run_cli(cluster, "doctor", "--json"))["findings"]
         assert {each["where"]: each["severity"] for each in findings if each["about"] == "disk"} == {first: "critical"}
         write(*[f"/one-full-{number}" for number in range(20)], "/large-one-full")
         delete(cluster, "/old-0")
@@ -109,28 +109,28 @@ def test_one_two_and_all_disks_full_to_the_last_byte(disks: Path) -> None:
         ballast[second] = fill_disk(cluster.data_dir(second))
         wait_until("two full members", lambda: full_members(cluster) == {first, second})
         wait_until("the leader to know", lambda: put(cluster.url, "/noticed", small).status == 507)
-        refuses(cluster, small)
-        refuses(cluster, large)
+        check_write_rejected(cluster, small)
+        check_write_rejected(cluster, large)
         delete(cluster, "/old-1")
-        reads(cluster, ledger)
+        check_reads(cluster, ledger)
 
         third = cluster.leader()
         ballast[third] = fill_disk(cluster.data_dir(third))
         wait_until("three full members", lambda: full_members(cluster) == set(NODES))
-        refuses(cluster, small)
+        check_write_rejected(cluster, small)
         cluster.kill(third)
         wait_until("another leader", lambda: cluster.leader() != third)
-        wait_until("a deletion", lambda: ask(cluster.url, "DELETE", "/v1/files/old-2").status in (204, 404))
+        wait_until("a deletion", lambda: send(cluster.url, "DELETE", "/v1/files/old-2").status in (204, 404))
         cluster.start(third)
-        refuses(cluster, large)
-        reads(cluster, ledger)
+        check_write_rejected(cluster, large)
+        check_reads(cluster, ledger)
 
         for file in ballast.values():
             file.unlink()
         wait_until("room", lambda: put(cluster.url, "/refused", small).status == 201)
         write("/large-again", "/small-again")
-        settle(cluster)
-        reads(cluster, ledger)
+        verify_converged(cluster)
+        check_reads(cluster, ledger)
         assert full_members(cluster) == set()
         del pids[third]
         assert pids == {node: cluster.pid(node) for node in pids}, "no other node was started again"

@@ -16,19 +16,19 @@ from raftfs import Client
 from raftfs.limits import PART_BYTES_MAX
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.support.clusters import running, settle, wait_until
-from tests.support.counting_relay import Relay
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.counting_relay import CountingRelay
 from tests.support.host_resources import MIB
-from tests.support.http_requests import ask, fetch, put_local
-from tests.support.next_release import make_release
+from tests.support.http_requests import fetch, put_local, send
+from tests.support.next_release import build_release
 
 SIZE = 40 * MIB
 PART = 9 * MIB  # more than two chunks
 HEAD_BYTES_MAX = 2000
-LONG = 2048 * MIB
+HUGE_FILE_BYTES = 2048 * MIB
 KILL_PAUSE_S = 3.0
 
-TUS = f"""
+TUS_CLIENT_SCRIPT = f"""
 import sys
 from tusclient.client import TusClient
 from tusclient.storage.filestorage import FileStorage
@@ -46,9 +46,9 @@ print(uploader.url, begin)
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    with running() as cluster:
+    with run_cluster() as cluster:
         yield cluster
-        settle(cluster)
+        verify_converged(cluster)
 
 
 @pytest.fixture
@@ -62,27 +62,27 @@ def digest(path: Path) -> str:
     return hashlib.sha256(path.read_bytes()).hexdigest()
 
 
-def durable(url: str, name: str) -> int:
+def durable_bytes(url: str, name: str) -> int:
     """Return a lower bound of the upload's durable bytes."""
-    return int(ask(url, "HEAD", f"/v1/uploads/{name}?peek").headers.get("upload-offset", 0))
+    return int(send(url, "HEAD", f"/v1/uploads/{name}?peek").headers.get("upload-offset", 0))
 
 
-def hold(relay: Relay, url: str) -> int:
+def wait_until_stalled(relay: CountingRelay, url: str) -> int:
     """Wait until the relay stalls the current upload and part of it is durable. Return the durable offset."""
     assert relay.held.wait(60)
     put = relay.puts[-1]
-    return wait_until("a durable part", lambda: max(durable(url, put.name) - put.offset, 0)) + put.offset
+    return wait_until("a durable part", lambda: max(durable_bytes(url, put.name) - put.offset, 0)) + put.offset
 
 
-def test_put_goes_on_after_it_was_killed(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
+def test_cli_put_resumes_after_it_was_killed(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
     environment = raftfs_environment() | {"XDG_STATE_HOME": str(tmp_path / "state")}
-    with Relay(cluster.url) as relay:
+    with CountingRelay(cluster.url) as relay:
         command = [*raftfs_command(), "--no-direct", "put", "--endpoint", relay.url, str(source), "/killed"]
         relay.hold_after(2 * PART)
         with subprocess.Popen(command, env=environment) as first:
-            held = hold(relay, cluster.url)
+            held = wait_until_stalled(relay, cluster.url)
             first.kill()
-        relay.go_on()
+        relay.resume()
         second = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=120, check=True)
         broken, rest = relay.puts
         print(f"{held} bytes were durable when it was killed; then: {second.stderr}")
@@ -93,25 +93,25 @@ def test_put_goes_on_after_it_was_killed(cluster: LocalCluster, source: Path, tm
     assert fetch(cluster.url, "/killed").sha256 == digest(source)
 
 
-def test_put_goes_on_when_leaders_and_frontends_die(cluster: LocalCluster, source: Path) -> None:
-    with Relay(cluster.url) as relay, Client(relay.url, direct=False) as fs, ThreadPoolExecutor(1) as pool:
+def test_put_resumes_when_leaders_and_frontends_are_killed(cluster: LocalCluster, source: Path) -> None:
+    with CountingRelay(cluster.url) as relay, Client(relay.url, direct=False) as fs, ThreadPoolExecutor(1) as pool:
         relay.hold_after(PART)
         sending = pool.submit(fs.put, source, "/interrupted")
-        kept = []
+        checkpoints = []
         for who in (cluster.leader(), "frontend", ""):
-            held = hold(relay, cluster.url)
-            kept.append((held, len(relay.puts)))
+            held = wait_until_stalled(relay, cluster.url)
+            checkpoints.append((held, len(relay.puts)))
             victim = who or cluster.leader()
             cluster.kill(victim)
             cluster.start(victim)
             if who:
                 relay.hold_after(PART)
             else:
-                relay.go_on()
+                relay.resume()
         assert sending.result(120).size == SIZE
-        print(f"durable at each kill: {kept}; PUTs: {relay.puts}")
+        print(f"durable at each kill: {checkpoints}; PUTs: {relay.puts}")
         assert len({put.name for put in relay.puts}) == 1
-        for held, before in kept:
+        for held, before in checkpoints:
             assert all(put.offset >= held for put in relay.puts[before:])
     assert fetch(cluster.url, "/interrupted").sha256 == digest(source)
 
@@ -128,41 +128,41 @@ def put_while_leaders_die(cluster: LocalCluster) -> None:
                 cluster.kill(leader)
                 cluster.start(leader)
 
-    sent = ask(cluster.url, "PUT", "/v1/files/plain", body=body(), headers={"Content-Length": str(len(data))})
+    sent = send(cluster.url, "PUT", "/v1/files/plain", body=body(), headers={"Content-Length": str(len(data))})
     assert sent.status == 201, str(sent)
     assert fetch(cluster.url, "/plain").sha256 == hashlib.sha256(data).hexdigest()
 
 
-def test_a_plain_put_through_the_frontend_outlives_its_leaders(cluster: LocalCluster) -> None:
+def test_single_request_put_through_the_frontend_survives_leader_failures(cluster: LocalCluster) -> None:
     put_while_leaders_die(cluster)
 
 
-def test_a_plain_put_outlives_leaders_of_an_older_release(tmp_path: Path) -> None:
+def test_single_request_put_survives_failures_of_leaders_of_an_older_release(tmp_path: Path) -> None:
     """The older release does not support PUT in parts. Each killed leader restarts with the current release."""
-    older = make_release(tmp_path, ("server/api/files/writing.py", "PARENTS, *_UPLOAD)", "PARENTS, *_UPLOAD[:2])"))
-    with running() as cluster:
+    older = build_release(tmp_path, ("server/api/files/writing.py", "PARENTS, *_UPLOAD)", "PARENTS, *_UPLOAD[:2])"))
+    with run_cluster() as cluster:
         for node in cluster.nodes:
             cluster.stop(node)
             cluster.start(node, program=older.program)
-        refused = ask(cluster.node_urls[cluster.leader()], "PUT", f"/v1/files/f?upload={'n' * 32}&size=2", body=b"x")
-        assert (refused.status, refused.code) == (400, "invalid_request")
+        rejected = send(cluster.node_urls[cluster.leader()], "PUT", f"/v1/files/f?upload={'n' * 32}&size=2", body=b"x")
+        assert (rejected.status, rejected.code) == (400, "invalid_request")
         put_while_leaders_die(cluster)
 
 
 @pytest.mark.deep  # writes 8 GiB
 @pytest.mark.parametrize("way", ["library", "plain PUT"])
-def test_two_gigabytes_while_the_leader_is_killed_every_few_seconds(tmp_path: Path, way: str) -> None:
+def test_two_gigabyte_upload_survives_leader_kills_every_few_seconds(tmp_path: Path, way: str) -> None:
     block, sha256, source = os.urandom(MIB - 8), hashlib.sha256(), tmp_path / "long"
     with source.open("wb") as file:
-        for number in range(LONG // MIB):
+        for number in range(HUGE_FILE_BYTES // MIB):
             piece = number.to_bytes(8, "big") + block  # so that no two chunks are equal
             sha256.update(piece)
             file.write(piece)
-    with running(tmp_path / "cluster") as cluster:
+    with run_cluster(tmp_path / "cluster") as cluster:
         with cluster.killing_leaders(KILL_PAUSE_S) as killed:
             if way == "library":
                 with cluster.client() as fs:
-                    assert fs.put(source, "/long").size == LONG
+                    assert fs.put(source, "/long").size == HUGE_FILE_BYTES
             else:
                 assert put_local(cluster.url, "/long", source).status == 201
         print(f"{len(killed)} leaders were killed meanwhile")
@@ -170,12 +170,22 @@ def test_two_gigabytes_while_the_leader_is_killed_every_few_seconds(tmp_path: Pa
         assert fetch(cluster.url, "/long").sha256 == sha256.hexdigest()
 
 
-def test_a_tus_client_from_elsewhere(cluster: LocalCluster, source: Path, tmp_path: Path) -> None:
+def test_third_party_tus_client_resumes_after_a_leader_failure(
+    cluster: LocalCluster, source: Path, tmp_path: Path
+) -> None:
     """Run tuspy, the protocol authors' Python client, in two processes, and kill the leader between them."""
 
     def upload(stop_at: int) -> str:
         """Return the upload's URL and the offset from which this process sent data."""
-        command = [sys.executable, "-c", TUS, f"{cluster.url}/v1/uploads", source, tmp_path / "urls", str(stop_at)]
+        command = [
+            sys.executable,
+            "-c",
+            TUS_CLIENT_SCRIPT,
+            f"{cluster.url}/v1/uploads",
+            source,
+            tmp_path / "urls",
+            str(stop_at),
+        ]
         return subprocess.run(command, stdout=subprocess.PIPE, text=True, timeout=120, check=True).stdout
 
     where, offset = upload(2 * PART).split()
@@ -184,4 +194,4 @@ def test_a_tus_client_from_elsewhere(cluster: LocalCluster, source: Path, tmp_pa
     assert upload(SIZE).split() == [where, str(2 * PART)]
     cluster.start(leader)
     assert fetch(cluster.url, "/from-tus").sha256 == digest(source)
-    assert ask(cluster.url, "HEAD", "/v1/files/from-tus").headers["content-type"] == "text/plain"
+    assert send(cluster.url, "HEAD", "/v1/files/from-tus").headers["content-type"] == "text/plain"

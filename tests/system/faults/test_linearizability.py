@@ -13,16 +13,16 @@ from raftfs.fault_injection.checkers.history import NEVER, Operation
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
 from raftfs.http import header_names
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, wait_until
-from tests.support.http_requests import Answer, get, put
+from tests.support.clusters import run_cluster, wait_until
+from tests.support.http_requests import HttpResponse, get, put
 from tests.support.write_ledger import classify
 
 
-class _Recorder:
+class _HistoryRecorder:
     """Runs clients of one file against several endpoints, and records their operations."""
 
-    def __init__(self, doors: dict[str, str], path: str) -> None:
-        self._doors, self._path = doors, path
+    def __init__(self, endpoints: dict[str, str], path: str) -> None:
+        self._endpoints, self._path = endpoints, path
         self.history: list[Operation] = []
         self._stop = threading.Event()
         self._failed: list[BaseException] = []
@@ -31,7 +31,9 @@ class _Recorder:
     def run(self, operations: int, meanwhile: Callable[[], None]) -> list[Operation]:
         """Run two readers and a writer per endpoint until ``meanwhile`` has returned and ``operations`` are
         recorded."""
-        todo = [(self._write, door) for door in self._doors] + [(self._read, door) for door in self._doors] * 2
+        todo = [(self._write, endpoint) for endpoint in self._endpoints] + [
+            (self._read, endpoint) for endpoint in self._endpoints
+        ] * 2
         threads = [threading.Thread(target=self._repeat, args=one, daemon=True) for one in todo]
         for thread in threads:
             thread.start()
@@ -45,10 +47,10 @@ class _Recorder:
         assert not self._failed, self._failed
         return self.history
 
-    def _repeat(self, step: Callable[[str, str], Operation | None], door: str) -> None:
+    def _repeat(self, step: Callable[[str, str], Operation | None], endpoint: str) -> None:
         try:
             while not self._stop.is_set():
-                operation = step(door, self._doors[door])
+                operation = step(endpoint, self._endpoints[endpoint])
                 if operation is None:
                     time.sleep(0.02)
                     continue
@@ -58,37 +60,37 @@ class _Recorder:
         except BaseException as error:
             self._failed.append(error)
 
-    def _write(self, door: str, url: str) -> Operation | None:
+    def _write(self, endpoint: str, url: str) -> Operation | None:
         call, begin = h.Write(self._path, secrets.token_hex(8)), time.monotonic()
         try:
-            answer = put(url, self._path, call.value.encode())
+            response = put(url, self._path, call.value.encode())
         except ConnectionRefusedError:
             return None
         except (OSError, http.client.HTTPException):
-            return Operation(call, None, begin, NEVER, door)
-        outcome = classify(answer)[0]
+            return Operation(call, None, begin, NEVER, endpoint)
+        outcome = classify(response)[0]
         if outcome == "refused":
             return None  # if its value is read anyway, the history is not linearizable
         if outcome == "unknown":
-            return Operation(call, None, begin, NEVER, door)
-        result = h.CREATED if answer.status == 201 else h.REPLACED
-        return Operation(call, result, begin, time.monotonic(), door, _revision(answer))
+            return Operation(call, None, begin, NEVER, endpoint)
+        result = h.CREATED if response.status == 201 else h.REPLACED
+        return Operation(call, result, begin, time.monotonic(), endpoint, _revision(response))
 
-    def _read(self, door: str, url: str) -> Operation | None:
+    def _read(self, endpoint: str, url: str) -> Operation | None:
         begin = time.monotonic()
         try:
-            answer = get(url, self._path)
+            response = get(url, self._path)
         except (OSError, http.client.HTTPException):
             return None
-        if answer.status not in (200, 404):
-            assert answer.status in (503, 504), str(answer)
+        if response.status not in (200, 404):
+            assert response.status in (503, 504), str(response)
             return None
-        result = answer.body.decode() if answer.status == 200 else h.MISSING
-        return Operation(h.Read(self._path), result, begin, time.monotonic(), door, _revision(answer))
+        result = response.body.decode() if response.status == 200 else h.MISSING
+        return Operation(h.Read(self._path), result, begin, time.monotonic(), endpoint, _revision(response))
 
 
-def _revision(answer: Answer) -> int | None:
-    text = answer.headers.get(header_names.REVISION.lower())
+def _revision(response: HttpResponse) -> int | None:
+    text = response.headers.get(header_names.REVISION.lower())
     return None if text is None else int(text)
 
 
@@ -109,16 +111,18 @@ def _kill_and_freeze(cluster: LocalCluster) -> None:
     time.sleep(0.5)
 
 
-def test_reads_and_writes_of_one_file_through_all_nodes() -> None:
-    with running() as cluster:
-        doors = {**cluster.node_urls, "frontend": cluster.url}
+def test_reads_and_writes_through_all_nodes_are_linearizable() -> None:
+    with run_cluster() as cluster:
+        endpoints = {**cluster.node_urls, "frontend": cluster.url}
         for fault in (_undisturbed, _kill_and_freeze):
-            _judge(_Recorder(doors, f"/{fault.__name__}").run(400, lambda fault=fault: fault(cluster)))
+            _check_linearizable(
+                _HistoryRecorder(endpoints, f"/{fault.__name__}").run(400, lambda fault=fault: fault(cluster))
+            )
 
 
-def _judge(history: list[Operation]) -> None:
+def _check_linearizable(history: list[Operation]) -> None:
     reads = [one for one in history if isinstance(one.call, h.Read)]
-    unknown = sum(not one.known for one in history)
+    unknown = sum(not one.has_result for one in history)
     print(
         f"{len(history)} operations, {len(reads)} of them reads, {unknown} of unknown outcome: an order explains them"
     )
@@ -131,7 +135,7 @@ def _judge(history: list[Operation]) -> None:
 
 def _with_a_stale_read(history: list[Operation]) -> list[Operation]:
     """Return the history followed by a write, and then a stale read that returns the value of the first write."""
-    first = min((one for one in history if isinstance(one.call, h.Write) and one.known), key=lambda one: one.end)
+    first = min((one for one in history if isinstance(one.call, h.Write) and one.has_result), key=lambda one: one.end)
     assert isinstance(first.call, h.Write)
     later = max(one.begin for one in history) + 1000
     last = Operation(h.Write(first.call.path, "the-last-one"), h.REPLACED, later, later + 1)

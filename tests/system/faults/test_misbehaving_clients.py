@@ -15,22 +15,31 @@ from dataclasses import replace
 import pytest
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import CALM, running, settle, wait_until
-from tests.support.host_resources import MIB, Footprint, memory_bytes, orphans, servers
-from tests.support.http_requests import abandon, address_of, ask, blocks, get, put, raw, status_of
+from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
+from tests.support.host_resources import MIB, ResourceUsage, memory_bytes, orphaned_chunks, server_pids
+from tests.support.http_requests import (
+    address_of,
+    get,
+    put,
+    repeat_block,
+    send,
+    send_and_disconnect,
+    send_raw,
+    status_of,
+)
 
 GIB = 1024 * MIB
 ANNOUNCED_BYTES, SENT_BYTES = 24 * MIB, 13 * MIB
 MEMORY_GROWTH_BYTES_MAX = 48 * MIB
-OPEN_FILES_MORE_MAX = 6
+EXTRA_OPEN_FILES_MAX = 6
 """Allows for connections between the servers. A leak grows with the number of requests and exceeds this."""
 
-Door = str
+EndpointName = str
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    with running(**CALM, chunk_grace_s=4.0, upload_expiry_s=5.0) as cluster:
+    with run_cluster(**NO_ELECTIONS, chunk_grace_s=4.0, upload_expiry_s=5.0) as cluster:
         for url in [cluster.url, *cluster.node_urls.values()]:
             # Warm up all connections between the servers, so that they do not count as leaks.
             assert put(url, "/kept", random.randbytes(5 * MIB)).status in (200, 201)
@@ -40,7 +49,7 @@ def cluster() -> Iterator[LocalCluster]:
 
 
 @pytest.fixture
-def doors(cluster: LocalCluster) -> dict[Door, str]:
+def doors(cluster: LocalCluster) -> dict[EndpointName, str]:
     leader = cluster.leader()
     follower = next(node for node in cluster.nodes if node != leader)
     return {
@@ -51,20 +60,24 @@ def doors(cluster: LocalCluster) -> dict[Door, str]:
 
 
 @contextmanager
-def _leaves_nothing(cluster: LocalCluster) -> Iterator[None]:
+def _assert_no_leaks(cluster: LocalCluster) -> Iterator[None]:
     """Assert that the servers survive the block under the same leader, and return to their earlier resource usage."""
-    settle(cluster)
-    before, pids, term = Footprint.of(cluster), servers(cluster), status_of(cluster.node_urls["n1"])["term"]
+    verify_converged(cluster)
+    before, pids, term = (
+        ResourceUsage.measure(cluster),
+        server_pids(cluster),
+        status_of(cluster.node_urls["n1"])["term"],
+    )
     yield
-    assert servers(cluster) == pids, "a server ended"
-    after: list[Footprint] = []
+    assert server_pids(cluster) == pids, "a server ended"
+    after: list[ResourceUsage] = []
 
-    def as_before() -> bool:
-        after[:] = [Footprint.of(cluster)]
-        return _is_as_before(before, after[0])
+    def is_back_to_baseline() -> bool:
+        after[:] = [ResourceUsage.measure(cluster)]
+        return _matches_baseline(before, after[0])
 
     try:
-        wait_until("nothing to be left", as_before)
+        wait_until("nothing to be left", is_back_to_baseline)
     finally:
         print(f"before: {before}\nafter:  {after[0]}")
     view = status_of(cluster.node_urls["n1"])
@@ -72,18 +85,18 @@ def _leaves_nothing(cluster: LocalCluster) -> Iterator[None]:
     assert put(cluster.url, "/still", b"alive").status in (200, 201)
 
 
-def _is_as_before(before: Footprint, now: Footprint) -> bool:
+def _matches_baseline(before: ResourceUsage, now: ResourceUsage) -> bool:
     return (
         now.chunks == before.chunks
         and not any(now.temporary.values())
         and not any(now.uploads.values())
-        and all(now.files[name] <= before.files[name] + OPEN_FILES_MORE_MAX for name in before.files)
+        and all(now.files[name] <= before.files[name] + EXTRA_OPEN_FILES_MAX for name in before.files)
     )
 
 
-def test_what_is_left_behind_is_seen(cluster: LocalCluster) -> None:
-    before = Footprint.of(cluster)
-    assert _is_as_before(before, before)
+def test_leak_check_detects_every_kind_of_leak(cluster: LocalCluster) -> None:
+    before = ResourceUsage.measure(cluster)
+    assert _matches_baseline(before, before)
     for planted in (
         replace(before, chunks={**before.chunks, "n2": before.chunks["n2"] | {"00" * 32}}),
         replace(before, chunks={**before.chunks, "n2": frozenset()}),
@@ -91,15 +104,15 @@ def test_what_is_left_behind_is_seen(cluster: LocalCluster) -> None:
         replace(before, uploads={**before.uploads, "n1": 1}),
         replace(before, files={**before.files, "frontend": before.files["frontend"] + 10}),
     ):
-        assert not _is_as_before(before, planted)
+        assert not _matches_baseline(before, planted)
 
 
-def _absent(cluster: LocalCluster, path: str) -> None:
+def _assert_absent(cluster: LocalCluster, path: str) -> None:
     for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
         assert get(url, path).status == 404, f"{path} is visible through {name}"
 
 
-def _head(path: str, *headers: str) -> bytes:
+def _put_head(path: str, *headers: str) -> bytes:
     return "\r\n".join([f"PUT /v1/files{path} HTTP/1.1", "Host: x", *headers, "", ""]).encode()
 
 
@@ -108,46 +121,49 @@ def _chunked(pieces: Iterable[bytes]) -> Iterator[bytes]:
         yield f"{len(piece):x}\r\n".encode() + piece + b"\r\n"
 
 
-def test_clients_that_vanish_in_the_middle_of_an_upload(cluster: LocalCluster, doors: dict[Door, str]) -> None:
+def test_abandoned_uploads_leave_nothing_behind(cluster: LocalCluster, doors: dict[EndpointName, str]) -> None:
     paths = []
-    with _leaves_nothing(cluster):
-        for door, url in doors.items():
+    with _assert_no_leaks(cluster):
+        for endpoint, url in doors.items():
             for size in (1000, 500_000, SENT_BYTES):
-                path = f"/gone-{door}-{size}"
-                body = list(blocks(size, secrets.token_bytes(MIB)))
-                abandon(address_of(url), [_head(path, f"Content-Length: {ANNOUNCED_BYTES}"), *body])
-                abandon(address_of(url), [_head(path + "-c", "Transfer-Encoding: chunked"), *_chunked(body)])
+                path = f"/gone-{endpoint}-{size}"
+                body = list(repeat_block(size, secrets.token_bytes(MIB)))
+                send_and_disconnect(address_of(url), [_put_head(path, f"Content-Length: {ANNOUNCED_BYTES}"), *body])
+                send_and_disconnect(
+                    address_of(url), [_put_head(path + "-c", "Transfer-Encoding: chunked"), *_chunked(body)]
+                )
                 paths += [path, path + "-c"]
             # Confirm that there was something to clean up.
             wait_until(
-                "chunks of an abandoned upload", lambda: any(orphans(cluster.data_dir(n)) for n in cluster.nodes)
+                "chunks of an abandoned upload",
+                lambda: any(orphaned_chunks(cluster.data_dir(n)) for n in cluster.nodes),
             )
         for path in paths:
-            _absent(cluster, path)
+            _assert_absent(cluster, path)
     for path in paths:
-        _absent(cluster, path)
+        _assert_absent(cluster, path)
 
 
-def test_bodies_that_end_early(cluster: LocalCluster, doors: dict[Door, str]) -> None:
-    with _leaves_nothing(cluster):
-        for door, url in doors.items():
+def test_truncated_bodies_are_rejected(cluster: LocalCluster, doors: dict[EndpointName, str]) -> None:
+    with _assert_no_leaks(cluster):
+        for endpoint, url in doors.items():
             for size in (0, 1000, 500_000, SENT_BYTES):
-                path = f"/short-{door}-{size}"
+                path = f"/short-{endpoint}-{size}"
                 pieces = [
-                    _head(path, f"Content-Length: {ANNOUNCED_BYTES}"),
-                    *blocks(size, secrets.token_bytes(MIB)),
+                    _put_head(path, f"Content-Length: {ANNOUNCED_BYTES}"),
+                    *repeat_block(size, secrets.token_bytes(MIB)),
                 ]
-                said = raw(address_of(url), pieces, finish=True)
-                print(f"{door}: {size} of {ANNOUNCED_BYTES} bytes: {said.status}, closed: {said.closed}")
-                assert said.closed
-                assert said.status in (400, None)
-                if said.status is not None:
-                    assert b"incomplete_body" in said.received
-                _absent(cluster, path)
+                result = send_raw(address_of(url), pieces, finish=True)
+                print(f"{endpoint}: {size} of {ANNOUNCED_BYTES} bytes: {result.status}, closed: {result.closed}")
+                assert result.closed
+                assert result.status in (400, None)
+                if result.status is not None:
+                    assert b"incomplete_body" in result.received
+                _assert_absent(cluster, path)
 
 
-def test_a_chunked_body_that_breaks_its_own_rules(cluster: LocalCluster, doors: dict[Door, str]) -> None:
-    with _leaves_nothing(cluster):
+def test_malformed_chunked_encoding_is_rejected(cluster: LocalCluster, doors: dict[EndpointName, str]) -> None:
+    with _assert_no_leaks(cluster):
         for url in doors.values():
             for broken in (
                 b"zz\r\nabc\r\n",
@@ -155,56 +171,56 @@ def test_a_chunked_body_that_breaks_its_own_rules(cluster: LocalCluster, doors: 
                 b"-5\r\nabc\r\n",
                 b"ffffffffffffffffffff\r\nabc\r\n",
             ):
-                start = _chunked(blocks(SENT_BYTES, secrets.token_bytes(MIB)))
-                said = raw(
-                    address_of(url), [_head("/broken", "Transfer-Encoding: chunked"), *start, broken], finish=True
+                start = _chunked(repeat_block(SENT_BYTES, secrets.token_bytes(MIB)))
+                result = send_raw(
+                    address_of(url), [_put_head("/broken", "Transfer-Encoding: chunked"), *start, broken], finish=True
                 )
-                assert said.closed
-                assert said.status in (400, None), said.received[:500]
-        _absent(cluster, "/broken")
+                assert result.closed
+                assert result.status in (400, None), result.received[:500]
+        _assert_absent(cluster, "/broken")
 
 
-def test_raw_bytes_in_a_path(cluster: LocalCluster, doors: dict[Door, str]) -> None:
-    with _leaves_nothing(cluster):
+def test_unescaped_bytes_in_a_path_are_rejected(cluster: LocalCluster, doors: dict[EndpointName, str]) -> None:
+    with _assert_no_leaks(cluster):
         for url in doors.values():
             for path in (b"/a\xff\xfe", b"/a\x00b", b"/a\x7fb", b"/a b"):
                 request = b"PUT /v1/files" + path + b" HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nx"
-                said = raw(address_of(url), [request], finish=True)
-                assert said.closed
-                assert said.status in (400, None), said.received[:500]
-    names = [entry["name"] for entry in ask(cluster.url, "GET", "/v1/dirs/").json["entries"]]
+                result = send_raw(address_of(url), [request], finish=True)
+                assert result.closed
+                assert result.status in (400, None), result.received[:500]
+    names = [entry["name"] for entry in send(cluster.url, "GET", "/v1/dirs/").json["entries"]]
     assert names == ["kept", "small", "still"]
 
 
-ENDLESS = {
+ENDLESS_REQUESTS = {
     "one header": (b"GET /v1/files/small HTTP/1.1\r\nHost: x\r\nX-Endless: ", b"a" * 65536),
     "many headers": (b"GET /v1/files/small HTTP/1.1\r\nHost: x\r\n", b"X-More: and more and more\r\n" * 2000),
     "request line": (b"GET /v1/files/", b"a" * 65536),
     "method": (b"", b"A" * 65536),
-    "trailer": (_head("/x", "Transfer-Encoding: chunked") + b"0\r\nX: ", b"a" * 65536),
+    "trailer": (_put_head("/x", "Transfer-Encoding: chunked") + b"0\r\nX: ", b"a" * 65536),
 }
 
 
-def _slowly(start: bytes, rest: Iterable[bytes]) -> Iterator[bytes]:
+def _with_pause_after_start(start: bytes, rest: Iterable[bytes]) -> Iterator[bytes]:
     """Yield ``start``, then pause, so that the server is already processing it when the rest arrives."""
     yield start
     time.sleep(0.1)
     yield from rest
 
 
-def test_a_gigabyte_of_header(cluster: LocalCluster, doors: dict[Door, str]) -> None:
-    with _leaves_nothing(cluster):
-        before = {server: memory_bytes(pid, "VmRSS") for server, pid in servers(cluster).items()}
-        for (name, (start, block)), (door, url) in itertools.product(ENDLESS.items(), doors.items()):
-            told = raw(address_of(url), [start, block])
-            assert told.closed
-            assert told.status in (400, 431), told.received[:500]
-            said = raw(address_of(url), _slowly(start, blocks(GIB, block)))
-            print(f"{name}, {door}: cut off after {said.sent / MIB:.1f} of 1024 MiB, answer {said.status}")
-            assert said.closed
-            assert said.sent < GIB // 4
-            assert said.status in (400, 431, None)
-        grown = {server: memory_bytes(pid, "VmRSS") - before[server] for server, pid in servers(cluster).items()}
+def test_gigabyte_header_is_cut_off_with_bounded_memory(cluster: LocalCluster, doors: dict[EndpointName, str]) -> None:
+    with _assert_no_leaks(cluster):
+        before = {server: memory_bytes(pid, "VmRSS") for server, pid in server_pids(cluster).items()}
+        for (name, (start, block)), (endpoint, url) in itertools.product(ENDLESS_REQUESTS.items(), doors.items()):
+            short = send_raw(address_of(url), [start, block])
+            assert short.closed
+            assert short.status in (400, 431), short.received[:500]
+            result = send_raw(address_of(url), _with_pause_after_start(start, repeat_block(GIB, block)))
+            print(f"{name}, {endpoint}: cut off after {result.sent / MIB:.1f} of 1024 MiB, answer {result.status}")
+            assert result.closed
+            assert result.sent < GIB // 4
+            assert result.status in (400, 431, None)
+        grown = {server: memory_bytes(pid, "VmRSS") - before[server] for server, pid in server_pids(cluster).items()}
         print(f"memory grew by (MiB): { {server: round(more / MIB, 1) for server, more in grown.items()} }")
         assert max(grown.values()) < MEMORY_GROWTH_BYTES_MAX
 
@@ -224,32 +240,32 @@ GARBAGE = {
 }
 
 
-def test_garbage_on_the_client_port(cluster: LocalCluster, doors: dict[Door, str]) -> None:
-    with _leaves_nothing(cluster):
+def test_garbage_on_the_client_port_is_rejected(cluster: LocalCluster, doors: dict[EndpointName, str]) -> None:
+    with _assert_no_leaks(cluster):
         for name, garbage in GARBAGE.items():
             for url in [*doors.values()] * 5:
-                said = raw(address_of(url), [garbage], finish=True)
-                assert said.closed, name
-                assert said.status is None or 400 <= said.status < 500, (name, said.received[:300])
-        _absent(cluster, "/x")
+                result = send_raw(address_of(url), [garbage], finish=True)
+                assert result.closed, name
+                assert result.status is None or 400 <= result.status < 500, (name, result.received[:300])
+        _assert_absent(cluster, "/x")
 
 
-def test_garbage_on_the_peer_port(cluster: LocalCluster) -> None:
+def test_garbage_on_the_peer_port_closes_the_connection(cluster: LocalCluster) -> None:
     peers = [address_of("http://" + member["peer"]) for member in status_of(cluster.node_urls["n1"])["members"]]
-    with _leaves_nothing(cluster):
+    with _assert_no_leaks(cluster):
         for (name, garbage), peer in itertools.product(GARBAGE.items(), peers):
             for _ in range(5):
-                assert raw(peer, [garbage], finish=True).closed, name
-            said = raw(peer, blocks(64 * MIB, garbage * 10))
-            assert said.closed, name
-            assert len(said.received) < 1000, name
+                assert send_raw(peer, [garbage], finish=True).closed, name
+            result = send_raw(peer, repeat_block(64 * MIB, garbage * 10))
+            assert result.closed, name
+            assert len(result.received) < 1000, name
 
 
-def test_silence_on_the_peer_port(cluster: LocalCluster) -> None:
+def test_silent_connections_to_the_peer_port_are_closed(cluster: LocalCluster) -> None:
     peers = [address_of("http://" + member["peer"]) for member in status_of(cluster.node_urls["n1"])["members"]]
-    with _leaves_nothing(cluster):
-        begun = time.monotonic()
+    with _assert_no_leaks(cluster):
+        started = time.monotonic()
         with ThreadPoolExecutor(len(peers)) as pool:
-            exchanges = list(pool.map(lambda peer: raw(peer, [], wait_s=30), peers))
+            exchanges = list(pool.map(lambda peer: send_raw(peer, [], wait_s=30), peers))
         assert all(exchange.closed for exchange in exchanges), "a stranger who says nothing is not let go"
-        print(f"{len(peers)} silent strangers were let go within {time.monotonic() - begun:.1f} s")
+        print(f"{len(peers)} silent strangers were let go within {time.monotonic() - started:.1f} s")

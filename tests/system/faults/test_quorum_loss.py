@@ -6,9 +6,9 @@ import random
 from concurrent.futures import ThreadPoolExecutor
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, settle, wait_until
+from tests.support.clusters import run_cluster, verify_converged, wait_until
 from tests.support.host_resources import MIB
-from tests.support.http_requests import ANSWER_S_MAX, Answer, ask, fetch, get, leader_of, put, sha256
+from tests.support.http_requests import RESPONSE_S_MAX, HttpResponse, fetch, get, leader_of, put, send, sha256
 
 DEADLINE_S = 2
 SMALL, LARGE = b"small", random.randbytes(5 * MIB)
@@ -30,7 +30,7 @@ READS: tuple[tuple[str, str, bytes], ...] = (
 )
 
 
-def _leave_one(cluster: LocalCluster) -> str:
+def _kill_all_but_one(cluster: LocalCluster) -> str:
     """Kill a follower and the leader. Return the name of the survivor, which is not the leader.
 
     The follower is killed first. Otherwise the two followers could elect the survivor, which would accept writes before
@@ -45,81 +45,81 @@ def _leave_one(cluster: LocalCluster) -> str:
     return survivor
 
 
-def _refused(url: str, request: tuple[str, str, bytes], deadline_s: int | None) -> Answer:
+def _assert_unavailable(url: str, request: tuple[str, str, bytes], deadline_s: int | None) -> HttpResponse:
     method, target, body = request
     headers = {} if deadline_s is None else {"Raftfs-Timeout": str(deadline_s)}
-    answer = ask(url, method, target, body=body or None, headers=headers, timeout_s=ANSWER_S_MAX)
-    assert answer.status == 503, f"{request[:2]}: {answer}"
-    assert int(answer.headers["retry-after"]) >= 1
+    response = send(url, method, target, body=body or None, headers=headers, timeout_s=RESPONSE_S_MAX)
+    assert response.status == 503, f"{request[:2]}: {response}"
+    assert int(response.headers["retry-after"]) >= 1
     if method != "HEAD":
-        assert answer.headers["content-type"] == "application/problem+json"
-        assert answer.json["status"] == 503
+        assert response.headers["content-type"] == "application/problem+json"
+        assert response.json["status"] == 503
     if method in ("PUT", "POST", "DELETE"):
-        assert answer.outcome == answer.json["outcome"] == "not_applied"
-    return answer
+        assert response.outcome == response.json["outcome"] == "not_applied"
+    return response
 
 
-def _check_refusals(where: dict[str, str], deadline_s: int | None) -> None:
+def _check_rejections(endpoints: dict[str, str], deadline_s: int | None) -> None:
     """Send all kinds of requests concurrently to every endpoint, and expect 503 for each. A request that hangs fails
     with a timeout in the test's own client."""
-    todo = [(name, url, request) for name, url in where.items() for request in (*WRITES, *READS)]
+    todo = [(name, url, request) for name, url in endpoints.items() for request in (*WRITES, *READS)]
     with ThreadPoolExecutor(len(todo)) as pool:
-        answers = list(pool.map(lambda one: (one, _refused(one[1], one[2], deadline_s)), todo))
-    slowest = max(answers, key=lambda one: one[1].seconds)
+        responses = list(pool.map(lambda one: (one, _assert_unavailable(one[1], one[2], deadline_s)), todo))
+    slowest = max(responses, key=lambda one: one[1].seconds)
     print(
-        f"deadline {deadline_s or 'default'}: {len(answers)} requests got 503 with Retry-After; slowest "
+        f"deadline {deadline_s or 'default'}: {len(responses)} requests got 503 with Retry-After; slowest "
         f"{slowest[0][2][0]} {slowest[0][2][1]} through {slowest[0][0]}: {slowest[1].seconds:.2f} s"
     )
 
 
-def _check_stale(url: str) -> None:
+def _check_stale_reads(url: str) -> None:
     for path, data in (("/small", SMALL), ("/large", LARGE)):
-        answer = get(url, path, "?consistency=stale")
-        assert (answer.status, answer.body) == (200, data)
-        assert answer.headers["raftfs-stale"] == "true"
-        assert int(answer.headers["raftfs-age-ms"]) >= 0
-        assert int(answer.headers["raftfs-revision"]) >= 1
-    listed = ask(url, "GET", "/v1/dirs/?consistency=stale")
+        response = get(url, path, "?consistency=stale")
+        assert (response.status, response.body) == (200, data)
+        assert response.headers["raftfs-stale"] == "true"
+        assert int(response.headers["raftfs-age-ms"]) >= 0
+        assert int(response.headers["raftfs-revision"]) >= 1
+    listed = send(url, "GET", "/v1/dirs/?consistency=stale")
     assert [entry["name"] for entry in listed.json["entries"]] == ["large", "small"]
     assert listed.headers["raftfs-stale"] == "true"
     absent = get(url, "/absent", "?consistency=stale")
     assert absent.status == 404
 
 
-def test_one_survivor_of_three_and_the_return_of_a_second() -> None:
-    with running() as cluster:
+def test_lone_survivor_serves_only_stale_reads_until_the_quorum_returns() -> None:
+    with run_cluster() as cluster:
         assert put(cluster.url, "/small", SMALL).status == 201
         assert put(cluster.url, "/large", LARGE).status == 201
-        settle(cluster)
-        survivor = _leave_one(cluster)
-        where = {survivor: cluster.node_urls[survivor], "frontend": cluster.url}
-        for name, url in where.items():
-            _check_stale(url)
+        verify_converged(cluster)
+        survivor = _kill_all_but_one(cluster)
+        endpoints = {survivor: cluster.node_urls[survivor], "frontend": cluster.url}
+        for name, url in endpoints.items():
+            _check_stale_reads(url)
             print(f"stale reads through {name} are answered and marked")
-        _check_refusals(where, DEADLINE_S)
-        _check_refusals(where, None)
-        bounded = get(where[survivor], "/small", "?consistency=bounded&max_staleness=0.5", Raftfs_Timeout="2")
+        _check_rejections(endpoints, DEADLINE_S)
+        _check_rejections(endpoints, None)
+        bounded = get(endpoints[survivor], "/small", "?consistency=bounded&max_staleness=0.5", Raftfs_Timeout="2")
         assert bounded.status == 503, str(bounded)
-        _check_return(cluster, survivor)
+        _check_recovery(cluster, survivor)
 
 
-def _check_return(cluster: LocalCluster, survivor: str) -> None:
+def _check_recovery(cluster: LocalCluster, survivor: str) -> None:
     second = next(node for node in cluster.nodes if node != survivor)
     cluster.start(second, wait=False)
     wait_until("a write through the frontend", lambda: put(cluster.url, "/back", b"x").status in (200, 201))
     for url in (cluster.url, cluster.node_urls[survivor]):
-        answer = get(url, "/small")
-        assert (answer.status, answer.body) == (200, SMALL)
-        assert "raftfs-stale" not in answer.headers
+        response = get(url, "/small")
+        assert (response.status, response.body) == (200, SMALL)
+        assert "raftfs-stale" not in response.headers
         assert fetch(url, "/large").sha256 == sha256(LARGE)
         assert get(url, "/new").status == 404
     print(f"service resumed with {survivor} and {second}")
 
 
-def test_a_request_that_waits_is_served_when_the_quorum_returns_in_time() -> None:
-    with running() as cluster:
+def test_waiting_request_is_served_if_the_quorum_returns_before_its_deadline() -> None:
+    with run_cluster() as cluster:
         assert put(cluster.url, "/f", SMALL).status == 201
-        survivor = _leave_one(cluster)
+        survivor = _kill_all_but_one(cluster)
         second = next(node for node in cluster.nodes if node != survivor)
         with ThreadPoolExecutor(2) as pool:
             write = pool.submit(put, cluster.url, "/waiting", b"w", Raftfs_Timeout="50")

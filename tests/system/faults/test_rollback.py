@@ -41,7 +41,7 @@ def roll_back(cluster: LocalCluster) -> None:
             fs.write(f"/d/{name}", b"")
 
 
-def test_bookmarks_and_open_watches(cluster: LocalCluster) -> None:
+def test_bookmarks_and_open_watches_detect_a_rollback(cluster: LocalCluster) -> None:
     with cluster.client() as fs:
         kept = fs.bookmark()
         fs.write("/d/lost", b"")
@@ -49,13 +49,13 @@ def test_bookmarks_and_open_watches(cluster: LocalCluster) -> None:
         assert next(events).bookmark == lost
         roll_back(cluster)
         assert fs.bookmark(kept).revision > lost.revision
-        for notices in (lambda: fs.bookmark(lost), lambda: next(events), lambda: next(fs.watch("/d", since=lost))):
+        for operation in (lambda: fs.bookmark(lost), lambda: next(events), lambda: next(fs.watch("/d", since=lost))):
             with pytest.raises(Diverged, match="recovered or restored"):
-                notices()
+                operation()
         assert next(fs.watch("/d", since=kept)).changes[0].path == "/d/a"
 
 
-def test_watch_exec_stops_until_it_gets_a_new_position(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_watch_exec_stops_after_a_rollback_until_it_gets_a_new_position(cluster: LocalCluster, tmp_path: Path) -> None:
     def watch(*more: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
             [*raftfs_command(), "watch", "/d", "--exec", 'echo "$RAFTFS_PATH"', "--count", "1", *more],
@@ -73,7 +73,7 @@ def test_watch_exec_stops_until_it_gets_a_new_position(cluster: LocalCluster, tm
     assert watch("--since", since).stdout + watch().stdout == "/d/a\n/d/b\n"
 
 
-def test_putting_a_large_file_again_repairs_it(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_putting_a_large_file_again_repairs_its_lost_chunks(cluster: LocalCluster, tmp_path: Path) -> None:
     """The store still lists the lost chunks' digests, so the chunks look unchanged to the client."""
     (tmp_path / "large").write_bytes(data := random.randbytes(limits.CLIENT_COMPARED_BYTES_MIN))
     with cluster.client() as fs:

@@ -15,11 +15,11 @@ import boto3
 import pytest
 
 from raftfs import AsyncClient, Node, NodeConfig
-from raftfs.client.api.cluster import unsettled
+from raftfs.client.api.cluster import reasons_not_to_stop
 from raftfs.client.doctor import diagnose
 from raftfs.client.options import Options
 from raftfs.config import FrontendConfig
-from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend.app import Frontend
 from tests.server.consensus.transport.test_peer_port import until
@@ -32,7 +32,7 @@ NAMES = ("n1", "n2", "n3")
 
 
 @dataclass
-class Cluster:
+class SlowNetworkCluster:
     network: SlowNetwork
     nodes: dict[str, Node]
     stops: dict[str, AsyncExitStack]
@@ -51,20 +51,22 @@ class Cluster:
         await self.stops[name].aclose()
         del self.nodes[name]
 
-    async def undisturbed(self, work: Awaitable[T]) -> T:
+    async def run_with_stable_leader(self, work: Awaitable[T]) -> T:
         """Await ``work``, and assert that the leader did not change and reached all members most of the time."""
-        cluster, task, looks = self.nodes[self.leader].service.cluster, asyncio.ensure_future(work), list[bool]()
+        cluster, task, samples = self.nodes[self.leader].service.cluster, asyncio.ensure_future(work), list[bool]()
         term = (await cluster.status()).term
         while not (await asyncio.wait([task], timeout=0.5))[0]:
-            looks.append(all(member.reachable for member in (await cluster.status()).members))
+            samples.append(all(member.reachable for member in (await cluster.status()).members))
         result = task.result()
         assert (await cluster.status()).term == term
-        assert looks.count(False) <= len(looks) / 4
+        assert samples.count(False) <= len(samples) / 4
         return result
 
 
 @asynccontextmanager
-async def cluster_of_three(folder: Path, *, cannot_dial: str = "", **options: Any) -> AsyncIterator[Cluster]:
+async def cluster_of_three(
+    directory: Path, *, cannot_dial: str = "", **options: Any
+) -> AsyncIterator[SlowNetworkCluster]:
     listen, urls = {name: free_address() for name in NAMES}, {name: f"http://{free_address()}" for name in NAMES}
     async with SlowNetwork(listen) as network, AsyncExitStack() as stack:
         network.cannot_dial.add(cannot_dial)
@@ -72,7 +74,7 @@ async def cluster_of_three(folder: Path, *, cannot_dial: str = "", **options: An
         nodes, stops = {}, {name: await stack.enter_async_context(AsyncExitStack()) for name in NAMES}
         for name in NAMES:
             config = NodeConfig(
-                id=name, cluster_id="c", data_dir=folder / name, members=members, peer_listen=listen[name],
+                id=name, cluster_id="c", data_dir=directory / name, members=members, peer_listen=listen[name],
                 reserve_bytes=0, **options,
             )  # fmt: skip
             nodes[name] = await stops[name].enter_async_context(Node(config))
@@ -81,38 +83,38 @@ async def cluster_of_three(folder: Path, *, cannot_dial: str = "", **options: An
         )
         client = await stack.enter_async_context(AsyncClient(frontend.url))
         await client.write("/first", b"", timeout=120)
-        yield Cluster(network, nodes, stops, frontend.url, client)
+        yield SlowNetworkCluster(network, nodes, stops, frontend.url, client)
 
 
-def assert_sent_once(cluster: Cluster, size: int) -> None:
+def assert_sent_once(cluster: SlowNetworkCluster, size: int) -> None:
     for follower in cluster.followers:
-        assert cluster.network.received(follower) < 1.1 * size
+        assert cluster.network.received_bytes(follower) < 1.1 * size
 
 
 @pytest.mark.parametrize("direct", [True, False], ids=["to the leader", "through the frontend"])
-async def test_a_put_outlasts_all_timeouts_while_its_chunks_move(tmp_path: Path, direct: bool) -> None:
+async def test_put_does_not_time_out_while_its_chunks_are_moving(tmp_path: Path, direct: bool) -> None:
     data = os.urandom(6 * MIB)
     async with cluster_of_three(tmp_path, request_deadline_s=3) as cluster:
         cluster.network.limit(20 * MBIT)
         async with AsyncClient(cluster.frontend, deadline_s=3, attempt_s=3, direct=direct) as client:
-            await cluster.undisturbed(client.write("/large", data))
+            await cluster.run_with_stable_leader(client.write("/large", data))
         assert_sent_once(cluster, len(data))
         assert await cluster.client.read("/large") == data
 
 
-async def test_one_slow_member_delays_no_put_and_gets_each_chunk_once(tmp_path: Path) -> None:
+async def test_slow_member_does_not_delay_a_put_and_receives_each_chunk_once(tmp_path: Path) -> None:
     data = os.urandom(12 * MIB)
     async with cluster_of_three(tmp_path, backfill_period_s=0.2) as cluster:
         slow = cluster.followers[0]
         cluster.network.limit(MBIT, slow)
         await cluster.client.write("/large", data)
-        assert cluster.network.received(slow) < len(data) / 2
+        assert cluster.network.received_bytes(slow) < len(data) / 2
         cluster.network.limit(40 * MBIT, slow)
         await cluster.client.cluster_wait()
         assert_sent_once(cluster, len(data))
 
 
-async def test_a_distant_follower_serves_linearizable_reads(tmp_path: Path) -> None:
+async def test_high_latency_follower_serves_linearizable_reads(tmp_path: Path) -> None:
     async with cluster_of_three(tmp_path) as cluster:
         cluster.network.round_trip_s = 0.3
         await cluster.client.write("/new", b"new")
@@ -120,12 +122,12 @@ async def test_a_distant_follower_serves_linearizable_reads(tmp_path: Path) -> N
             assert await client.read("/new") == b"new"
 
 
-async def test_a_member_that_cannot_connect_out_is_reported(tmp_path: Path) -> None:
+async def test_member_that_cannot_open_connections_is_reported(tmp_path: Path) -> None:
     async with cluster_of_three(tmp_path, cannot_dial="n3") as cluster:
         status = await cluster.client.cluster_status()
         while not all(member.reachable for member in status.members):
             status = await cluster.client.cluster_status()
-        assert any(reason.startswith("n3 cannot connect to n1: ") for reason in unsettled(status))
+        assert any(reason.startswith("n3 cannot connect to n1: ") for reason in reasons_not_to_stop(status))
         findings = (await diagnose(cluster.client)).findings
         assert any("n3: " in finding.what for finding in findings if finding.about == "peer")
         cluster.network.cannot_dial.clear()
@@ -137,59 +139,63 @@ async def test_a_member_that_cannot_connect_out_is_reported(tmp_path: Path) -> N
     ("mbit", "round_trip_s", "files", "mib", "ack"),
     [(20, 0.02, 1, 96, "quorum"), (20, 0.3, 8, 8, "quorum"), (2, 0.02, 1, 9, "all"), (2, 0.3, 3, 3, "quorum")],
 )
-async def test_large_puts(tmp_path: Path, mbit: int, round_trip_s: float, files: int, mib: int, ack: Any) -> None:
+async def test_large_puts_over_slow_links_send_each_chunk_once(
+    tmp_path: Path, mbit: int, round_trip_s: float, files: int, mib: int, ack: Any
+) -> None:
     async with cluster_of_three(tmp_path) as cluster:
         cluster.network.limit(mbit * MBIT)
         cluster.network.round_trip_s = round_trip_s
         puts = [cluster.client.write(f"/{number}", os.urandom(mib * MIB), ack=ack) for number in range(files)]
-        await cluster.undisturbed(asyncio.gather(*puts))
+        await cluster.run_with_stable_leader(asyncio.gather(*puts))
         await cluster.client.cluster_wait()
         assert_sent_once(cluster, files * mib * MIB)
 
 
 @pytest.mark.deep
-async def test_a_multipart_upload_through_s3(tmp_path: Path) -> None:
+async def test_s3_multipart_upload_over_slow_links_sends_each_chunk_once(tmp_path: Path) -> None:
     data = os.urandom(40 * MIB)
     async with cluster_of_three(tmp_path) as cluster:
         secret = await cluster.client.token_create("key", ["admin:/"], s3=True)
         await cluster.client.mkdir("/bucket")
         cluster.network.limit(20 * MBIT)
-        async with S3Server(S3Config("127.0.0.1:0"), Keys(Options((cluster.frontend,)))) as server:
+        async with S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((cluster.frontend,)))) as server:
             s3 = boto3.client(
                 "s3", endpoint_url=server.url, aws_access_key_id="key", aws_secret_access_key=secret,
                 region_name="us-east-1",
             )  # fmt: skip
             with closing(s3):
-                await cluster.undisturbed(asyncio.to_thread(s3.upload_fileobj, io.BytesIO(data), "bucket", "large"))
+                await cluster.run_with_stable_leader(
+                    asyncio.to_thread(s3.upload_fileobj, io.BytesIO(data), "bucket", "large")
+                )
         assert_sent_once(cluster, len(data))
         assert await cluster.client.read("/bucket/large") == data
 
 
 @pytest.mark.deep
 @pytest.mark.parametrize("are_all_slow", [True, False])
-async def test_a_slow_holder_is_replaced_only_by_a_faster_member(tmp_path: Path, are_all_slow: bool) -> None:
+async def test_slow_owner_is_substituted_only_by_a_faster_member(tmp_path: Path, are_all_slow: bool) -> None:
     data = os.urandom(48 * MIB)
     async with cluster_of_three(tmp_path) as cluster:
         await cluster.client.cluster_wait()
         await cluster.client.cluster_place(copies=2)
         slow = cluster.followers[0]
         cluster.network.limit(*([20 * MBIT] if are_all_slow else [MBIT, slow]))
-        await cluster.undisturbed(cluster.client.write("/large", data))
+        await cluster.run_with_stable_leader(cluster.client.write("/large", data))
         if are_all_slow:
             sent = cluster.nodes[cluster.leader].service.replicas.counters.sent
             here = sum(path.stat().st_size == 4 * MIB for path in (tmp_path / cluster.leader / "chunks").rglob("*"))
             assert sent + here < 2.5 * 12  # 12 chunks; substituting every slow owner would give 3 replicas each
         else:
-            assert cluster.network.received(slow) < 4 * MIB
+            assert cluster.network.received_bytes(slow) < 4 * MIB
 
 
 @pytest.mark.deep
-async def test_a_put_continues_at_the_next_leader(tmp_path: Path) -> None:
+async def test_put_resumes_on_the_next_leader(tmp_path: Path) -> None:
     data = os.urandom(24 * MIB)
     async with cluster_of_three(tmp_path) as cluster:
         cluster.network.limit(20 * MBIT)
         put = asyncio.create_task(cluster.client.write("/large", data))
-        await until(lambda: cluster.network.received(cluster.followers[0]) > 6 * MIB)
+        await until(lambda: cluster.network.received_bytes(cluster.followers[0]) > 6 * MIB)
         await cluster.stop(cluster.leader)
         await put
         assert await cluster.client.read("/large") == data
@@ -197,16 +203,16 @@ async def test_a_put_continues_at_the_next_leader(tmp_path: Path) -> None:
 
 @pytest.mark.deep
 @pytest.mark.parametrize("round_trip_s", [0.02, 0.3])
-async def test_large_log_entries_depose_no_leader(tmp_path: Path, round_trip_s: float) -> None:
+async def test_large_log_entries_do_not_cause_an_election(tmp_path: Path, round_trip_s: float) -> None:
     async with cluster_of_three(tmp_path) as cluster:
         cluster.network.limit(2 * MBIT)
         cluster.network.round_trip_s = round_trip_s
         puts = [cluster.client.write(f"/{number}", os.urandom(30_000)) for number in range(30)]
-        await cluster.undisturbed(asyncio.gather(*puts))
+        await cluster.run_with_stable_leader(asyncio.gather(*puts))
 
 
 @pytest.mark.deep
-async def test_distant_members_elect_a_new_leader(tmp_path: Path) -> None:
+async def test_high_latency_members_elect_a_new_leader(tmp_path: Path) -> None:
     async with cluster_of_three(tmp_path) as cluster:
         cluster.network.round_trip_s = 0.3
         await cluster.client.write("/before", b"")
@@ -215,7 +221,7 @@ async def test_distant_members_elect_a_new_leader(tmp_path: Path) -> None:
 
 
 @pytest.mark.deep
-async def test_a_read_fetches_its_chunks_over_a_slow_link(tmp_path: Path) -> None:
+async def test_read_fetches_missing_chunks_over_a_slow_link(tmp_path: Path) -> None:
     data = os.urandom(9 * MIB)
     async with cluster_of_three(tmp_path) as cluster:
         away = cluster.followers[0]
@@ -229,4 +235,4 @@ async def test_a_read_fetches_its_chunks_over_a_slow_link(tmp_path: Path) -> Non
             assert await client.read("/large") == data
             await cluster.client.cluster_wait()
             assert node.service.replicas.counters.fetched_bytes == len(data)
-        assert cluster.network.received(away) < 1.2 * (len(data) + 60 * 30_000)
+        assert cluster.network.received_bytes(away) < 1.2 * (len(data) + 60 * 30_000)

@@ -9,8 +9,8 @@ import pytest
 
 from raftfs.models import WatchEvent
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, settle, wait_until
-from tests.support.write_ledger import Ledger, Writers
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.write_ledger import WriteLedger, Writers
 
 pytestmark = pytest.mark.cluster
 
@@ -31,9 +31,9 @@ class Watcher(threading.Thread):
                     return
 
 
-def test_events_are_the_history_though_leaders_die() -> None:
-    ledger = Ledger()
-    with running() as cluster, cluster.client() as fs:
+def test_watch_delivers_every_event_in_order_across_leader_failures() -> None:
+    ledger = WriteLedger()
+    with run_cluster() as cluster, cluster.client() as fs:
         watcher = Watcher(cluster)
         watcher.start()
         with Writers(ledger, cluster.url, seed=secrets.randbits(32)):
@@ -48,16 +48,16 @@ def test_events_are_the_history_though_leaders_die() -> None:
         end = fs.mkdir("/end").revision
         watcher.join(60)
         assert not watcher.is_alive(), f"{len(watcher.events)} events of {end}"
-        settle(cluster)
+        verify_converged(cluster)
         assert [event.revision for event in watcher.events] == [*range(1, end + 1)]
         # Every current file version matches the event of its revision.
-        told = {change.revision: change for event in watcher.events for change in event.changes}
+        changes = {change.revision: change for event in watcher.events for change in event.changes}
         for entry in fs.list(recursive=True):
             if entry.type == "file":
-                change = told[entry.revision]
+                change = changes[entry.revision]
                 assert (change.path, change.size) == (entry.path, entry.size)
         for path, attempts in ledger.attempts.items():
             if all(attempt.outcome == "acknowledged" for attempt in attempts):
-                sizes = [change.size for change in told.values() if change.path == path]
+                sizes = [change.size for change in changes.values() if change.path == path]
                 assert sizes == [attempt.size for attempt in attempts], path
         print(f"{end} events, {ledger}")

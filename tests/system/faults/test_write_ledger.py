@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.clusters import running
-from tests.support.http_requests import ask, put, sha256
-from tests.support.write_ledger import Attempt, Ledger, Outcome, fetcher
+from tests.support.clusters import run_cluster
+from tests.support.http_requests import put, send, sha256
+from tests.support.write_ledger import Outcome, WriteAttempt, WriteLedger, fetcher
 
 
-def _ledger(*attempts: tuple[str, Outcome]) -> Ledger:
-    ledger = Ledger()
+def _ledger(*attempts: tuple[str, Outcome]) -> WriteLedger:
+    ledger = WriteLedger()
     for text, outcome in attempts:
-        ledger.note("/f", Attempt(sha256(text.encode()), len(text), outcome, "planted"))
+        ledger.record("/f", WriteAttempt(sha256(text.encode()), len(text), outcome, "planted"))
     return ledger
 
 
@@ -29,7 +29,7 @@ def _ledger(*attempts: tuple[str, Outcome]) -> Ledger:
         ([("a", "refused")], None),
     ],
 )
-def test_what_was_promised_passes(attempts: list[tuple[str, Outcome]], found: str | None) -> None:
+def test_ledger_accepts_valid_outcomes(attempts: list[tuple[str, Outcome]], found: str | None) -> None:
     assert _ledger(*attempts).check(lambda path: found and sha256(found.encode())) == []
 
 
@@ -45,19 +45,21 @@ def test_what_was_promised_passes(attempts: list[tuple[str, Outcome]], found: st
         ([("whole", "unknown")], "who", "nobody wrote"),
     ],
 )
-def test_a_planted_fault_is_seen(attempts: list[tuple[str, Outcome]], found: str | None, complaint: str) -> None:
+def test_ledger_detects_planted_violations(
+    attempts: list[tuple[str, Outcome]], found: str | None, complaint: str
+) -> None:
     complaints = _ledger(*attempts).check(lambda path: found and sha256(found.encode()))
     assert len(complaints) == 1
     assert complaint in complaints[0]
 
 
-def test_a_loss_and_a_change_planted_in_a_real_cluster_are_seen() -> None:
-    with running() as cluster:
-        ledger = Ledger()
+def test_ledger_detects_a_lost_and_an_altered_file_in_a_real_cluster() -> None:
+    with run_cluster() as cluster:
+        ledger = WriteLedger()
         for name in ("kept", "removed", "replaced"):
             assert ledger.write(cluster.url, f"/{name}", name.encode() * 20_000) == "acknowledged"
         assert ledger.check(fetcher(cluster.url)) == []
-        assert ask(cluster.url, "DELETE", "/v1/files/removed").status == 204
+        assert send(cluster.url, "DELETE", "/v1/files/removed").status == 204
         assert put(cluster.url, "/replaced", b"something else").status == 200
         for url in cluster.node_urls.values():
             complaints = ledger.check(fetcher(url))

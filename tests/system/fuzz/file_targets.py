@@ -11,40 +11,48 @@ import msgspec
 from raftfs.errors import CorruptData
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.term_file import TermFile
-from raftfs.server.consensus.recovery.rejoin_file import Content, RejoinFile
+from raftfs.server.consensus.recovery.rejoin_file import RejoinFile, RejoinRecord
 from raftfs.server.data_directory import Identity, read_identity, write_identity
 from raftfs.server.offline.recovery import Recovery, Survivor
-from raftfs.server.service.repair.state_transfer import check_fetched
-from tests.system.fuzz.seeds import COPY, COPY_INDEX_TERM, JOURNAL_ENTRIES, RECOVERY, REJOINS, VOTE, journal_files
-from tests.system.fuzz.workspace import Check, folder_in_memory
+from raftfs.server.service.repair.state_transfer import verify_pending_snapshot
+from tests.system.fuzz.seeds import (
+    JOURNAL_ENTRIES,
+    RECOVERY,
+    REJOINS,
+    SNAPSHOT_INDEX_TERM,
+    STATE_SNAPSHOT,
+    VOTE,
+    journal_files,
+)
+from tests.system.fuzz.workspace import Check, in_memory_directory
 
 
-def _check_names(error: CorruptData, path: Path) -> None:
+def _assert_error_names_path(error: CorruptData, path: Path) -> None:
     assert str(path) in error.detail, error.detail
 
 
 @contextmanager
-def journal(open_journal: Callable[..., Journal] = Journal) -> Iterator[Check]:
+def journal_target(open_journal: Callable[..., Journal] = Journal) -> Iterator[Check]:
     """The journal yields its original records, possibly without a torn tail, or reports corruption by file and offset.
     The first input byte selects the segment."""
     originals = dict(JOURNAL_ENTRIES)
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
         number = 0
 
         def check(data: bytes) -> None:
             nonlocal number
             number += 1
-            place = folder / str(number)
-            place.mkdir()
+            directory = folder / str(number)
+            directory.mkdir()
             files = journal_files()
             names = sorted(name for name in files if name.endswith(".segment"))
             files[names[data[0] % len(names)] if data else names[0]] = data[1:]
             for name, content in files.items():
-                (place / name).write_bytes(content)
+                (directory / name).write_bytes(content)
             try:
-                opened = open_journal(place, commit_floor=None)
+                opened = open_journal(directory, commit_floor=None)
             except CorruptData as error:
-                _check_names(error, place)
+                _assert_error_names_path(error, directory)
                 return
             with closing(opened):
                 for index in range(opened.first_index, opened.last_index + 1):
@@ -55,9 +63,9 @@ def journal(open_journal: Callable[..., Journal] = Journal) -> Iterator[Check]:
 
 
 @contextmanager
-def term_file(open_file: Callable[[Path], TermFile] = TermFile) -> Iterator[Check]:
+def term_file_target(open_file: Callable[[Path], TermFile] = TermFile) -> Iterator[Check]:
     """The term file yields the original vote or is rejected."""
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
         path = folder / "term"
 
         def check(data: bytes) -> None:
@@ -65,7 +73,7 @@ def term_file(open_file: Callable[[Path], TermFile] = TermFile) -> Iterator[Chec
             try:
                 opened = open_file(path)
             except CorruptData as error:
-                _check_names(error, path)
+                _assert_error_names_path(error, path)
                 return
             with closing(opened):
                 assert (opened.term, opened.voted_for) == VOTE
@@ -74,9 +82,9 @@ def term_file(open_file: Callable[[Path], TermFile] = TermFile) -> Iterator[Chec
 
 
 @contextmanager
-def identity(read: Callable[[Path], Identity | None] = read_identity) -> Iterator[Check]:
+def identity_target(read: Callable[[Path], Identity | None] = read_identity) -> Iterator[Check]:
     """The identity file yields the original identity or is rejected."""
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
         ours = Identity("6f9619ff-8b86-4d01-b42d-00cf4fc964ff", "n1", "c")
         write_identity(folder, ours)
 
@@ -85,62 +93,64 @@ def identity(read: Callable[[Path], Identity | None] = read_identity) -> Iterato
             try:
                 assert read(folder) == ours
             except CorruptData as error:
-                _check_names(error, folder / "node.json")
+                _assert_error_names_path(error, folder / "node.json")
 
         yield check
 
 
 @contextmanager
-def rejoin(read: Callable[[Path], Content | None] = lambda folder: RejoinFile(folder).content) -> Iterator[Check]:
+def rejoin_target(
+    read: Callable[[Path], RejoinRecord | None] = lambda folder: RejoinFile(folder).content,
+) -> Iterator[Check]:
     """The rejoin file yields its original stage or is rejected: a later stage could let a member vote twice."""
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
 
         def check(data: bytes) -> None:
             (folder / "rejoin.json").write_bytes(data)
             try:
                 found = read(folder)
             except CorruptData as error:
-                _check_names(error, folder / "rejoin.json")
+                _assert_error_names_path(error, folder / "rejoin.json")
                 return
             assert found in REJOINS, found
 
         yield check
 
 
-def _begun(folder: Path) -> Recovery | None:
-    return Survivor(folder, Identity("u", "n1", "c"), None).begun
+def _read_started_recovery(folder: Path) -> Recovery | None:
+    return Survivor(folder, Identity("u", "n1", "c"), None).pending
 
 
 @contextmanager
-def recovery(read: Callable[[Path], Recovery | None] = _begun) -> Iterator[Check]:
+def recovery_target(read: Callable[[Path], Recovery | None] = _read_started_recovery) -> Iterator[Check]:
     """The recovery file yields the original recovery plan or is rejected."""
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
 
         def check(data: bytes) -> None:
             (folder / "recovery.json").write_bytes(data)
             try:
                 assert read(folder) == RECOVERY
             except CorruptData as error:
-                _check_names(error, folder / "recovery.json")
+                _assert_error_names_path(error, folder / "recovery.json")
 
         yield check
 
 
 @contextmanager
-def snapshot(check_it: Callable[[Path], bool] = check_fetched) -> Iterator[Check]:
+def state_snapshot_target(verify: Callable[[Path], bool] = verify_pending_snapshot) -> Iterator[Check]:
     """The manifest of a fetched state snapshot yields the correct index and term or is rejected."""
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
         (folder / "snapshot").mkdir()
-        (folder / "snapshot" / "incoming.db").write_bytes(COPY)
+        (folder / "snapshot" / "incoming.db").write_bytes(STATE_SNAPSHOT)
 
         def check(data: bytes) -> None:
             (folder / "snapshot" / "ready.json").write_bytes(data)
             try:
-                assert check_it(folder)
+                assert verify(folder)
             except CorruptData as error:
-                _check_names(error, folder / "snapshot")
+                _assert_error_names_path(error, folder / "snapshot")
                 return
             found = msgspec.json.decode(data)
-            assert (found["index"], found["term"]) == COPY_INDEX_TERM
+            assert (found["index"], found["term"]) == SNAPSHOT_INDEX_TERM
 
         yield check

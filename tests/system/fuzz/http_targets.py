@@ -17,17 +17,17 @@ from raftfs.errors import RaftfsError
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.frontend import Frontend
 from tests.support.ports import free_address
-from tests.support.raw_http import Answer, read_answer
+from tests.support.raw_http import RawResponse, read_response
 from tests.support.scripted_server import ScriptedServer, raw
 from tests.system.fuzz.seeds import TOKEN
 from tests.system.fuzz.workspace import Check
 from tests.system.security.token_requests import sha256
 
-ANSWER_S_MAX = 30.0
+RESPONSE_S_MAX = 30.0
 """Far above every deadline in the product, so anything slower is a hang."""
 
 _PIECE_BYTES = 65536
-BUG = b"internal server error"
+INTERNAL_ERROR = b"internal server error"
 AUTH = AuthConfig(root_tokens=[sha256(TOKEN)])
 
 
@@ -40,22 +40,22 @@ async def exchange(url: str, data: bytes) -> bytes:
             writer.write(data)
             await writer.drain()
             writer.write_eof()
-        said = b""
+        received = b""
         with contextlib.suppress(ConnectionError):
-            async with asyncio.timeout(ANSWER_S_MAX):
-                while (piece := await reader.read(_PIECE_BYTES)) and b"text/event-stream" not in said:
-                    said += piece
-        return said
+            async with asyncio.timeout(RESPONSE_S_MAX):
+                while (piece := await reader.read(_PIECE_BYTES)) and b"text/event-stream" not in received:
+                    received += piece
+        return received
     finally:
         writer.close()
 
 
-def check_answer(said: bytes) -> None:
+def check_response(received: bytes) -> None:
     """Assert that the response is empty (for an incomplete request), or well-formed and not an internal error."""
-    assert BUG not in said, said[:1000]
-    if not said:
+    assert INTERNAL_ERROR not in received, received[:1000]
+    if not received:
         return
-    head, end, _ = said.partition(b"\r\n\r\n")
+    head, end, _ = received.partition(b"\r\n\r\n")
     line, *fields = head.split(b"\r\n")
     assert re.fullmatch(rb"HTTP/1\.[01] [1-5]\d\d [ -~]*", line), line
     assert end, head[:200]
@@ -64,19 +64,19 @@ def check_answer(said: bytes) -> None:
         assert b"content-type: application/problem+json" in head.lower(), head
 
 
-async def _still_serves(url: str) -> None:
+async def _assert_still_serving(url: str) -> None:
     host, port = url.removeprefix("http://").split(":")
     reader, writer = await asyncio.open_connection(host, int(port))
     writer.write(b"GET /livez HTTP/1.1\r\nHost: test\r\n\r\n")
-    async with asyncio.timeout(ANSWER_S_MAX):
-        answer = await read_answer(reader)
+    async with asyncio.timeout(RESPONSE_S_MAX):
+        response = await read_response(reader)
     writer.close()
-    assert isinstance(answer, Answer), "no answer"
-    assert answer.status == 200, answer
+    assert isinstance(response, RawResponse), "no answer"
+    assert response.status == 200, response
 
 
 @contextmanager
-def http(url: str | None = None) -> Iterator[Check]:
+def node_target(url: str | None = None) -> Iterator[Check]:
     """A node responds to any input without an internal error, and keeps serving."""
     with tempfile.TemporaryDirectory() as folder, asyncio.Runner() as runner:
         stack = AsyncExitStack()
@@ -90,8 +90,8 @@ def http(url: str | None = None) -> Iterator[Check]:
         server = url or runner.run(start())
 
         async def check(data: bytes) -> None:
-            check_answer(await exchange(server, data))
-            await _still_serves(server)
+            check_response(await exchange(server, data))
+            await _assert_still_serving(server)
 
         try:
             yield lambda data: runner.run(check(data))
@@ -100,7 +100,7 @@ def http(url: str | None = None) -> Iterator[Check]:
 
 
 @contextmanager
-def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check]:
+def frontend_target(factory: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check]:
     """A frontend gives its client an HTTP response, whatever the node sends."""
     with asyncio.Runner() as runner:
         stack, node = AsyncExitStack(), ScriptedServer()
@@ -109,7 +109,7 @@ def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check
             await stack.enter_async_context(node)
             listen = free_address()
             config = FrontendConfig(listen=listen, nodes=[node.url], request_deadline_s=0.3)
-            return (await stack.enter_async_context(make(config))).url
+            return (await stack.enter_async_context(factory(config))).url
 
         url = runner.run(start())
 
@@ -119,11 +119,11 @@ def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check
                 b"GET /v1/files/a HTTP/1.1\r\nHost: t\r\n\r\n",
                 b"GET /v1/dirs/ HTTP/1.1\r\nHost: t\r\n\r\n",
             ):
-                said = await exchange(url, request)
+                received = await exchange(url, request)
                 # A truncated or nonsensical node response may be relayed, but must not cause an internal error.
-                assert BUG not in said, said[:500]
-                assert not said or said.startswith(b"HTTP/1."), said[:200]
-            await _still_serves(url)
+                assert INTERNAL_ERROR not in received, received[:500]
+                assert not received or received.startswith(b"HTTP/1."), received[:200]
+            await _assert_still_serving(url)
 
         try:
             yield lambda data: runner.run(check(data))
@@ -132,7 +132,7 @@ def frontend(make: Callable[[FrontendConfig], Any] = Frontend) -> Iterator[Check
 
 
 @contextmanager
-def client(make: Callable[..., Any] = AsyncClient) -> Iterator[Check]:
+def client_target(factory: Callable[..., Any] = AsyncClient) -> Iterator[Check]:
     """A client call returns or raises a RaftfsError, whatever the server sends."""
     with asyncio.Runner() as runner:
         stack, server = AsyncExitStack(), ScriptedServer()
@@ -140,10 +140,10 @@ def client(make: Callable[..., Any] = AsyncClient) -> Iterator[Check]:
 
         async def check(data: bytes) -> None:
             server.play(raw(data))
-            async with make([server.url], deadline_s=0.2, attempt_s=0.2) as fs:
+            async with factory([server.url], deadline_s=0.2, attempt_s=0.2) as fs:
                 for call in (fs.stat, fs.read, fs.list_page, fs.remove):
                     with contextlib.suppress(RaftfsError):
-                        async with asyncio.timeout(ANSWER_S_MAX):
+                        async with asyncio.timeout(RESPONSE_S_MAX):
                             await call("/f")
 
         try:
@@ -152,4 +152,8 @@ def client(make: Callable[..., Any] = AsyncClient) -> Iterator[Check]:
             runner.run(stack.aclose())
 
 
-WEB: dict[str, Callable[..., Any]] = {"http": http, "frontend": frontend, "client": client}
+HTTP_TARGETS: dict[str, Callable[..., Any]] = {
+    "http": node_target,
+    "frontend": frontend_target,
+    "client": client_target,
+}

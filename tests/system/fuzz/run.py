@@ -7,9 +7,9 @@ import random
 import tempfile
 from pathlib import Path
 
-from tests.system.fuzz.http_targets import WEB
-from tests.system.fuzz.mutate import inputs
-from tests.system.fuzz.seeds import corpus
+from tests.system.fuzz.http_targets import HTTP_TARGETS
+from tests.system.fuzz.mutate import generate_inputs
+from tests.system.fuzz.seeds import load_corpus
 from tests.system.fuzz.targets import TARGETS, Target
 
 
@@ -24,17 +24,17 @@ class Finding(AssertionError):
         )
 
 
-def http_names() -> list[str]:
-    return list(WEB)
+def http_target_names() -> list[str]:
+    return list(HTTP_TARGETS)
 
 
-def fuzz_one(name: str, number: int, seed: int, target: Target | None = None) -> int:
+def fuzz_target(name: str, count: int, seed: int, target: Target | None = None) -> int:
     """Return the number of inputs tried. Raises Finding."""
-    dice = random.Random(seed)
-    seeds = corpus({"frontend": "answers", "client": "answers"}.get(name, name))
+    rng = random.Random(seed)
+    seeds = load_corpus({"frontend": "answers", "client": "answers"}.get(name, name))
     tried = 0
-    with (target or TARGETS.get(name) or WEB[name])() as check:
-        for data in inputs(seeds, number, dice):
+    with (target or TARGETS.get(name) or HTTP_TARGETS[name])() as check:
+        for data in generate_inputs(seeds, count, rng):
             try:
                 check(data)
             except Exception as error:

@@ -19,12 +19,12 @@ from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import NO_OP, encode_batch
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.term_file import TermFile
-from raftfs.server.consensus.recovery.rejoin_file import Content, RejoinFile
-from raftfs.server.consensus.transport.compatibility import our_versions
-from raftfs.server.consensus.transport.peer_port import Hello
+from raftfs.server.consensus.recovery.rejoin_file import RejoinFile, RejoinRecord
+from raftfs.server.consensus.transport.compatibility import local_versions
+from raftfs.server.consensus.transport.peer_port import PeerHello
 from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.offline.recovery import Recovery, SurveyMember, encode_recovery
-from raftfs.server.service.repair.state_transfer import announce
+from raftfs.server.service.repair.state_transfer import write_ready_file
 from raftfs.server.state import Claim, StateMachine, copy_database
 from raftfs.server.state.commands import (
     Append,
@@ -32,40 +32,40 @@ from raftfs.server.state.commands import (
     Command,
     CommitFile,
     CompactAppends,
+    CompactPatches,
     Condition,
     ContentRange,
     Copy,
     Delegate,
+    DelegatedLock,
     Envelope,
     Erase,
-    FoldPatches,
     Forget,
-    GiveBack,
     Grant,
     LeaseAcquire,
     LeaseRelease,
     LeaseRenew,
     LockSet,
     MakeDirectory,
-    NoteLag,
-    OwnLock,
     Patch,
     PatchFile,
-    Place,
     Prune,
     Remove,
     Rename,
     ReplaceChunk,
+    ReportLag,
+    ReturnDelegation,
     SetClock,
     SetMetadata,
+    SetPlacement,
     SetQuota,
     SetSettings,
     ShareCreate,
     ShareRevoke,
     SnapshotCreate,
     SnapshotDelete,
-    Source,
-    SwitchVersion,
+    SourceFile,
+    SwitchFormat,
     TokenCreate,
     TokenRevoke,
     Transaction,
@@ -79,8 +79,8 @@ from raftfs.server.state.commands import (
     UploadPlan,
     encode,
 )
-from raftfs.server.state.queries.listing import Query, encode_cursor
-from raftfs.server.state.standby_markers import Copied, Dated, Lag, Marker, MarkerChange
+from raftfs.server.state.queries.listing import ListingQuery, encode_cursor
+from raftfs.server.state.standby_markers import EntryTimestamps, Lag, MarkerChange, ReplicatedObjects, StandbyMarker
 from tests.system.security.route_table import examples
 
 CORPUS = Path(__file__).parent / "corpus"
@@ -91,18 +91,18 @@ JOURNAL_ENTRIES = {
     for index in range(1, 13)
 }
 VOTE = (7, "n3")
-KEPT_CHUNK = b"a chunk that is there"
+STORED_CHUNK = b"a chunk that is there"
 RECOVERY = Recovery(
     time_ms=1_700_000_000_000, id="n1", cluster_id="c", peer="127.0.0.1:7411", url="http://127.0.0.1:7401", uuid="new",
     old_uuid="old", index=12, term=1_000_003, last_term=3,
     former=[SurveyMember("n1", "127.0.0.1:7411", "http://127.0.0.1:7401", "old", voter=True)],
 )  # fmt: skip
 REJOINS = [
-    Content("terms", 1_700_000_000_000, ["journal/term: both copies are damaged"]),
-    Content("log", 1_700_000_000_001, ["journal/000000000001.segment: damaged record at offset 32"]),
-    Content("state", 1_700_000_000_002, []),
+    RejoinRecord("terms", 1_700_000_000_000, ["journal/term: both copies are damaged"]),
+    RejoinRecord("log", 1_700_000_000_001, ["journal/000000000001.segment: damaged record at offset 32"]),
+    RejoinRecord("state", 1_700_000_000_002, []),
 ]
-COPY_INDEX_TERM = (4, 1)
+SNAPSHOT_INDEX_TERM = (4, 1)
 COMMANDS: list[Command] = [
     MakeDirectory("/d/e", parents=True, exist_ok=True),
     CommitFile("/d/f", 3, data=b"abc", metadata={"a": "b"}, parents=True, if_absent=True),
@@ -116,7 +116,7 @@ COMMANDS: list[Command] = [
     CompactAppends(1, 0, ChunkRef(bytes(range(32)), 7)),
     UploadChunk(1, 0, ChunkRef(bytes(range(32)), 1000)),
     UploadCopy(1, 1000, [ContentRange(1, 0, 1000)]),
-    CommitFile("/u", 2000, upload=1, sources=[Source("/g", 3)]),
+    CommitFile("/u", 2000, upload=1, sources=[SourceFile("/g", 3)]),
     UploadAbort(2),
     SnapshotCreate("monday", 2, 60_000),
     Remove("/copy", recursive=True),
@@ -125,19 +125,25 @@ COMMANDS: list[Command] = [
     Forget("/h", [3, 5], if_match=2),
     SetSettings({"history_age_s": 0, "history_versions": None}),
     SetQuota("/d", files=100, bytes=10**6),
-    PatchFile(CommitFile("/d/patched", 3, sources=[Source("/d/f", 2)]), [Patch(0, b"new")]),
-    FoldPatches(1, 2),
+    PatchFile(CommitFile("/d/patched", 3, sources=[SourceFile("/d/f", 2)]), [Patch(0, b"new")]),
+    CompactPatches(1, 2),
     LeaseAcquire("jobs/nightly", "a host", 10_000),
     LeaseRenew("jobs/nightly", 1, 10_000),
     LockSet("/d/f", Claim("jobs/nightly", 1), 7, "write", 0, 10),
     Delegate("/d/f", Claim("jobs/nightly", 1), 1),
-    GiveBack("/d/f", Claim("jobs/nightly", 1), 1, [OwnLock(7, True, 0, 10)]),
+    ReturnDelegation("/d/f", Claim("jobs/nightly", 1), 1, [DelegatedLock(7, True, 0, 10)]),
     LeaseRelease("jobs/nightly", 1),
-    NoteLag("a", "b", Lag(1500, 2, 3)),
+    ReportLag("a", "b", Lag(1500, 2, 3)),
     Transaction(
         [],
         [CommitFile("/followed/f", 1, data=b"f", parents=True)],
-        MarkerChange(0, Marker("a", ["/followed"], 1, 5, is_promoted=True), False, Copied(), [Dated(0, 1, 2)]),
+        MarkerChange(
+            0,
+            StandbyMarker("a", ["/followed"], 1, 5, is_promoted=True),
+            False,
+            ReplicatedObjects(),
+            [EntryTimestamps(0, 1, 2)],
+        ),
     ),
     TruncateContent(1, 2),
     ReplaceChunk(1, 0, 2),
@@ -155,20 +161,20 @@ COMMANDS: list[Command] = [
         "t", [Grant("writer", "/d"), Grant("reader", "/")], digest=bytes(32), expires_ms=60_000, s3_secret="s" * 40
     ),
     TokenRevoke("t"),
-    ShareCreate("s", "/d", digest=bytes(32), password=bytes(32), expires_ms=60_000, maker="t"),
+    ShareCreate("s", "/d", digest=bytes(32), password=bytes(32), expires_ms=60_000, creator="t"),
     ShareCreate("all", "/d/f", revision=2),
     ShareRevoke("s"),
-    Place(0, 2, [["a", "b"]] * 256, ["c"]),
-    SwitchVersion(FORMAT_VERSION, FORMAT_VERSION + 1),
+    SetPlacement(0, 2, [["a", "b"]] * 256, ["c"]),
+    SwitchFormat(FORMAT_VERSION, FORMAT_VERSION + 1),
 ]
 _HELLOS = [
-    Hello("c", "b", "a", "raft", our_versions(), "ub", False),
-    Hello("c", "b", "a", "bulk", our_versions(), "ub", True),
-    Hello("c", "b", "a", "raft", our_versions(), "another", True),
-    Hello("c", "x", "a", "raft", our_versions(), "ux", False),
-    Hello("another", "b", "n1", "raft", our_versions(7), "ub", False),
+    PeerHello("c", "b", "a", "raft", local_versions(), "ub", False),
+    PeerHello("c", "b", "a", "bulk", local_versions(), "ub", True),
+    PeerHello("c", "b", "a", "raft", local_versions(), "another", True),
+    PeerHello("c", "x", "a", "raft", local_versions(), "ux", False),
+    PeerHello("another", "b", "n1", "raft", local_versions(7), "ub", False),
 ]
-FURNITURE = [
+INITIAL_ENTRIES = [
     encode(Envelope(CommitFile(f"/{name}", 1, data=b"x", parents=True), 1)) for name in ("a/b", "a/c", "d", "e")
 ]
 
@@ -191,20 +197,20 @@ def journal_files() -> dict[str, bytes]:
 _journal: dict[str, bytes] = {}
 
 
-def _copy_of_state() -> bytes:
+def _state_snapshot_bytes() -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         source, target = Path(folder) / "state.db", Path(folder) / "copy.db"
         with closing(StateMachine(source, version=FORMAT_VERSION)) as machine:
-            for index, entry in enumerate(FURNITURE, 1):
+            for index, entry in enumerate(INITIAL_ENTRIES, 1):
                 machine.apply(index, 1, [entry])
             copy_database(source, target)
         return target.read_bytes()
 
 
-COPY = _copy_of_state()
+STATE_SNAPSHOT = _state_snapshot_bytes()
 
 
-def _messages() -> list[m.Message]:
+def _raft_messages() -> list[m.Message]:
     entries = [m.WireEntry(1, NO_OP), m.WireEntry(2, b"\x10" + encode_batch([b"one", b"two"]))]
     return [
         m.Append(1, 9, 4, 1, 4, []), m.Append(2, 1, 5, 1, 5, entries), m.Append(1, 3, 1, 1, 2, entries[:1]),
@@ -215,34 +221,34 @@ def _messages() -> list[m.Message]:
     ]  # fmt: skip
 
 
-def _term() -> bytes:
+def _term_file_bytes() -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         with closing(TermFile(Path(folder) / "term")) as file:
             file.set(*VOTE)
         return (Path(folder) / "term").read_bytes()
 
 
-def _identity() -> bytes:
+def _identity_file_bytes() -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         write_identity(Path(folder), Identity("6f9619ff-8b86-4d01-b42d-00cf4fc964ff", "n1", "c"))
         return (Path(folder) / "node.json").read_bytes()
 
 
-def _mark(content: Content) -> bytes:
+def _rejoin_file_bytes(content: RejoinRecord) -> bytes:
     with tempfile.TemporaryDirectory() as folder:
-        RejoinFile(Path(folder)).add(content.stage, content.damaged, now_ms=content.since_ms)
+        RejoinFile(Path(folder)).record_data_loss(content.stage, content.damaged, now_ms=content.since_ms)
         return (Path(folder) / "rejoin.json").read_bytes()
 
 
-def _ready() -> bytes:
-    index, term = COPY_INDEX_TERM
+def _ready_file_bytes() -> bytes:
+    index, term = SNAPSHOT_INDEX_TERM
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "ready.json"
-        announce(path, index, term, blake3(COPY).digest())
+        write_ready_file(path, index, term, blake3(STATE_SNAPSHOT).digest())
         return path.read_bytes()
 
 
-def _bulk(header: list[object], payload: bytes) -> bytes:
+def _bulk_frame(header: list[object], payload: bytes) -> bytes:
     packed = msgspec.msgpack.encode(header)
     return struct.pack(">H", len(packed)) + packed + payload
 
@@ -284,7 +290,7 @@ _REQUESTS = [
     f"PATCH /v1/uploads/{32 * 'a'} HTTP/1.1\r\nHost: test\r\nContent-Type: application/offset+octet-stream\r\n"
     "Upload-Offset: 0\r\nUpload-Checksum: sha1 qvTGHdzF6KLavt4PO0gs2a6pQ00=\r\nContent-Length: 5\r\n\r\nhello",
 ]  # fmt: skip
-_ANSWERS = [
+_RESPONSES = [
     "HTTP/1.1 200 OK\r\nContent-Length: 5\r\nETag: \"r5\"\r\nRaftfs-Revision: 9\r\n\r\nhello",
     f"HTTP/1.1 201 Created\r\nETag: \"r7\"\r\nContent-Length: {len(json.dumps(_ENTRY))}\r\n\r\n{json.dumps(_ENTRY)}",
     f"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/problem+json\r\nRaftfs-Error: unavailable\r\n"
@@ -295,75 +301,75 @@ _ANSWERS = [
 ]  # fmt: skip
 
 
-def _requests() -> list[bytes]:
+def _authorized_requests() -> list[bytes]:
     """Return ``_REQUESTS`` and one example request per route and method, all with the root token."""
-    plain = [request.encode() for request in _REQUESTS]
+    requests = [request.encode() for request in _REQUESTS]
     for method, target, body in examples():
         content = b"" if body is None else body if isinstance(body, bytes) else json.dumps(body).encode()
         head = f"{method} {target} HTTP/1.1\r\nHost: test\r\nContent-Length: {len(content)}\r\n\r\n"
-        plain.append(head.encode() + content)
-    return [one.replace(b"\r\n", f"\r\nAuthorization: Bearer {TOKEN}\r\n".encode(), 1) for one in plain]
+        requests.append(head.encode() + content)
+    return [one.replace(b"\r\n", f"\r\nAuthorization: Bearer {TOKEN}\r\n".encode(), 1) for one in requests]
 
 
-def corpus(target: str) -> list[bytes]:
+def load_corpus(target: str) -> list[bytes]:
     """Return a target's stored corpus, followed by the current valid inputs that it lacks."""
-    kept = [path.read_bytes() for path in sorted((CORPUS / target).iterdir())]
-    return kept + [value for value in real()[target] if value not in kept]
+    stored = [path.read_bytes() for path in sorted((CORPUS / target).iterdir())]
+    return stored + [value for value in valid_inputs()[target] if value not in stored]
 
 
 @cache
-def real() -> dict[str, list[bytes]]:
+def valid_inputs() -> dict[str, list[bytes]]:
     """Return the valid inputs of each target. Where the first byte is a selector, the target documents its meaning."""
     stream = b"".join(struct.pack(">I", size) + bytes(size) for size in (0, 1, 5, 1000, 3))
-    raft = [m.encode(message) for message in _messages()]
-    lists = [(b"\0\0", Query("/", False, None), ["a"]), (b"\0\xff", Query("/", True, None), ["a", "b"])]
+    raft = [m.encode(message) for message in _raft_messages()]
+    lists = [(b"\0\0", ListingQuery("/", False, None), ["a"]), (b"\0\xff", ListingQuery("/", True, None), ["a", "b"])]
     page = {"entries": [_ENTRY], "next": None, "revision": 3}
     texts = [json.dumps(value).encode() for value in (_ENTRY, _PROBLEM, _CLUSTER, page)]
     segments = [content for name, content in sorted(journal_files().items()) if name.endswith(".segment")]
     return {
         "frames": [stream, struct.pack(">I", 2001) + bytes(2001), stream[:-1]],
         "bulk": [
-            _bulk([1, "echo"], b"payload"),
-            _bulk([1, None, ""], b"answer"),
-            _bulk([1, "unavailable", "why"], b""),
-            _bulk([1, "not_found", "x"], b""),
+            _bulk_frame([1, "echo"], b"payload"),
+            _bulk_frame([1, None, ""], b"answer"),
+            _bulk_frame([1, "unavailable", "why"], b""),
+            _bulk_frame([1, "not_found", "x"], b""),
         ],
-        "heads": _requests(),
+        "heads": _authorized_requests(),
         "greetings": [msgspec.msgpack.encode(hello) for hello in _HELLOS],
         "handlers": [
             b"\0" + bytes(32),
             b"\1" + bytes(32) + b"chunk",
             b"\2" + bytes(64),
             b"\3" + msgspec.msgpack.encode([1, 0]),
-            *(kind + hash_chunk(KEPT_CHUNK) for kind in (b"\0", b"\x08", b"\x09")),
+            *(kind + hash_chunk(STORED_CHUNK) for kind in (b"\0", b"\x08", b"\x09")),
             b"\1" + hash_chunk(b"another") + b"another",
             b"\4" + msgspec.msgpack.encode({hash_chunk(data): data for data in (b"one", b"two")}),
         ],
         "messages": [bytes([way]) + raw for raw in raft for way in (0, 1, 3)],
         "journal": [bytes([number]) + content for number, content in enumerate(segments)],
-        "term": [_term()],
-        "identity": [_identity()],
-        "rejoin": [_mark(content) for content in REJOINS],
+        "term": [_term_file_bytes()],
+        "identity": [_identity_file_bytes()],
+        "rejoin": [_rejoin_file_bytes(content) for content in REJOINS],
         "recovery": [encode_recovery(RECOVERY)],
-        "snapshot": [_ready()],
+        "snapshot": [_ready_file_bytes()],
         "commands": [encode(Envelope(c, 5, f"k{n}", b"f")) for n, c in enumerate(COMMANDS)],
-        "cursors": [prefix + _cursor(query, last) for prefix, query, last in lists],
+        "cursors": [prefix + _cursor_bytes(query, last) for prefix, query, last in lists],
         "bodies": [b"\xc8\0" + text for text in texts],
-        "http": _requests(),
-        "answers": [answer.encode() for answer in _ANSWERS],
+        "http": _authorized_requests(),
+        "answers": [response.encode() for response in _RESPONSES],
     }
 
 
-def _cursor(query: Query, last: list[str]) -> bytes:
+def _cursor_bytes(query: ListingQuery, last: list[str]) -> bytes:
     import base64
 
     text = encode_cursor(query, 4, last)
     return base64.urlsafe_b64decode(text + "=" * (-len(text) % 4))
 
 
-def write() -> None:
+def write_corpus() -> None:
     """Regenerate the ``real-*`` files of the corpus, and keep the ``found-*`` files."""
-    for target, values in real().items():
+    for target, values in valid_inputs().items():
         folder = CORPUS / target
         folder.mkdir(parents=True, exist_ok=True)
         for old in folder.glob("real-*"):
@@ -373,4 +379,4 @@ def write() -> None:
 
 
 if __name__ == "__main__":
-    write()
+    write_corpus()

@@ -37,12 +37,12 @@ from raftfs.net import frames
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.paced_connection import PacedConnection
 from raftfs.server.chunks import DIGEST_BYTES, ChunkStore, hash_chunk
-from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster, our_versions
+from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster, local_versions
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.transport import rpc
-from raftfs.server.consensus.transport.compatibility import disagreement
-from raftfs.server.consensus.transport.peer_port import Hello, Welcome
+from raftfs.server.consensus.transport.compatibility import find_incompatibility
+from raftfs.server.consensus.transport.peer_port import PeerHello, PeerWelcome
 from raftfs.server.service import Service
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import encode
@@ -50,8 +50,8 @@ from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 from tests.server.consensus.harness.plain_cluster import virtual_engine
 from tests.support.ports import free_address
 from tests.system.fuzz import file_targets
-from tests.system.fuzz.seeds import KEPT_CHUNK
-from tests.system.fuzz.workspace import Check, folder_in_memory
+from tests.system.fuzz.seeds import STORED_CHUNK
+from tests.system.fuzz.workspace import Check, in_memory_directory
 
 Target = Callable[..., AbstractContextManager[Check]]
 
@@ -59,7 +59,7 @@ Target = Callable[..., AbstractContextManager[Check]]
 # --- the peer port -------------------------------------------------------------------------------------------------
 
 
-class _Wire(asyncio.Transport):
+class _NullTransport(asyncio.Transport):
     """A transport that discards all writes."""
 
     def __init__(self) -> None:
@@ -89,7 +89,7 @@ FRAME_BYTES_MAX = 2000
 
 
 @contextmanager
-def frames_(connection: type[frames.Connection] = frames.Connection) -> Iterator[Check]:
+def frames_target(connection: type[frames.Connection] = frames.Connection) -> Iterator[Check]:
     """Frames are delivered unchanged however the stream is split, and an oversized frame closes the connection."""
 
     def expected(data: bytes) -> tuple[list[bytes], bool]:
@@ -106,25 +106,25 @@ def frames_(connection: type[frames.Connection] = frames.Connection) -> Iterator
 
     def check(data: bytes) -> None:
         got: list[memoryview] = []
-        wire, dice = _Wire(), random.Random(data)
+        transport, rng = _NullTransport(), random.Random(data)
         under_test = connection(
             frame_bytes_max=FRAME_BYTES_MAX, on_frame=lambda _, frame: got.append(frame), on_lost=lambda _: None
         )
-        under_test.connection_made(wire)
+        under_test.connection_made(transport)
         rest = data
-        while rest and not wire.closed:
-            room = under_test.get_buffer(-1)
-            size = min(dice.choice((1, 3, 7, 64, 5000)), len(rest), len(room))
-            room[:size] = rest[:size]
+        while rest and not transport.closed:
+            buffer = under_test.get_buffer(-1)
+            size = min(rng.choice((1, 3, 7, 64, 5000)), len(rest), len(buffer))
+            buffer[:size] = rest[:size]
             under_test.buffer_updated(size)
             rest = rest[size:]
-        assert (got, wire.closed) == expected(data)
+        assert (got, transport.closed) == expected(data)
 
     yield check
 
 
 @contextmanager
-def greetings(transport: type[PeerTransport] = PeerTransport) -> Iterator[Check]:
+def handshake_target(transport: type[PeerTransport] = PeerTransport) -> Iterator[Check]:
     """Only a valid handshake from a cluster member is accepted, and an invalid one does not affect the next."""
     address = free_address()
     records = (MemberRecord("a", address, "", "ua"), MemberRecord("b", "127.0.0.1:1", "", "ub"))
@@ -132,34 +132,34 @@ def greetings(transport: type[PeerTransport] = PeerTransport) -> Iterator[Check]
         roster=Roster(me="a", uuid="ua", configuration=Configuration(records), index=5), cluster_id="c", listen=address
     )
 
-    def may_come(data: bytes) -> bool:
+    def is_valid_hello(data: bytes) -> bool:
         try:
-            hello = msgspec.msgpack.decode(data, type=Hello)
+            hello = msgspec.msgpack.decode(data, type=PeerHello)
         except UNDECODABLE:
             return False
         who = (hello.cluster_id, hello.receiver, hello.sender, hello.uuid)
-        return who == ("c", "a", "b", "ub") and disagreement("a", our_versions(), "b", hello.versions) is None
+        return who == ("c", "a", "b", "ub") and find_incompatibility("a", local_versions(), "b", hello.versions) is None
 
-    async def greet(data: bytes) -> Welcome | None:
+    async def handshake(data: bytes) -> PeerWelcome | None:
         reader, writer = await asyncio.open_connection("127.0.0.1", int(address.rpartition(":")[2]))
         try:
             writer.write(struct.pack(">I", len(data)) + data)
             async with asyncio.timeout(20):
                 (length,) = struct.unpack(">I", await reader.readexactly(4))
-                return msgspec.msgpack.decode(await reader.readexactly(length), type=Welcome)
+                return msgspec.msgpack.decode(await reader.readexactly(length), type=PeerWelcome)
         except (asyncio.IncompleteReadError, ConnectionError):
             return None
         finally:
             writer.close()
 
     async def check(data: bytes) -> None:
-        welcome = await greet(data)
+        welcome = await handshake(data)
         welcomed = welcome is not None and welcome.refused is None
-        assert welcomed == may_come(data), welcome
-        good = Hello("c", "b", "a", "raft", our_versions(), "ub", False)
-        answer = await greet(msgspec.msgpack.encode(good))
-        assert answer is not None
-        assert answer.refused is None
+        assert welcomed == is_valid_hello(data), welcome
+        good = PeerHello("c", "b", "a", "raft", local_versions(), "ub", False)
+        response = await handshake(msgspec.msgpack.encode(good))
+        assert response is not None
+        assert response.refused is None
 
     with asyncio.Runner() as runner:
         runner.run(under_test.start())
@@ -170,37 +170,37 @@ def greetings(transport: type[PeerTransport] = PeerTransport) -> Iterator[Check]
 
 
 @contextmanager
-def bulk(
+def bulk_target(
     client: type[rpc.BulkClient] = rpc.BulkClient, server: type[rpc.BulkServer] = rpc.BulkServer
 ) -> Iterator[Check]:
     """A malformed bulk request or response closes its connection and has no other effect."""
 
     async def run(data: bytes) -> None:
-        answering, wires = server(), [_Wire(), _Wire()]
+        responder, wires = server(), [_NullTransport(), _NullTransport()]
         ends = [PacedConnection(frame_bytes_max=10**6, on_frame=lambda *_: None, on_lost=lambda _: None) for _ in wires]
         for end, wire in zip(ends, wires, strict=True):
             end.connection_made(wire)
-        asking = client("n2", ends[0])
-        request = asyncio.create_task(asking.request("echo", [b"x"], timeout_s=5))
+        requester = client("n2", ends[0])
+        request = asyncio.create_task(requester.request("echo", [b"x"], timeout_s=5))
         await asyncio.sleep(0)
         await asyncio.sleep(0)
-        answering.frame(ends[1], "n2", data)
+        responder.handle_frame(ends[1], "n2", data)
         ends[0].on_frame(ends[0], data)
-        asking.close()
+        requester.close()
         await asyncio.gather(request, return_exceptions=True)
         error = request.exception()
         assert error is None or isinstance(error, RaftfsError), repr(error)
-        await answering.close()
+        await responder.close()
 
     with asyncio.Runner() as runner:
         yield lambda data: runner.run(run(data))
 
 
 @contextmanager
-def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
+def bulk_handlers_target(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
     """A member's bulk request is served or rejected, and no chunk is stored or returned under a wrong digest. The first
     input byte selects the kind of request."""
-    with folder_in_memory() as folder, asyncio.Runner() as runner:
+    with in_memory_directory() as folder, asyncio.Runner() as runner:
         network = FakeNetwork(["n1"])
         machine = StateMachine(folder / "state.db", version=FORMAT_VERSION)
         transport = FakeTransport(network, "n1")
@@ -218,7 +218,7 @@ def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
             )
 
         service = runner.run(make_service())
-        service.replicas.store.put(hash_chunk(KEPT_CHUNK), KEPT_CHUNK)
+        service.replicas.store.put(hash_chunk(STORED_CHUNK), STORED_CHUNK)
         kinds = [  # the seeds refer to these by index
             "chunk.get", "chunk.put", "chunk.have", "snapshot.read", "chunk.puts", "chunk.add", "chunk.part",
             "chunk.end", "chunk.confirm", "chunk.reclaim",
@@ -229,16 +229,16 @@ def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
                 return
             kind = kinds[data[0] % len(kinds)]
             with suppress(RaftfsError):
-                answer = await network.handlers["n1", kind]("n2", data[1:])
+                response = await network.handlers["n1", kind]("n2", data[1:])
                 if kind in ("chunk.put", "chunk.add"):
                     assert hash_chunk(data[1 + DIGEST_BYTES :]) == data[1 : 1 + DIGEST_BYTES], "another chunk is taken"
                 elif kind == "chunk.puts":
                     for digest, chunk in msgspec.msgpack.decode(data[1:], type=dict[bytes, bytes]).items():
                         assert hash_chunk(chunk) == digest, "another chunk is taken"
                 elif kind == "chunk.part":
-                    assert answer[DIGEST_BYTES:] in KEPT_CHUNK, "another chunk is given"
+                    assert response[DIGEST_BYTES:] in STORED_CHUNK, "another chunk is given"
                 elif kind == "chunk.get":
-                    assert answer in (b"", KEPT_CHUNK), "another chunk is given"
+                    assert response in (b"", STORED_CHUNK), "another chunk is given"
 
         try:
             yield lambda data: runner.run(run(data))
@@ -248,35 +248,35 @@ def handlers(store: type[ChunkStore] = ChunkStore) -> Iterator[Check]:
 
 
 @contextmanager
-def messages(raft: type[Raft] = Raft) -> Iterator[Check]:
+def raft_messages_target(raft: type[Raft] = Raft) -> Iterator[Check]:
     """No Raft message changes committed entries; at worst it is rejected as a protocol violation or stops the node for
     safety. The first input byte selects sender and receiver."""
-    with folder_in_memory() as folder, virtual_engine() as clock:
-        made: list[GuardedCluster] = []
+    with in_memory_directory() as folder, virtual_engine() as clock:
+        clusters: list[GuardedCluster] = []
         numbers = itertools.count()
 
-        def fresh() -> GuardedCluster:
-            if made:
-                made.pop().close()
+        def reset_cluster() -> GuardedCluster:
+            if clusters:
+                clusters.pop().close()
             path = folder / str(next(numbers))
             path.mkdir()
-            made.append(GuardedCluster("abc", clock, path, raft=raft))
-            made[0].elect("a")
+            clusters.append(GuardedCluster("abc", clock, path, raft=raft))
+            clusters[0].elect("a")
             for number in range(3):
-                made[0].put("a", f"value {number}")
-            made[0].run(0.3)
-            return made[0]
+                clusters[0].put("a", f"value {number}")
+            clusters[0].run(0.3)
+            return clusters[0]
 
-        fresh()
+        reset_cluster()
 
         def check(data: bytes) -> None:
             try:
                 message = m.decode(data[1:])
             except UNDECODABLE:
                 return
-            cluster = made[0]
+            cluster = clusters[0]
             source, target = ("ab", "ba", "ca", "cb", "bc", "ac")[data[0] % 6]
-            before = {name: (cluster.term(name), _committed(cluster, name)) for name in cluster.names}
+            before = {name: (cluster.term(name), _committed_entries(cluster, name)) for name in cluster.names}
             try:
                 cluster.inject(source, target, message)
                 cluster.tick(target)
@@ -284,19 +284,21 @@ def messages(raft: type[Raft] = Raft) -> Iterator[Check]:
             except m.ProtocolViolation:
                 pass
             except SafetyViolation:
-                cluster = fresh()
+                cluster = reset_cluster()
                 return
             for name, (term, committed) in before.items():
                 assert cluster.term(name) >= term, f"{name} went back to term {cluster.term(name)}"
-                assert _committed(cluster, name)[: len(committed)] == committed, f"{name} lost what was committed"
+                assert _committed_entries(cluster, name)[: len(committed)] == committed, (
+                    f"{name} lost what was committed"
+                )
             if not cluster.is_leader("a"):
-                fresh()  # a newer term deposed the leader, and the next input should meet a leader again
+                reset_cluster()  # a newer term deposed the leader, and the next input should meet a leader again
 
         yield check
-        made.pop().close()
+        clusters.pop().close()
 
 
-def _committed(cluster: GuardedCluster, name: str) -> list[Any]:
+def _committed_entries(cluster: GuardedCluster, name: str) -> list[Any]:
     return cluster.log(name)[: cluster.nodes[name].raft.state.commit_index]
 
 
@@ -304,7 +306,7 @@ def _committed(cluster: GuardedCluster, name: str) -> list[Any]:
 
 
 @contextmanager
-def commands(machine: type[StateMachine] = StateMachine) -> Iterator[Check]:
+def commands_target(machine: type[StateMachine] = StateMachine) -> Iterator[Check]:
     """Applying any log entry yields the same result on two nodes and leaves a readable state. Only a switch to an
     unknown future format is not applied."""
 
@@ -316,7 +318,7 @@ def commands(machine: type[StateMachine] = StateMachine) -> Iterator[Check]:
             assert node.applied_index == index - 1
             return None
 
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
         pair = [machine(folder / name, version=FORMAT_VERSION) for name in ("one.db", "two.db")]
         reader = Reader(folder / "one.db")
 
@@ -335,13 +337,13 @@ def commands(machine: type[StateMachine] = StateMachine) -> Iterator[Check]:
 
 
 @contextmanager
-def cursors(list_page: Callable[..., Any] = Reader.list) -> Iterator[Check]:
+def cursors_target(list_page: Callable[..., Any] = Reader.list) -> Iterator[Check]:
     """A listing cursor yields a valid page or is rejected. The first two input bytes select encoding and listing."""
-    with folder_in_memory() as folder:
+    with in_memory_directory() as folder:
         machine = StateMachine(folder / "state.db", version=FORMAT_VERSION)
-        from tests.system.fuzz.seeds import FURNITURE
+        from tests.system.fuzz.seeds import INITIAL_ENTRIES
 
-        for index, entry in enumerate(FURNITURE, 1):
+        for index, entry in enumerate(INITIAL_ENTRIES, 1):
             machine.apply(index, 1, [entry])
         with closing(Reader(folder / "state.db")) as reader:
 
@@ -366,19 +368,21 @@ def cursors(list_page: Callable[..., Any] = Reader.list) -> Iterator[Check]:
 
 
 @contextmanager
-def heads(read: Callable[[bytes], fastpath.Head | None] = fastpath.read_head) -> Iterator[Check]:
+def request_heads_target(
+    read: Callable[[bytes], fastpath.RequestHead | None] = fastpath.parse_request_head,
+) -> Iterator[Check]:
     """aiohttp's parser accepts every request that the fast parser accepts, and parses it identically."""
 
     def check(data: bytes) -> None:
         head = read(data)
-        if head is None or not head.plain or head.ends is None or len(data) < head.ends:
+        if head is None or not head.is_simple or head.body_end is None or len(data) < head.body_end:
             return
         parser = HttpRequestParser(
             BaseProtocol(loop), loop, 2**16, max_line_size=HEADER_LINE_BYTES_MAX, max_field_size=HEADER_LINE_BYTES_MAX,
             max_headers=HEADERS_MAX,
         )  # fmt: skip
         try:
-            [(message, payload)], upgraded, rest = parser.feed_data(data[: head.ends])
+            [(message, payload)], upgraded, rest = parser.feed_data(data[: head.body_end])
         except (HttpProcessingError, ValueError) as error:
             raise AssertionError(f"refused by aiohttp: {error}") from error
         assert (message.method, message.path) == (head.method, head.target)
@@ -386,7 +390,7 @@ def heads(read: Callable[[bytes], fastpath.Head | None] = fastpath.read_head) ->
             [(name.lower(), value) for name, value in one.items()] for one in (message.headers, head.headers)
         )
         assert theirs == ours
-        assert (payload.at_eof() or payload.read_nowait()) in (True, data[head.begins : head.ends])
+        assert (payload.at_eof() or payload.read_nowait()) in (True, data[head.body_start : head.body_end])
         assert (upgraded, rest, message.should_close) == (False, b"", False)
 
     with closing(asyncio.new_event_loop()) as loop:
@@ -397,8 +401,8 @@ def heads(read: Callable[[bytes], fastpath.Head | None] = fastpath.read_head) ->
 
 
 @contextmanager
-def bodies(
-    parse: Callable[..., Any] = responses.parse, error_of: Callable[..., Any] = responses.error_of
+def response_bodies_target(
+    parse: Callable[..., Any] = responses.parse_model, error_of: Callable[..., Any] = responses.parse_error
 ) -> Iterator[Check]:
     """Any response body is parsed into a model or raises a RaftfsError. The first input byte selects the status."""
 
@@ -415,19 +419,19 @@ def bodies(
 
 
 TARGETS: dict[str, Target] = {
-    "frames": frames_,
-    "greetings": greetings,
-    "bulk": bulk,
-    "handlers": handlers,
-    "messages": messages,
-    "journal": file_targets.journal,
-    "term": file_targets.term_file,
-    "identity": file_targets.identity,
-    "rejoin": file_targets.rejoin,
-    "recovery": file_targets.recovery,
-    "snapshot": file_targets.snapshot,
-    "commands": commands,
-    "cursors": cursors,
-    "bodies": bodies,
-    "heads": heads,
+    "frames": frames_target,
+    "greetings": handshake_target,
+    "bulk": bulk_target,
+    "handlers": bulk_handlers_target,
+    "messages": raft_messages_target,
+    "journal": file_targets.journal_target,
+    "term": file_targets.term_file_target,
+    "identity": file_targets.identity_target,
+    "rejoin": file_targets.rejoin_target,
+    "recovery": file_targets.recovery_target,
+    "snapshot": file_targets.state_snapshot_target,
+    "commands": commands_target,
+    "cursors": cursors_target,
+    "bodies": response_bodies_target,
+    "heads": request_heads_target,
 }

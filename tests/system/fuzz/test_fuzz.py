@@ -19,7 +19,7 @@ import pytest
 from raftfs.client import AsyncClient
 from raftfs.config import FrontendConfig
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.connection import Head, read_head
+from raftfs.http.connection import RequestHead, parse_request_head
 from raftfs.net import frames
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.consensus import messages as m
@@ -27,54 +27,54 @@ from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.term_file import TermFile
-from raftfs.server.consensus.recovery.rejoin_file import Content
+from raftfs.server.consensus.recovery.rejoin_file import RejoinRecord
 from raftfs.server.consensus.transport import rpc
-from raftfs.server.consensus.transport.peer_port import Hello, PeerTransport
+from raftfs.server.consensus.transport.peer_port import PeerHello, PeerTransport
 from raftfs.server.data_directory import Identity
 from raftfs.server.frontend import Forwarder, FrontendApp, NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 from raftfs.server.offline.recovery import Recovery
 from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import Command, decode_envelope
-from tests.support.stages import first
+from tests.support.stages import quick_first
 from tests.system.fuzz import file_targets, targets
 from tests.system.fuzz import http_targets as over_http
-from tests.system.fuzz.run import Finding, fuzz_one
+from tests.system.fuzz.run import Finding, fuzz_target
 from tests.system.fuzz.seeds import COMMANDS, CORPUS
 
 EXAMPLES = int(os.environ.get("RAFTFS_TEST_FUZZ_EXAMPLES", "300"))
 SEED = int(os.environ.get("RAFTFS_TEST_SEED", "1"))
 """0 picks a random seed for each run."""
-SLOW = {"messages": 5, "http": 4, "frontend": 40, "client": 40, "commands": 2, "journal": 2, "greetings": 4}
+COST_FACTORS = {"messages": 5, "http": 4, "frontend": 40, "client": 40, "commands": 2, "journal": 2, "greetings": 4}
 """Slow targets get fewer inputs: the count is divided by this factor."""
 
 
-@pytest.mark.parametrize("name", [*targets.TARGETS, *over_http.WEB])
-def test_fuzz(name: str) -> None:
+@pytest.mark.parametrize("name", [*targets.TARGETS, *over_http.HTTP_TARGETS])
+def test_target_survives_a_short_fuzzing_run(name: str) -> None:
     seed = SEED or secrets.randbits(32)
     print(f"seed {seed}")
-    tried = fuzz_one(name, EXAMPLES // SLOW.get(name, 1), seed)
+    tried = fuzz_target(name, EXAMPLES // COST_FACTORS.get(name, 1), seed)
     print(f"{tried} inputs")
 
 
-class LateLimit(frames.Connection):
+class UnlimitedFrameConnection(frames.Connection):
     """Accepts frames of any length."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**{**options, "frame_bytes_max": 10**9})
 
 
-class TrustingClient(rpc.BulkClient):
+class UnvalidatingBulkClient(rpc.BulkClient):
     """Decodes every frame as a response, without handling errors."""
 
-    def _frame(self, connection: frames.Connection, raw: bytes) -> None:
+    def _on_frame(self, connection: frames.Connection, raw: bytes) -> None:
         msgspec.msgpack.decode(raw[2:])
 
 
-class ForgetfulRaft(Raft):
+class OverwritingRaft(Raft):
     """Lets a leader's entries overwrite committed ones."""
 
-    def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
+    def _skip_known_entries(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
         return prev, entries
 
 
@@ -83,7 +83,7 @@ def journal_without_checksums(directory: Path, **options: Any) -> Journal:
     for path in directory.glob("*.segment"):
         raw, offset = bytearray(path.read_bytes()), segments.SEGMENT_HEADER_BYTES
         while offset + segments.RECORD_HEADER_BYTES < len(raw):
-            length, _, index, term, synced = segments._RECORD.unpack_from(raw, offset)
+            length, _, index, term, synced = segments._RECORD_HEADER.unpack_from(raw, offset)
             start = offset + segments.RECORD_HEADER_BYTES
             if length > len(raw) - start:
                 break
@@ -104,33 +104,33 @@ class GuessingTermFile(TermFile):
         super()._load()
 
 
-def identity_as_it_stands(data_dir: Path) -> Identity | None:
+def identity_without_checksum(data_dir: Path) -> Identity | None:
     found = msgspec.json.decode((data_dir / "node.json").read_bytes())
     return Identity(str(found["uuid"]), str(found["id"]), str(found["cluster_id"]))
 
 
-class TrustingStore(ChunkStore):
+class UnverifiedChunkStore(ChunkStore):
     """Stores a chunk under any digest."""
 
     def put(self, digest: bytes, data: Any, *, verified: bool = False) -> bool:
         return super().put(digest, data, verified=True)
 
 
-def rejoin_as_it_stands(data_dir: Path) -> Content:
-    return msgspec.convert(msgspec.json.decode((data_dir / "rejoin.json").read_bytes())["content"], Content)
+def rejoin_without_checksum(data_dir: Path) -> RejoinRecord:
+    return msgspec.convert(msgspec.json.decode((data_dir / "rejoin.json").read_bytes())["content"], RejoinRecord)
 
 
-def recovery_as_it_stands(data_dir: Path) -> Recovery:
+def recovery_without_checksum(data_dir: Path) -> Recovery:
     found = msgspec.json.decode((data_dir / "recovery.json").read_bytes())
     return msgspec.convert(found["recovery"], Recovery)
 
 
-def copy_as_announced(data_dir: Path) -> bool:
+def unverified_state_snapshot(data_dir: Path) -> bool:
     """Accept a state snapshot's manifest without checking the snapshot."""
     return "index" in msgspec.json.decode((data_dir / "snapshot" / "ready.json").read_bytes())
 
 
-class StrictMachine(StateMachine):
+class RaisingStateMachine(StateMachine):
     """Raises an exception for a command that it cannot decode."""
 
     def apply(self, index: int, term: int, commands: Any) -> Any:
@@ -139,17 +139,17 @@ class StrictMachine(StateMachine):
         return super().apply(index, term, commands)
 
 
-def list_anything(reader: Reader, path: str, *, limit: int, cursor: str, recursive: bool) -> Any:
+def list_ignoring_cursor(reader: Reader, path: str, *, limit: int, cursor: str, recursive: bool) -> Any:
     """Return the first page for any cursor, with one entry too many."""
     return reader.list(path, limit=limit + 1, recursive=True)
 
 
-def parse_anything(model: Any, body: bytes, url: str) -> Any:
+def parse_without_error_handling(model: Any, body: bytes, url: str) -> Any:
     return model(**msgspec.json.decode(body))
 
 
-class _Buggy:
-    metrics, deadline_s, audited = HttpMetrics(), 2.0, False
+class _BuggyApp:
+    metrics, deadline_s, has_audit_log = HttpMetrics(), 2.0, False
 
     async def respond(self, request: Request) -> Response:
         if request.route == "files":
@@ -163,7 +163,7 @@ def http_with_a_bug() -> Iterator[Callable[[bytes], None]]:
     urls: list[str] = []
 
     async def serve(stop: asyncio.Event) -> None:
-        async with HttpServer(_Buggy(), "127.0.0.1:0", grace_s=0.1) as server:
+        async with HttpServer(_BuggyApp(), "127.0.0.1:0", grace_s=0.1) as server:
             urls.append(server.url)
             started.set()
             await stop.wait()
@@ -173,7 +173,7 @@ def http_with_a_bug() -> Iterator[Callable[[bytes], None]]:
     thread.start()
     started.wait()
     try:
-        with over_http.http(urls[0]) as check:
+        with over_http.node_target(urls[0]) as check:
             yield check
     finally:
         loop.call_soon_threadsafe(stop.set)
@@ -185,9 +185,9 @@ class GuessingForwarder(Forwarder):
     """Assumes that every ETag from a node has raftfs's format."""
 
     async def read(self, request: Request, *, leader_first: bool = False) -> Response:
-        answer = await super().read(request, leader_first=leader_first)
-        int(answer.headers.get("ETag", '"r0"')[2:-1])
-        return answer
+        response = await super().read(request, leader_first=leader_first)
+        int(response.headers.get("ETag", '"r0"')[2:-1])
+        return response
 
 
 @asynccontextmanager
@@ -210,58 +210,58 @@ class RaisingClient(AsyncClient):
         raise KeyError("size")
 
 
-class Hospitable(PeerTransport):
+class PermissivePeerTransport(PeerTransport):
     """Accepts every handshake that names a member."""
 
-    def _check_hello(self, hello: Hello, connection: frames.Connection) -> str | None:
+    def _check_hello(self, hello: PeerHello, connection: frames.Connection) -> str | None:
         return None if hello.sender in self._peers else "no member"
 
 
-def read_lenient_head(data: bytes) -> Head | None:
+def read_lenient_head(data: bytes) -> RequestHead | None:
     """Parse a request head, but tolerate spaces before a header's colon."""
-    head = read_head(re.sub(rb" +:", b":", data))
-    return head if head is None or head.ends is None else head._replace(ends=len(data))
+    head = parse_request_head(re.sub(rb" +:", b":", data))
+    return head if head is None or head.body_end is None else head._replace(body_end=len(data))
 
 
-BROKEN: dict[str, Any] = {
-    "frames": partial(targets.frames_, LateLimit),
-    "greetings": partial(targets.greetings, Hospitable),
-    "bulk": partial(targets.bulk, TrustingClient),
-    "messages": partial(targets.messages, ForgetfulRaft),
-    "journal": partial(file_targets.journal, journal_without_checksums),
-    "term": partial(file_targets.term_file, GuessingTermFile),
-    "identity": partial(file_targets.identity, identity_as_it_stands),
-    "commands": partial(targets.commands, StrictMachine),
-    "cursors": partial(targets.cursors, list_anything),
-    "bodies": partial(targets.bodies, parse_anything),
-    "heads": partial(targets.heads, read_lenient_head),
-    "handlers": partial(targets.handlers, TrustingStore),
-    "rejoin": partial(file_targets.rejoin, rejoin_as_it_stands),
-    "recovery": partial(file_targets.recovery, recovery_as_it_stands),
-    "snapshot": partial(file_targets.snapshot, copy_as_announced),
+BROKEN_TARGETS: dict[str, Any] = {
+    "frames": partial(targets.frames_target, UnlimitedFrameConnection),
+    "greetings": partial(targets.handshake_target, PermissivePeerTransport),
+    "bulk": partial(targets.bulk_target, UnvalidatingBulkClient),
+    "messages": partial(targets.raft_messages_target, OverwritingRaft),
+    "journal": partial(file_targets.journal_target, journal_without_checksums),
+    "term": partial(file_targets.term_file_target, GuessingTermFile),
+    "identity": partial(file_targets.identity_target, identity_without_checksum),
+    "commands": partial(targets.commands_target, RaisingStateMachine),
+    "cursors": partial(targets.cursors_target, list_ignoring_cursor),
+    "bodies": partial(targets.response_bodies_target, parse_without_error_handling),
+    "heads": partial(targets.request_heads_target, read_lenient_head),
+    "handlers": partial(targets.bulk_handlers_target, UnverifiedChunkStore),
+    "rejoin": partial(file_targets.rejoin_target, rejoin_without_checksum),
+    "recovery": partial(file_targets.recovery_target, recovery_without_checksum),
+    "snapshot": partial(file_targets.state_snapshot_target, unverified_state_snapshot),
     "http": http_with_a_bug,
-    "frontend": partial(over_http.frontend, frontend_that_guesses),
-    "client": partial(over_http.client, RaisingClient),
+    "frontend": partial(over_http.frontend_target, frontend_that_guesses),
+    "client": partial(over_http.client_target, RaisingClient),
 }
 
 
 def test_each_target_has_a_broken_parser() -> None:
-    assert set(BROKEN) == {*targets.TARGETS, *over_http.WEB}
+    assert set(BROKEN_TARGETS) == {*targets.TARGETS, *over_http.HTTP_TARGETS}
 
 
-@pytest.mark.parametrize("name", first(3, BROKEN))
+@pytest.mark.parametrize("name", quick_first(3, BROKEN_TARGETS))
 @pytest.mark.filterwarnings("ignore")  # broken parsers leak resources
-def test_a_broken_parser_is_noticed(name: str, tmp_path: Path) -> None:
+def test_fuzzer_detects_a_broken_parser(name: str, tmp_path: Path) -> None:
     with pytest.raises(Finding) as found:
-        fuzz_one(name, 3000, 3, BROKEN[name])
+        fuzz_target(name, 3000, 3, BROKEN_TARGETS[name])
     found.value.path.unlink()
 
 
-def test_each_kind_of_command_is_tried() -> None:
+def test_seeds_cover_every_command_type() -> None:
     assert {type(command) for command in COMMANDS} == set(get_args(Command))
 
 
-def test_what_was_found_is_kept_and_tried_first() -> None:
-    kept = list(CORPUS.glob("*/found-*"))
-    assert len(kept) >= 5
-    assert {path.parent.name for path in kept} <= {*targets.TARGETS, "http", "answers"}
+def test_corpus_retains_the_inputs_that_exposed_bugs() -> None:
+    findings = list(CORPUS.glob("*/found-*"))
+    assert len(findings) >= 5
+    assert {path.parent.name for path in findings} <= {*targets.TARGETS, "http", "answers"}

@@ -12,7 +12,7 @@ Check = Callable[[bytes], None]
 
 
 @contextmanager
-def folder_in_memory() -> Iterator[Path]:
+def in_memory_directory() -> Iterator[Path]:
     memory = "/dev/shm" if Path("/dev/shm").is_dir() else None
-    with tempfile.TemporaryDirectory(dir=memory) as folder:
-        yield Path(folder)
+    with tempfile.TemporaryDirectory(dir=memory) as directory:
+        yield Path(directory)

@@ -12,14 +12,16 @@ import pytest
 from raftfs.testing.ports import free_block
 from tests.support.repository import ROOT
 
-CLEAN = {name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "RAFTFS", "VIRTUAL_ENV"))}
+CLEAN_ENV = {
+    name: value for name, value in os.environ.items() if not name.startswith(("PYTHON", "RAFTFS", "VIRTUAL_ENV"))
+}
 """The environment without variables that could supply packages or settings from outside the interpreter."""
 
 
 def run(*command: object, **environment: str) -> str:
     done = subprocess.run(
         [str(word) for word in command],
-        env=CLEAN | environment,
+        env=CLEAN_ENV | environment,
         capture_output=True,
         text=True,
         timeout=600,
@@ -30,7 +32,7 @@ def run(*command: object, **environment: str) -> str:
 
 
 @pytest.mark.skipif(not (ROOT / ".git").exists(), reason="installs from the repository, which is not here")
-def test_a_package_built_from_git_runs_a_cluster_by_itself(tmp_path: Path) -> None:
+def test_package_built_from_git_runs_a_cluster(tmp_path: Path) -> None:
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     run(*pip, "wheel", "--no-deps", "--wheel-dir", tmp_path, f"git+file://{ROOT}")
     (package,) = tmp_path.glob("raftfs-*-py3-none-any.whl")

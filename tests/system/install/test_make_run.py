@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.testing.ports import free_block, is_free
+from raftfs.testing.ports import free_block, is_port_free
 from tests.support.repository import ROOT
 
 INSTALL_S_MAX = 300.0
@@ -50,18 +50,18 @@ class MakeRun:
 
     def put(self, path: str, data: bytes) -> None:
         request = urllib.request.Request(f"{self._url}/v1/files{path}", data=data, method="PUT")
-        with urllib.request.urlopen(request, timeout=30) as answer:
-            assert answer.status in (200, 201)
+        with urllib.request.urlopen(request, timeout=30) as response:
+            assert response.status in (200, 201)
 
     def get(self, path: str) -> bytes:
-        with urllib.request.urlopen(f"{self._url}/v1/files{path}", timeout=30) as answer:
-            return bytes(answer.read())
+        with urllib.request.urlopen(f"{self._url}/v1/files{path}", timeout=30) as response:
+            return bytes(response.read())
 
     def press_ctrl_c(self) -> str:
         """Send SIGINT to the whole group, as a terminal does, and assert that all ports are free afterwards."""
         os.killpg(self._process.pid, signal.SIGINT)
         self._process.wait(timeout=60)
-        assert all(is_free(self._port + offset) for offset in range(20))
+        assert all(is_port_free(self._port + offset) for offset in range(20))
         return self._log.read_text()
 
     def close(self) -> None:
@@ -75,13 +75,13 @@ def test_make_run_in_a_fresh_clone_twice_and_after_a_move(tmp_path: Path) -> Non
     clone = tmp_path / "clone"
     subprocess.run(["git", "clone", "--quiet", str(ROOT), str(clone)], check=True)
     port = free_block()
-    first_words = _run_and_stop(clone, port, {}, {"/first": b"1"})
-    assert "making .venv" in first_words
-    second_words = _run_and_stop(clone, port, {"/first": b"1"}, {"/second": b"2"})
-    assert "making .venv" not in second_words
+    first_output = _run_and_stop(clone, port, {}, {"/first": b"1"})
+    assert "making .venv" in first_output
+    second_output = _run_and_stop(clone, port, {"/first": b"1"}, {"/second": b"2"})
+    assert "making .venv" not in second_output
     moved = clone.rename(tmp_path / "a folder with spaces")
-    last_words = _run_and_stop(moved, port, {"/first": b"1", "/second": b"2"}, {})
-    assert "making .venv" in last_words
+    last_output = _run_and_stop(moved, port, {"/first": b"1", "/second": b"2"}, {})
+    assert "making .venv" in last_output
 
 
 def _run_and_stop(clone: Path, port: int, expected: dict[str, bytes], new: dict[str, bytes]) -> str:

@@ -12,11 +12,11 @@ import pytest
 from raftfs import connect, errors
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.support.no_fallocate_disk import hollow_disk
+from tests.support.no_fallocate_disk import no_fallocate_disk
 from tests.support.repository import ROOT
-from tests.support.stages import first
+from tests.support.stages import quick_first
 
-OF_CLIENTS = [
+CLIENT_TEST_FILES = [
     "client/blocking/test_blocking.py",
     "client/api/test_calls.py",
     "client/api/test_open_files.py",
@@ -28,23 +28,25 @@ OF_CLIENTS = [
     "cli/arguments/test_targets.py",
     "fsspec/test_filesystem.py",
 ]
-LACKING = {
-    "darwin": ["client/local/test_local_files.py::test_a_private_file_stays_private"],  # Python has no xattrs there
+UNSUPPORTED_TESTS = {
+    "darwin": [
+        "client/local/test_local_files.py::test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file"
+    ],  # Python has no xattrs there
     "win32": [
-        "client/local/test_local_files.py::test_a_private_file_stays_private",  # the directory says who may read it
-        "client/local/test_local_files.py::test_a_file_that_changes_meanwhile[replace-True]",  # cannot be replaced
-        "client/local/test_local_files.py::test_nothing_yet_is_not_the_end",  # pipes always block
-        "client/synchronization/test_local_sync.py::test_a_large_download_that_was_broken_off_goes_on",  # restarts
+        "client/local/test_local_files.py::test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file",  # the directory says who may read it
+        "client/local/test_local_files.py::test_file_modified_during_upload_is_stored_consistently_or_rejected[replace-True]",  # cannot be replaced
+        "client/local/test_local_files.py::test_empty_read_from_a_non_blocking_pipe_is_not_treated_as_eof",  # pipes always block
+        "client/synchronization/test_local_sync.py::test_cancelled_download_of_a_large_file_is_resumed",  # restarts
         # These have names that Windows does not allow.
-        "client/synchronization/test_local_sync.py::test_there_and_back",
-        "fsspec/test_filesystem.py::test_a_path_that_exists_is_no_pattern[a?b]",
-        "fsspec/test_filesystem.py::test_a_path_that_exists_is_no_pattern[a*b]",
+        "client/synchronization/test_local_sync.py::test_sync_put_and_sync_get_round_trip_a_tree",
+        "fsspec/test_filesystem.py::test_existing_path_with_glob_characters_is_taken_literally[a?b]",
+        "fsspec/test_filesystem.py::test_existing_path_with_glob_characters_is_taken_literally[a*b]",
     ],
 }
 """Tests of features that do not work on each platform."""
 
 
-def as_on(system: str, *command: str) -> subprocess.CompletedProcess[str]:
+def run_on(system: str, *command: str) -> subprocess.CompletedProcess[str]:
     """Run Python with the given arguments on an emulated platform."""
     paths = os.pathsep.join((str(ROOT / "tests/support/platform_emulation"), str(ROOT)))
     environment = raftfs_environment() | {"PYTHONPATH": paths, "RAFTFS_TEST_SYSTEM": system}
@@ -53,12 +55,12 @@ def as_on(system: str, *command: str) -> subprocess.CompletedProcess[str]:
     )
 
 
-@pytest.mark.parametrize("system", first(1, ["win32", "darwin"]))  # Windows lacks almost all that macOS lacks
-def test_the_tests_of_clients(system: str) -> None:
+@pytest.mark.parametrize("system", quick_first(1, ["win32", "darwin"]))  # Windows lacks almost all that macOS lacks
+def test_client_tests_pass_on_the_emulated_platform(system: str) -> None:
     more = ["support/platform_emulation/windows.py"] if system == "win32" else []
-    left_out = [f"--deselect=tests/{name}" for name in LACKING[system]]
-    files = [f"tests/{name}" for name in (*OF_CLIENTS, *more)]
-    done = as_on(system, "-m", "pytest", "-q", "-p", "no:cacheprovider", *left_out, *files)
+    left_out = [f"--deselect=tests/{name}" for name in UNSUPPORTED_TESTS[system]]
+    files = [f"tests/{name}" for name in (*CLIENT_TEST_FILES, *more)]
+    done = run_on(system, "-m", "pytest", "-q", "-p", "no:cacheprovider", *left_out, *files)
     assert done.returncode == 0, done.stdout[-10_000:]
     assert f" {len(left_out)} deselected" in done.stdout
 
@@ -74,26 +76,26 @@ def test_the_tests_of_clients(system: str) -> None:
         ("webdav run", "`raftfs webdav` requires Linux or macOS"),
     ],
 )
-def test_what_windows_cannot_do_says_so(line: str, says: str) -> None:
-    done = as_on("win32", *raftfs_command()[1:], *line.split())
+def test_commands_unsupported_on_windows_name_the_required_platform(line: str, says: str) -> None:
+    done = run_on("win32", *raftfs_command()[1:], *line.split())
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr.startswith(f"raftfs: {says}")
 
 
-def test_windows_has_the_library_without_servers() -> None:
+def test_windows_imports_clients_but_not_local_cluster() -> None:
     program = "import raftfs; raftfs.Client, raftfs.AsyncClient, raftfs.errors; raftfs.LocalCluster"
-    assert "raftfs.LocalCluster requires Linux or macOS" in as_on("win32", "-c", program).stderr.splitlines()[-1]
+    assert "raftfs.LocalCluster requires Linux or macOS" in run_on("win32", "-c", program).stderr.splitlines()[-1]
 
 
-def test_the_help_of_windows_has_all_commands() -> None:
-    done = as_on("win32", *raftfs_command()[1:], "--help")
+def test_help_on_windows_lists_all_commands() -> None:
+    done = run_on("win32", *raftfs_command()[1:], "--help")
     assert (done.returncode, done.stderr) == (0, "")
     assert " mount " in done.stdout
 
 
-def test_a_local_cluster_on_macos(tmp_path: Path) -> None:
+def test_local_cluster_runs_on_macos(tmp_path: Path) -> None:
     def raftfs(*words: str) -> str:
-        done = as_on("darwin", *raftfs_command()[1:], *words)
+        done = run_on("darwin", *raftfs_command()[1:], *words)
         assert done.returncode == 0, done.stderr
         return done.stdout
 
@@ -108,10 +110,10 @@ def test_a_local_cluster_on_macos(tmp_path: Path) -> None:
         raftfs("dev", "down", *here)
 
 
-def test_a_directory_in_which_upper_and_lower_case_are_the_same(tmp_path: Path) -> None:
+def test_download_to_a_case_insensitive_directory_detects_collisions(tmp_path: Path) -> None:
     here = tmp_path / "here"
     here.mkdir()
-    with hollow_disk(here, 10_000_000, "folded"), LocalCluster(nodes=1) as cluster, connect(cluster.url) as fs:
+    with no_fallocate_disk(here, 10_000_000, "folded"), LocalCluster(nodes=1) as cluster, connect(cluster.url) as fs:
         fs.write("/one/Docs/README", b"first", parents=True)
         fs.sync_get("/one", here)
         fs.write("/one/Docs/README", b"second")

@@ -12,55 +12,55 @@ import pytest
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.nemesis import bodies, clock
 from raftfs.fault_injection.nemesis.command import main
-from raftfs.fault_injection.nemesis.schedule import KINDS, draw
+from raftfs.fault_injection.nemesis.schedule import FAULT_KINDS, generate_schedule
 
 NODES = ["n1", "n2", "n3"]
 
 
-def test_one_seed_is_one_schedule() -> None:
-    assert draw(7, NODES, 180) == draw(7, NODES, 180)
-    assert draw(7, NODES, 180) != draw(8, NODES, 180)
+def test_seed_determines_the_schedule() -> None:
+    assert generate_schedule(7, NODES, 180) == generate_schedule(7, NODES, 180)
+    assert generate_schedule(7, NODES, 180) != generate_schedule(8, NODES, 180)
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_four_minutes_see_every_kind_of_fault_and_no_fault_after_them(seed: int) -> None:
-    faults = draw(seed, NODES, 240)
-    assert {fault.kind for fault in faults} == set(KINDS)
-    assert all(fault.at_s >= 3 and fault.at_s + fault.lasts_s <= 240.1 for fault in faults)
+def test_four_minute_schedule_has_every_fault_kind_and_ends_on_time(seed: int) -> None:
+    faults = generate_schedule(seed, NODES, 240)
+    assert {fault.kind for fault in faults} == set(FAULT_KINDS)
+    assert all(fault.at_s >= 3 and fault.at_s + fault.duration_s <= 240.1 for fault in faults)
     assert all(fault.node in (*NODES, "leader") for fault in faults)
 
 
-def test_only_the_faults_that_were_asked_for_are_drawn() -> None:
-    assert {fault.kind for fault in draw(1, NODES, 60, ["kill", "loss"])} == {"kill", "loss"}
+def test_schedule_contains_only_the_requested_kinds() -> None:
+    assert {fault.kind for fault in generate_schedule(1, NODES, 60, ["kill", "loss"])} == {"kill", "loss"}
 
 
-def test_a_body_tells_which_write_it_is_of() -> None:
-    assert bodies.value_of("/cell", bodies.make("/cell", "v1", 5000)) == "v1"
-    assert bodies.value_of("/cell", bodies.make("/cell", "v1", 0)) == "v1"
+def test_body_identifies_its_write() -> None:
+    assert bodies.parse_value("/cell", bodies.generate("/cell", "v1", 5000)) == "v1"
+    assert bodies.parse_value("/cell", bodies.generate("/cell", "v1", 0)) == "v1"
 
 
-def test_a_body_that_is_not_whole_is_seen() -> None:
-    body = bodies.make("/cell", "v1", 5000)
+def test_corrupt_or_misplaced_body_is_detected() -> None:
+    body = bodies.generate("/cell", "v1", 5000)
     for wrong in (b"", body[:-1], body + b"x", body[:-1] + bytes([body[-1] ^ 1]), body[:40], b"x" * 400):
-        assert isinstance(bodies.value_of("/cell", wrong), bodies.Damage)
-    assert isinstance(bodies.value_of("/other", body), bodies.Damage)
+        assert isinstance(bodies.parse_value("/cell", wrong), bodies.CorruptBody)
+    assert isinstance(bodies.parse_value("/other", body), bodies.CorruptBody)
 
 
 @pytest.mark.parametrize("ahead_s", [86_400, -30, 0])
-def test_a_clock_is_told_by_the_date_of_an_answer(ahead_s: int) -> None:
+def test_clock_offset_is_detected_from_the_date_header(ahead_s: int) -> None:
     headers = {"Date": email.utils.formatdate(time.time() + ahead_s, usegmt=True)}
-    assert clock.seems(headers, ahead_s)
-    assert not clock.seems(headers, ahead_s + 30)
-    assert not clock.seems(headers, ahead_s - 30)
+    assert clock.date_matches_offset(headers, ahead_s)
+    assert not clock.date_matches_offset(headers, ahead_s + 30)
+    assert not clock.date_matches_offset(headers, ahead_s - 30)
 
 
 def _history(*results: str) -> list[h.Operation]:
     calls = [h.Write("/a", "v1"), h.Read("/a")]
-    return [h.Operation(calls[n], told, n, n + 0.5, revision=n + 1) for n, told in enumerate(results)]
+    return [h.Operation(calls[n], result, n, n + 0.5, revision=n + 1) for n, result in enumerate(results)]
 
 
 @pytest.mark.parametrize(("seen", "code"), [("v1", 0), (h.MISSING, 1)])
-def test_a_history_on_disk_is_judged_again(
+def test_judge_option_checks_a_saved_history(
     seen: str, code: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     h.save(_history(h.CREATED, seen), tmp_path / "history.jsonl")
@@ -69,14 +69,14 @@ def test_a_history_on_disk_is_judged_again(
 
 
 @pytest.mark.parametrize("arguments", [["--nodes", "4"], ["--faults", "rain"], ["--duration", "1"]])
-def test_wrong_options_are_refused(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    with pytest.raises(SystemExit) as refused:
+def test_invalid_options_are_rejected(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    with pytest.raises(SystemExit) as rejected:
         main(arguments)
-    assert refused.value.code == 2
+    assert rejected.value.code == 2
     assert "usage: raftfs-nemesis" in capsys.readouterr().err
 
 
-def test_a_report_can_be_read_by_programs() -> None:
+def test_report_is_json_serializable() -> None:
     from raftfs.fault_injection.nemesis import Report
 
     assert json.loads(json.dumps(Report(1, 180, 3).as_json()))["seed"] == 1

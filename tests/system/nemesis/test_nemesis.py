@@ -13,14 +13,14 @@ from pathlib import Path
 import pytest
 
 from raftfs.fault_injection.nemesis import Options, Report, clock, run
-from raftfs.fault_injection.nemesis.machine import NEMESIS, faketime
-from raftfs.fault_injection.nemesis.schedule import Kind
+from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, find_libfaketime
+from raftfs.fault_injection.nemesis.schedule import FaultKind
 
 BROKEN = Path(__file__).parent / "broken"
 
 pytestmark = pytest.mark.deep
 
-PLANTED: dict[str, tuple[tuple[Kind, ...], float]] = {
+PLANTED: dict[str, tuple[tuple[FaultKind, ...], float]] = {
     "reads_without_quorum": (("one-way", "freeze"), 20),
     "stale_leader_reads": (("freeze", "cut-off-leader"), 40),
     "lost_fsyncs": (("kill-all",), 20),
@@ -30,7 +30,7 @@ PLANTED: dict[str, tuple[tuple[Kind, ...], float]] = {
 }
 
 
-def _run(tmp_path: Path, kinds: tuple[Kind, ...], duration_s: float, script: Path | None, seed: int) -> Report:
+def _run(tmp_path: Path, kinds: tuple[FaultKind, ...], duration_s: float, script: Path | None, seed: int) -> Report:
     options = Options(seed=seed, duration_s=duration_s, kinds=kinds, folder=tmp_path / f"{seed}", node_script=script)
     report = run(options)
     print(f"seed {seed}: {report.verdict}, {report.outcomes}, {report.faults}, {report.complaints[:1]}")
@@ -38,7 +38,7 @@ def _run(tmp_path: Path, kinds: tuple[Kind, ...], duration_s: float, script: Pat
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
+def test_nemesis_catches_a_broken_node(name: str, tmp_path: Path) -> None:
     kinds, duration_s = PLANTED[name]
     for seed in range(1, 6):  # fault timing is random, so it may take more than one run
         report = _run(tmp_path, kinds, duration_s, BROKEN / f"{name}.py", seed)
@@ -47,7 +47,7 @@ def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
     pytest.fail("five runs did not catch it")
 
 
-def test_a_clock_jumps_and_spans_of_time_do_not(tmp_path: Path) -> None:
+def test_clock_step_changes_wall_time_but_not_monotonic_time(tmp_path: Path) -> None:
     file = tmp_path / "clock"
     program = """if True:
         import os, sys, time
@@ -60,18 +60,22 @@ def test_a_clock_jumps_and_spans_of_time_do_not(tmp_path: Path) -> None:
             print(round(time.time() - time.monotonic() - zero_s))
     """
     file.write_text("+0\n")
-    inside = ["unshare", "--mount", *clock.before(faketime(), file)]
+    inside = ["unshare", "--mount", *clock.faketime_prefix(find_libfaketime(), file)]
     command = [*inside, sys.executable, "-c", program, str(file), str(tmp_path / "new")]
     left = set(os.listdir("/dev/shm"))
-    said = subprocess.run(command, capture_output=True, text=True, check=True).stdout
-    assert said.split() == ["86400", "-3600", "2", "0"]
+    output = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert output.split() == ["86400", "-3600", "2", "0"]
     assert not any("faketime" in name for name in set(os.listdir("/dev/shm")) - left)
 
 
-def test_a_run_leaves_nothing_behind(tmp_path: Path) -> None:
+def test_run_leaves_no_namespaces_mounts_or_directories(tmp_path: Path) -> None:
     report = _run(tmp_path, ("kill", "split"), 10, None, 1)
     assert report.verdict == "clean", report.complaints
     assert report.claim
     spaces = subprocess.run(["ip", "netns", "list"], capture_output=True, text=True, check=True).stdout
-    left = [*spaces.splitlines(), *Path("/proc/mounts").read_text().splitlines(), *map(str, NEMESIS.root.glob("*"))]
+    left = [
+        *spaces.splitlines(),
+        *Path("/proc/mounts").read_text().splitlines(),
+        *map(str, NEMESIS_SCOPE.root.glob("*")),
+    ]
     assert not [one for one in left if report.claim in one]

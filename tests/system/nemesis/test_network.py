@@ -11,8 +11,8 @@ import time
 
 import pytest
 
-from raftfs.fault_injection.nemesis.machine import Claim, check_machine, clean_up
-from raftfs.fault_injection.nemesis.network import Network
+from raftfs.fault_injection.nemesis.machine import RunReservation, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 
 pytestmark = pytest.mark.deep
 
@@ -36,16 +36,16 @@ for line in sys.stdin.buffer:
 
 @pytest.fixture
 def network():
-    check_machine()
-    claim = Claim()
-    network = Network(claim.run, ["a", "b"])
+    check_prerequisites()
+    claim = RunReservation()
+    network = NamespaceNetwork(claim.run_id, ["a", "b"])
     try:
         network.up()
         yield network
     finally:
         network.close()
         claim.release()
-        clean_up(claim.run)
+        clean_up(claim.run_id)
 
 
 @pytest.fixture
@@ -56,18 +56,18 @@ def fetch(network):
     with subprocess.Popen(server), subprocess.Popen(client, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
 
         def fetch(size):
-            begin = time.monotonic()
+            start = time.monotonic()
             process.stdin.write(b"%d\n" % size)
             process.stdin.flush()
             assert int(process.stdout.readline()) == size
-            return time.monotonic() - begin
+            return time.monotonic() - start
 
         fetch(1)
         yield fetch
 
 
 @pytest.mark.parametrize("host", ["a", "b"])
-def test_a_delay_applies_in_both_directions(network, fetch, host):
+def test_delay_applies_in_both_directions(network, fetch, host):
     network.delay(host, 0.2, on=True)
     assert fetch(1) >= 0.4
     fetch(1_000_000)
@@ -77,7 +77,7 @@ def test_a_delay_applies_in_both_directions(network, fetch, host):
 
 
 @pytest.mark.parametrize("host", ["a", "b"])
-def test_the_lowest_limit_on_bandwidth_applies(network, fetch, host):
+def test_lowest_bandwidth_limit_applies(network, fetch, host):
     network.limit_rate(host, 8_000, on=True)
     network.limit_rate(host, 100_000, on=True)
     assert fetch(1_100_000) >= 1

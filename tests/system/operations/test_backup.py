@@ -24,23 +24,23 @@ from raftfs import backup, errors
 from raftfs.client import AsyncClient, Client, Progress
 from raftfs.testing import LocalCluster
 from raftfs_cli.terminal import exit_codes
-from tests.support.clusters import WAIT_S_MAX, running, wait_until
-from tests.support.host_resources import not_shown
+from tests.support.clusters import WAIT_S_MAX, run_cluster, wait_until
+from tests.support.host_resources import skip_unsupported
 
 MIB = 1024 * 1024
 WRITERS = 3
 PAUSE_S = 0.02  # between a writer's rounds, to leave CPU time for the code under test
 
 
-def fill(client: Client, *, large: int, small: int) -> None:
-    dice = random.Random(1)
+def write_files(client: Client, *, large: int, small: int) -> None:
+    rng = random.Random(1)
     for number in range(large):
-        client.write(f"/large/{number}", dice.randbytes(4 * MIB), parents=True)
+        client.write(f"/large/{number}", rng.randbytes(4 * MIB), parents=True)
     for number in range(small):
-        client.write(f"/small/{number % 10}/{number}", dice.randbytes(2_000), parents=True)
+        client.write(f"/small/{number % 10}/{number}", rng.randbytes(2_000), parents=True)
 
 
-def tree(client: Client, revision: int | None = None) -> dict[str, Any]:
+def read_tree(client: Client, revision: int | None = None) -> dict[str, Any]:
     """Return everything that a restore must reproduce, by path."""
     found: dict[str, Any] = {}
     for entry in client.list("/", recursive=True, revision=revision):
@@ -49,9 +49,9 @@ def tree(client: Client, revision: int | None = None) -> dict[str, Any]:
     return found
 
 
-def command(cluster: LocalCluster, *arguments: object, check: bool = True, **options: Any) -> Any:
+def run_backup_command(cluster: LocalCluster, *arguments: object, check: bool = True, **options: Any) -> Any:
     done = subprocess.run(
-        _words(arguments),
+        _command_line(arguments),
         env=_environment(cluster),
         capture_output=True,
         timeout=WAIT_S_MAX * 4,
@@ -63,7 +63,7 @@ def command(cluster: LocalCluster, *arguments: object, check: bool = True, **opt
     return done
 
 
-def _words(arguments: tuple[object, ...]) -> list[str]:
+def _command_line(arguments: tuple[object, ...]) -> list[str]:
     return [sys.executable, "-m", "raftfs_cli", "backup", *map(str, arguments)]
 
 
@@ -71,21 +71,21 @@ def _environment(cluster: LocalCluster) -> dict[str, str]:
     return {**os.environ, "RAFTFS_ENDPOINTS": cluster.url}
 
 
-def restored(source: Path, expected: dict[str, Any]) -> None:
+def assert_restores_to(source: Path, expected: dict[str, Any]) -> None:
     """Restore into a new cluster, and assert that it contains exactly ``expected``."""
-    with running() as other, closing(other.client()) as client:
-        said = json.loads(command(other, "restore", source, "--json").stdout)
-        assert tree(client) == expected
-        assert said["revision"] == client.list_page("/").revision
+    with run_cluster() as other, closing(other.client()) as client:
+        output = json.loads(run_backup_command(other, "restore", source, "--json").stdout)
+        assert read_tree(client) == expected
+        assert output["revision"] == client.list_page("/").revision
 
 
-def whole(source: Path) -> None:
+def assert_backup_intact(source: Path) -> None:
     with closing(backup.open_source(source)) as opened:
         report = backup.verify(opened)
     assert not report.findings, report.findings
 
 
-class Writers:
+class InvariantWriters:
     """Clients that write until they are stopped, and maintain invariants at every revision.
 
     ``/pair/x/0`` and ``/pair/x/1`` always have the same bytes: both are written to a temporary directory, which is then
@@ -99,7 +99,7 @@ class Writers:
         self.rounds = [0] * WRITERS
         self._threads = [threading.Thread(target=self._run, args=(number,)) for number in range(WRITERS)]
 
-    def __enter__(self) -> Writers:
+    def __enter__(self) -> InvariantWriters:
         for thread in self._threads:
             thread.start()
         wait_until("each writer to have written", lambda: min(self.rounds) > 2 or self.failed)
@@ -115,13 +115,13 @@ class Writers:
         try:
             with closing(self._cluster.client(deadline_s=WAIT_S_MAX)) as client:
                 while not self._stop.is_set():
-                    self._round(client, number)
+                    self._write_round(client, number)
                     self.rounds[number] += 1
                     self._stop.wait(PAUSE_S)
         except BaseException as error:
             self.failed.append(error)
 
-    def _round(self, client: Client, number: int) -> None:
+    def _write_round(self, client: Client, number: int) -> None:
         count = self.rounds[number]
         # Alternate between sizes below and above the inline limit.
         body = f"{number} {count} ".encode() * (10 if count % 2 else 5_000)
@@ -133,7 +133,7 @@ class Writers:
         client.rename(f"/dir/{number}/{'ab'[count % 2]}", f"/dir/{number}/there", replace=True)
 
 
-def keeps_the_invariant(found: dict[str, Any]) -> None:
+def assert_invariants(found: dict[str, Any]) -> None:
     for number in range(WRITERS):
         pair = [found[f"/pair/{number}/{half}"][1] for half in (0, 1)]
         assert pair[0] == pair[1], f"pair {number} is of two revisions"
@@ -141,31 +141,33 @@ def keeps_the_invariant(found: dict[str, Any]) -> None:
         assert int(found[f"/counter/{number}"][1]) in (count, count - 1)
 
 
-def test_a_backup_during_writes_is_of_exactly_one_revision(tmp_path: Path) -> None:
-    with running() as cluster, closing(cluster.client()) as client:
-        fill(client, large=3, small=50)
-        with Writers(cluster) as writers:
+def test_backup_during_writes_captures_exactly_one_revision(tmp_path: Path) -> None:
+    with run_cluster() as cluster, closing(cluster.client()) as client:
+        write_files(client, large=3, small=50)
+        with InvariantWriters(cluster) as writers:
             before = list(writers.rounds)
-            said = [json.loads(command(cluster, "create", tmp_path / "b", "--json").stdout) for _ in range(3)]
-            command(cluster, "create", tmp_path / "one.tar")
+            outputs = [
+                json.loads(run_backup_command(cluster, "create", tmp_path / "b", "--json").stdout) for _ in range(3)
+            ]
+            run_backup_command(cluster, "create", tmp_path / "one.tar")
             assert all(after > once for once, after in zip(before, writers.rounds, strict=True))
-        revisions = [one["revision"] for one in said]
+        revisions = [one["revision"] for one in outputs]
         assert revisions == sorted(set(revisions))
-        expected = [tree(client, revision) for revision in revisions]
+        expected = [read_tree(client, revision) for revision in revisions]
         for one in expected:
-            keeps_the_invariant(one)
-        whole(tmp_path / "b")
-        whole(tmp_path / "one.tar")
-        assert said[1]["new_bytes"] < 4 * MIB, "what the first one brought is not fetched again"
+            assert_invariants(one)
+        assert_backup_intact(tmp_path / "b")
+        assert_backup_intact(tmp_path / "one.tar")
+        assert outputs[1]["new_bytes"] < 4 * MIB, "what the first one brought is not fetched again"
         with pytest.raises(AssertionError, match="two revisions"):
-            keeps_the_invariant({**expected[0], "/pair/1/0": expected[-1]["/pair/1/0"]})  # the check can fail
-    with running() as other, closing(other.client()) as client:
-        command(other, "restore", tmp_path / "b", "--backup", said[1]["name"])
-        assert tree(client) == expected[1]
-    restored(tmp_path / "b", expected[2])
+            assert_invariants({**expected[0], "/pair/1/0": expected[-1]["/pair/1/0"]})  # the check can fail
+    with run_cluster() as other, closing(other.client()) as client:
+        run_backup_command(other, "restore", tmp_path / "b", "--backup", outputs[1]["name"])
+        assert read_tree(client) == expected[1]
+    assert_restores_to(tmp_path / "b", expected[2])
 
 
-class KillsTheLeader:
+class LeaderKiller:
     """A progress callback that kills the leader after ``at_bytes``. ``revive`` restarts it."""
 
     def __init__(self, cluster: LocalCluster, at_bytes: int) -> None:
@@ -191,7 +193,7 @@ class KillsTheLeader:
         self._cluster.start(self.killed)
 
 
-def session(cluster: LocalCluster, work: Callable[[AsyncClient], Any]) -> Any:
+def run_with_client(cluster: LocalCluster, work: Callable[[AsyncClient], Any]) -> Any:
     async def run() -> Any:
         async with AsyncClient(cluster.url, deadline_s=WAIT_S_MAX) as client:
             return await work(client)
@@ -200,30 +202,34 @@ def session(cluster: LocalCluster, work: Callable[[AsyncClient], Any]) -> Any:
 
 
 @pytest.mark.deep
-def test_leaders_die_during_a_backup_and_during_a_restore(tmp_path: Path) -> None:
-    with running() as cluster, closing(cluster.client()) as client:
-        fill(client, large=4, small=0)
+def test_backup_and_restore_survive_a_leader_failure(tmp_path: Path) -> None:
+    with run_cluster() as cluster, closing(cluster.client()) as client:
+        write_files(client, large=4, small=0)
         # One page of large files and more pages after it, so that the leader is killed between pages.
-        dice = random.Random(2)
+        rng = random.Random(2)
         for number in range(200):
-            client.write(f"/many/{number:03}", dice.randbytes(32 * 1024), parents=True)
-        report = KillsTheLeader(cluster, 1)
-        done = session(cluster, lambda c: backup.create(c, tmp_path / "b", report=report, concurrency=1))
+            client.write(f"/many/{number:03}", rng.randbytes(32 * 1024), parents=True)
+        report = LeaderKiller(cluster, 1)
+        done = run_with_client(cluster, lambda c: backup.create(c, tmp_path / "b", report=report, concurrency=1))
         report.revive()
-        expected = tree(client, done.backup.revision)
-        whole(tmp_path / "b")
-    with running() as other, closing(other.client()) as client, closing(backup.open_source(tmp_path / "b")) as source:
-        report = KillsTheLeader(other, 6 * MIB)
-        session(other, lambda c: backup.restore(c, source, report=report))
+        expected = read_tree(client, done.backup.revision)
+        assert_backup_intact(tmp_path / "b")
+    with (
+        run_cluster() as other,
+        closing(other.client()) as client,
+        closing(backup.open_source(tmp_path / "b")) as source,
+    ):
+        report = LeaderKiller(other, 6 * MIB)
+        run_with_client(other, lambda c: backup.restore(c, source, report=report))
         report.revive()
-        assert tree(client) == expected
+        assert read_tree(client) == expected
 
 
 @contextmanager
-def interrupted(cluster: LocalCluster, *arguments: object, when: Callable[[], object]) -> Iterator[None]:
+def killed_command(cluster: LocalCluster, *arguments: object, when: Callable[[], object]) -> Iterator[None]:
     """Run a command and kill it (SIGKILL) once ``when`` is true. Fail if it has already exited."""
     process = subprocess.Popen(
-        _words(arguments), env=_environment(cluster), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+        _command_line(arguments), env=_environment(cluster), stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
     )
     try:
         wait_until("something to interrupt", lambda: when() or process.poll() is not None)
@@ -236,103 +242,105 @@ def interrupted(cluster: LocalCluster, *arguments: object, when: Callable[[], ob
             process.wait()
 
 
-def objects(folder: Path) -> list[Path]:
+def object_files(folder: Path) -> list[Path]:
     return [path for path in (folder / "objects").rglob("*") if path.is_file()]
 
 
-def test_a_killed_backup_is_none_and_the_next_one_goes_on(tmp_path: Path) -> None:
+def test_killed_backup_is_not_listed_and_the_next_one_resumes_it(tmp_path: Path) -> None:
     target = tmp_path / "b"
-    with running() as cluster, closing(cluster.client()) as client:
-        fill(client, large=24, small=20)
-        with interrupted(cluster, "create", target, "--jobs", 1, when=lambda: len(objects(target)) > 2):
-            brought = len(objects(target))
+    with run_cluster() as cluster, closing(cluster.client()) as client:
+        write_files(client, large=24, small=20)
+        with killed_command(cluster, "create", target, "--jobs", 1, when=lambda: len(object_files(target)) > 2):
+            stored = len(object_files(target))
             assert backup.list_backups(target) == []
-            refused = command(cluster, "restore", target, check=False)
-            assert refused.returncode == 3
-            assert b"no completed backup" in refused.stderr
-            assert command(cluster, "verify", target, check=False).returncode == 1
-        said = json.loads(command(cluster, "create", target, "--json").stdout)
-        assert said["new_objects"] <= 24 + 2 - brought
-        whole(target)
-        expected = tree(client)
-    restored(target, expected)
+            rejected = run_backup_command(cluster, "restore", target, check=False)
+            assert rejected.returncode == 3
+            assert b"no completed backup" in rejected.stderr
+            assert run_backup_command(cluster, "verify", target, check=False).returncode == 1
+        output = json.loads(run_backup_command(cluster, "create", target, "--json").stdout)
+        assert output["new_objects"] <= 24 + 2 - stored
+        assert_backup_intact(target)
+        expected = read_tree(client)
+    assert_restores_to(target, expected)
 
 
 @pytest.mark.deep
-def test_a_killed_restore_goes_on(tmp_path: Path) -> None:
-    with running() as cluster, closing(cluster.client()) as client:
-        fill(client, large=12, small=100)
-        command(cluster, "create", tmp_path / "b")
-        expected = tree(client)
-    with running() as other, closing(other.client()) as client:
+def test_killed_restore_resumes(tmp_path: Path) -> None:
+    with run_cluster() as cluster, closing(cluster.client()) as client:
+        write_files(client, large=12, small=100)
+        run_backup_command(cluster, "create", tmp_path / "b")
+        expected = read_tree(client)
+    with run_cluster() as other, closing(other.client()) as client:
 
-        def some() -> bool:
+        def is_partly_restored() -> bool:
             return client.exists("/large/2")
 
-        with interrupted(other, "restore", tmp_path / "b", "--jobs", 2, when=some):
-            there = len(tree(client))
+        with killed_command(other, "restore", tmp_path / "b", "--jobs", 2, when=is_partly_restored):
+            there = len(read_tree(client))
             assert 0 < there < len(expected)
-        said = json.loads(command(other, "restore", tmp_path / "b", "--json").stdout)
-        assert said["same"] >= there - 2, "what was there was not sent again"
-        assert tree(client) == expected
+        output = json.loads(run_backup_command(other, "restore", tmp_path / "b", "--json").stdout)
+        assert output["same"] >= there - 2, "what was there was not sent again"
+        assert read_tree(client) == expected
 
 
-def test_a_stream_through_a_pipe(tmp_path: Path) -> None:
-    with running() as cluster, closing(cluster.client()) as client:
-        fill(client, large=2, small=20)
-        expected = tree(client)
+def test_backup_streamed_to_stdout_can_be_verified_and_restored(tmp_path: Path) -> None:
+    with run_cluster() as cluster, closing(cluster.client()) as client:
+        write_files(client, large=2, small=20)
+        expected = read_tree(client)
         with (tmp_path / "stream.tar").open("wb") as file:
-            subprocess.run(_words(("create", "-")), env=_environment(cluster), stdout=file, check=True)
-        command(cluster, "verify", tmp_path / "stream.tar")
+            subprocess.run(_command_line(("create", "-")), env=_environment(cluster), stdout=file, check=True)
+        run_backup_command(cluster, "verify", tmp_path / "stream.tar")
         (tmp_path / "unpacked").mkdir()
         subprocess.run(["tar", "-xC", tmp_path / "unpacked", "-f", tmp_path / "stream.tar"], check=True)
-        command(cluster, "verify", tmp_path / "unpacked")
+        run_backup_command(cluster, "verify", tmp_path / "unpacked")
         # A truncated stream is not a valid backup.
         half = tmp_path / "half.tar"
         half.write_bytes((tmp_path / "stream.tar").read_bytes()[:-20_000])
-        assert command(cluster, "verify", half, check=False).returncode == 1
-        assert command(cluster, "restore", half, check=False).returncode == exit_codes.DAMAGED
-    restored(tmp_path / "stream.tar", expected)
+        assert run_backup_command(cluster, "verify", half, check=False).returncode == 1
+        assert run_backup_command(cluster, "restore", half, check=False).returncode == exit_codes.CORRUPT_DATA
+    assert_restores_to(tmp_path / "stream.tar", expected)
 
 
-def test_a_full_disk_leaves_no_backup_and_room_makes_it_go_on(tmp_path: Path) -> None:
+def test_backup_to_a_full_disk_fails_and_resumes_once_there_is_space(tmp_path: Path) -> None:
     disk = tmp_path / "disk"
     disk.mkdir()
     mount = ["mount", "-t", "tmpfs", "-o", "size=18m", "raftfs-test", str(disk)]
     done = subprocess.run(mount, capture_output=True, text=True, check=False)
     if done.returncode:
-        not_shown(f"a backup on a full disk; this user may not mount a tmpfs: {done.stderr.strip()}")
+        skip_unsupported(f"a backup on a full disk; this user may not mount a tmpfs: {done.stderr.strip()}")
     try:
-        with running() as cluster, closing(cluster.client()) as client:
-            fill(client, large=6, small=10)
+        with run_cluster() as cluster, closing(cluster.client()) as client:
+            write_files(client, large=6, small=10)
             for name in ("b", "one.tar"):
-                full = command(cluster, "create", disk / name, "--json", check=False)
+                full = run_backup_command(cluster, "create", disk / name, "--json", check=False)
                 assert json.loads(full.stderr)["code"] == errors.StorageFull.code
             assert backup.list_backups(disk / "b") == []
             assert not list(disk.glob("*.tar*"))
-            brought = len(objects(disk / "b"))
-            assert brought >= 2
+            stored = len(object_files(disk / "b"))
+            assert stored >= 2
             subprocess.run(["mount", "-o", "remount,size=64m", str(disk)], check=True)
-            said = json.loads(command(cluster, "create", disk / "b", "--json").stdout)
-            assert said["new_objects"] <= 6 + 1 - brought
-            whole(disk / "b")
-            assert tree(client, said["revision"]) == tree(client)
+            output = json.loads(run_backup_command(cluster, "create", disk / "b", "--json").stdout)
+            assert output["new_objects"] <= 6 + 1 - stored
+            assert_backup_intact(disk / "b")
+            assert read_tree(client, output["revision"]) == read_tree(client)
     finally:
         subprocess.run(["umount", str(disk)], check=True)
 
 
-def test_paths_come_back_while_others_write(tmp_path: Path) -> None:
-    with running() as cluster, closing(cluster.client()) as client:
-        fill(client, large=2, small=30)
-        command(cluster, "create", tmp_path / "b")
-        before = tree(client)
-        with Writers(cluster):
+def test_selected_paths_are_restored_while_other_clients_write(tmp_path: Path) -> None:
+    with run_cluster() as cluster, closing(cluster.client()) as client:
+        write_files(client, large=2, small=30)
+        run_backup_command(cluster, "create", tmp_path / "b")
+        before = read_tree(client)
+        with InvariantWriters(cluster):
             client.remove("/small", recursive=True)
             client.write("/large/0", b"changed by mistake")
-            assert command(cluster, "restore", tmp_path / "b", "--path", "/large", check=False).returncode == 4
+            assert (
+                run_backup_command(cluster, "restore", tmp_path / "b", "--path", "/large", check=False).returncode == 4
+            )
             assert client.read("/large/0") == b"changed by mistake"
-            command(cluster, "restore", tmp_path / "b", "--path", "/small", "--path", "/large", "--replace")
-        after = tree(client)
+            run_backup_command(cluster, "restore", tmp_path / "b", "--path", "/small", "--path", "/large", "--replace")
+        after = read_tree(client)
     assert {path: after[path] for path in before} == before
 
 
@@ -341,16 +349,19 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path: Path) -> None:
     """Compare the peak memory of ``create`` and ``verify`` for few and for many files. The difference must be far
     smaller than the files' metadata."""
     peaks = {}
-    with running() as cluster, closing(cluster.client()) as client:
+    with run_cluster() as cluster, closing(cluster.client()) as client:
         client.write("/t/0/seed", b"a small file", metadata={"note": "x" * 1000}, parents=True)
         for number in range(100):
             client.copy("/t/0/seed", f"/t/0/{number}")
-        few = _peak(cluster, "create", tmp_path / "few")
+        few = _peak_memory_mib(cluster, "create", tmp_path / "few")
         for number in range(1, 120):
             client.copy("/t/0", f"/t/{number}")
-        many = _peak(cluster, "create", tmp_path / "many")
+        many = _peak_memory_mib(cluster, "create", tmp_path / "many")
         peaks["create"] = (few, many)
-        peaks["verify"] = (_peak(cluster, "verify", tmp_path / "few"), _peak(cluster, "verify", tmp_path / "many"))
+        peaks["verify"] = (
+            _peak_memory_mib(cluster, "verify", tmp_path / "few"),
+            _peak_memory_mib(cluster, "verify", tmp_path / "many"),
+        )
         files = backup.list_backups(tmp_path / "many")[0].files
     print(f"peak memory in MiB: {peaks}, for {files} files")
     assert files > 12_000
@@ -359,7 +370,7 @@ def test_memory_does_not_grow_with_the_number_of_files(tmp_path: Path) -> None:
     assert peaks["verify"][1] - peaks["verify"][0] < 25
 
 
-def _peak(cluster: LocalCluster, *arguments: object) -> float:
+def _peak_memory_mib(cluster: LocalCluster, *arguments: object) -> float:
     code = (
         "import resource, sys; from raftfs_cli.main import run; code = run(sys.argv[1:]);"
         "print(resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1024, file=sys.stderr); sys.exit(code)"

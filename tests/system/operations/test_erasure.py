@@ -11,26 +11,26 @@ import pytest
 
 from raftfs.errors import DeadlineExceeded
 from raftfs.testing import LocalCluster
-from tests.support.byte_search import files_with
-from tests.support.clusters import CALM, WAIT_S_MAX, level, running, wait_until
+from tests.support.byte_search import files_containing
+from tests.support.clusters import NO_ELECTIONS, WAIT_S_MAX, run_cluster, wait_caught_up, wait_until
 
 pytestmark = pytest.mark.cluster
 
 SECRET = secrets.token_hex(16).encode()
-QUICK = {"chunk_grace_s": 2.0, "collect_period_s": 0.25}
+FAST_COLLECTION = {"chunk_grace_s": 2.0, "collect_period_s": 0.25}
 
 
-def places(cluster: LocalCluster, node: str) -> set[str]:
-    return {path.parts[0] for path in files_with(SECRET, cluster.data_dir(node))}
+def locations_of_secret(cluster: LocalCluster, node: str) -> set[str]:
+    return {path.parts[0] for path in files_containing(SECRET, cluster.data_dir(node))}
 
 
-def run(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProcess[str]:
+def run_cli(cluster: LocalCluster, *arguments: str) -> subprocess.CompletedProcess[str]:
     command = [sys.executable, "-m", "raftfs_cli", *arguments]
     return subprocess.run(command, env=os.environ | cluster.environment, capture_output=True, text=True)
 
 
 def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
-    with running(**QUICK, **CALM) as cluster, cluster.client() as fs:
+    with run_cluster(**FAST_COLLECTION, **NO_ELECTIONS) as cluster, cluster.client() as fs:
         fs.cluster_configure({"history_age_s": 0})
         kept = {f"/kept-{size}": os.urandom(size) for size in (100, 2000, 100_000)}
         wrong = {}
@@ -39,13 +39,13 @@ def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
             wrong[f"{path}.key"] = fs.write(f"{path}.key", SECRET.ljust(len(data))).revision
         fs.cluster_wait(timeout=WAIT_S_MAX)
         for node in cluster.nodes:
-            assert places(cluster, node) >= {"journal", "state.db-packs", "chunks"}
+            assert locations_of_secret(cluster, node) >= {"journal", "state.db-packs", "chunks"}
         path, revision = wrong.popitem()
         for each in wrong.items():
             fs.forget(*each)
-        done = run(cluster, "history", path, "--forget", str(revision), "--wait")
+        done = run_cli(cluster, "history", path, "--forget", str(revision), "--wait")
         assert (done.returncode, done.stderr.splitlines()[-1]) == (0, "erased from all members"), done.stderr
-        assert files_with(SECRET, cluster.dir) == []
+        assert files_containing(SECRET, cluster.dir) == []
         assert not any("snapshot" in cluster.log_tail(node, 1000) for node in cluster.nodes)
         follower = next(node for node in cluster.nodes if node != cluster.leader())
         cluster.kill(follower)
@@ -56,8 +56,8 @@ def test_forget_with_wait_returns_when_no_member_has_the_bytes() -> None:
 
 
 @pytest.mark.deep
-def test_a_member_that_was_down_erases_when_it_is_back() -> None:
-    with running(**QUICK, **CALM) as cluster, cluster.client() as fs:
+def test_member_that_was_down_erases_when_it_returns() -> None:
+    with run_cluster(**FAST_COLLECTION, **NO_ELECTIONS) as cluster, cluster.client() as fs:
         fs.cluster_configure({"history_age_s": 0})
         fs.write("/kept", b"k" * 2000)
         wrong = fs.write("/key", SECRET.ljust(2000))
@@ -66,25 +66,25 @@ def test_a_member_that_was_down_erases_when_it_is_back() -> None:
         cluster.kill(down)
         fs.forget("/key", wrong.revision)
         wait_until("the others", lambda: [one.id for one in fs.cluster_status().members if one.erasing] == [down])
-        assert [node for node in cluster.nodes if places(cluster, node)] == [down]
+        assert [node for node in cluster.nodes if locations_of_secret(cluster, node)] == [down]
         with pytest.raises(DeadlineExceeded, match=f"{down}: unreachable"):
             fs.cluster_wait_erased(timeout=3)
         cluster.start(down)
         fs.cluster_wait_erased(timeout=WAIT_S_MAX)
-        assert files_with(SECRET, cluster.dir) == []
-        level(cluster)
+        assert files_containing(SECRET, cluster.dir) == []
+        wait_caught_up(cluster)
         assert fs.read("/kept") == b"k" * 2000
 
 
 @pytest.mark.deep
-def test_a_single_member_does_not_claim_to_have_erased_what_a_snapshot_shows() -> None:
-    with LocalCluster(nodes=1, **QUICK) as cluster, cluster.client() as fs:
+def test_erasure_is_not_reported_complete_while_a_snapshot_has_the_version() -> None:
+    with LocalCluster(nodes=1, **FAST_COLLECTION) as cluster, cluster.client() as fs:
         fs.cluster_configure({"history_age_s": 0})
         wrong = fs.write("/key", SECRET.ljust(2000))
         fs.snapshot_create("monday")
-        done = run(cluster, "history", "/key", "--forget", str(wrong.revision), "--wait")
+        done = run_cli(cluster, "history", "/key", "--forget", str(wrong.revision), "--wait")
         assert (done.returncode != 0, "raftfs cluster wait --erased" in done.stderr) == (True, True), done.stderr
-        assert "snapshots prevent the erasure of 1 forgotten version" in run(cluster, "cluster", "status").stdout
+        assert "snapshots prevent the erasure of 1 forgotten version" in run_cli(cluster, "cluster", "status").stdout
         fs.snapshot_delete("monday")
-        assert run(cluster, "cluster", "wait", "--erased").returncode == 0
-        assert files_with(SECRET, cluster.dir) == []
+        assert run_cli(cluster, "cluster", "wait", "--erased").returncode == 0
+        assert files_containing(SECRET, cluster.dir) == []

@@ -6,20 +6,20 @@ import re
 import secrets
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, settle, wait_until
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 
 ROUNDS_MAX = 8
-_LEADS = re.compile(r"term \d+: (\w+) is the leader")
+_LEADER_LOG_LINE = re.compile(r"term \d+: (\w+) is the leader")
 
 
-def test_a_leader_that_is_stopped_hands_over_first() -> None:
+def test_stopping_leader_transfers_leadership_first() -> None:
     """The stopping leader logs its successor, which it could not know if the election came after its exit. On a busy
     machine the transfer may not finish within the shutdown timeout, so the test allows several attempts."""
-    ledger, successors = Ledger(), list[tuple[str, str | None]]()
-    with running() as cluster:
+    ledger, successors = WriteLedger(), list[tuple[str, str | None]]()
+    with run_cluster() as cluster:
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4, large=False):
-            while len(successors) < ROUNDS_MAX and not _handed_over(successors):
+            while len(successors) < ROUNDS_MAX and not _has_transferred(successors):
                 goal = ledger.acknowledged + 10
                 wait_until("acknowledged writes", lambda goal=goal: ledger.acknowledged >= goal)
                 leader = cluster.leader()
@@ -31,19 +31,19 @@ def test_a_leader_that_is_stopped_hands_over_first() -> None:
         assert _last_leader(cluster, leader) == leader, "who has no time to hand over knows no successor"
         cluster.start(leader)
         print(successors)
-        assert _handed_over(successors)
-        assert not ledger.noticed()
-        settle(cluster)
+        assert _has_transferred(successors)
+        assert not ledger.visible_failures()
+        verify_converged(cluster)
         for name, url in cluster.node_urls.items():
             complaints = ledger.check(fetcher(url))
             assert not complaints, f"through {name}: {complaints}"
 
 
-def _handed_over(successors: list[tuple[str, str | None]]) -> bool:
+def _has_transferred(successors: list[tuple[str, str | None]]) -> bool:
     return any(leader != successor for leader, successor in successors)
 
 
 def _last_leader(cluster: LocalCluster, node: str) -> str | None:
     """Return the last leader that ``node`` logged."""
-    told = _LEADS.findall(cluster.log_tail(node, 1000))
-    return told[-1] if told else None
+    leaders = _LEADER_LOG_LINE.findall(cluster.log_tail(node, 1000))
+    return leaders[-1] if leaders else None

@@ -14,23 +14,23 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.errors import Pruned
 from raftfs.limits import CHUNK_BYTES
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, settle, wait_until
+from tests.support.clusters import run_cluster, verify_converged, wait_until
 
 pytestmark = pytest.mark.cluster
 
 
-def chunks(cluster: LocalCluster, node: str) -> int:
+def count_chunks(cluster: LocalCluster, node: str) -> int:
     folder: Path = cluster.data_dir(node) / "chunks"
     return sum(path.stat().st_size == CHUNK_BYTES for path in folder.rglob("*") if path.is_file())
 
 
-class Holding(threading.Thread):
+class SlowBackup(threading.Thread):
     """Pins a revision like a long-running backup, until ``may_end`` is set."""
 
     def __init__(self, url: str) -> None:
         super().__init__()
         self._url = url
-        self.begun, self.may_end = threading.Event(), threading.Event()
+        self.started, self.may_end = threading.Event(), threading.Event()
         self.revision = 0
 
     def run(self) -> None:
@@ -38,22 +38,22 @@ class Holding(threading.Thread):
 
     async def _hold(self) -> None:
         async with AsyncClient(self._url) as client, pinned_revision(client) as self.revision:
-            self.begun.set()
+            self.started.set()
             await asyncio.to_thread(self.may_end.wait)
 
 
-def test_old_versions_leave_every_disk_unless_somebody_reads_them() -> None:
-    with running(chunk_grace_s=2.0) as cluster, cluster.client() as fs:
+def test_old_versions_are_deleted_from_every_disk_unless_they_are_pinned() -> None:
+    with run_cluster(chunk_grace_s=2.0) as cluster, cluster.client() as fs:
         bodies = [os.urandom(CHUNK_BYTES) for _ in range(4)]
         for body in bodies[:3]:
             fs.write("/d/f", body, parents=True)
-        backup = Holding(cluster.url)
+        backup = SlowBackup(cluster.url)
         backup.start()
-        assert backup.begun.wait(60)
+        assert backup.started.wait(60)
         fs.write("/d/f", bodies[3])
         fs.remove("/d", recursive=True)
         fs.cluster_configure({"history_age_s": 0})
-        wait_until("two of four versions to go", lambda: {chunks(cluster, node) for node in cluster.nodes} == {1})
+        wait_until("two of four versions to go", lambda: {count_chunks(cluster, node) for node in cluster.nodes} == {1})
         assert fs.read("/d/f", revision=backup.revision) == bodies[2]
         cluster.kill(cluster.leader())  # the next leader continues the pruning
         backup.may_end.set()
@@ -61,7 +61,7 @@ def test_old_versions_leave_every_disk_unless_somebody_reads_them() -> None:
         for node in cluster.nodes:
             if cluster.pid(node) is None:
                 cluster.start(node)
-        wait_until("the last one to go", lambda: {chunks(cluster, node) for node in cluster.nodes} == {0})
+        wait_until("the last one to go", lambda: {count_chunks(cluster, node) for node in cluster.nodes} == {0})
         with pytest.raises(Pruned):
             fs.read("/d/f", revision=backup.revision)
-        settle(cluster)
+        verify_converged(cluster)

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from raftfs.testing.processes import raftfs_command, raftfs_environment
-from tests.support.clusters import CALM, running, settle
-from tests.support.host_resources import MIB, MemoryWatch
+from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged
+from tests.support.host_resources import MIB, MemorySampler
 from tests.support.http_requests import fetch, put_local, status_of
 
 GIB = 1024 * MIB
@@ -36,9 +36,9 @@ def random_gigabyte(tmp_path: Path) -> Iterator[tuple[Path, str]]:
 
 
 @pytest.mark.deep
-def test_a_gigabyte_through_the_frontend_and_back_through_every_server(random_gigabyte: tuple[Path, str]) -> None:
+def test_gigabyte_file_passes_through_every_server_in_bounded_memory(random_gigabyte: tuple[Path, str]) -> None:
     source, digest = random_gigabyte
-    with running(**CALM) as cluster, MemoryWatch(cluster) as memory:
+    with run_cluster(**NO_ELECTIONS) as cluster, MemorySampler(cluster) as memory:
         sent = put_local(cluster.url, "/gigabyte", source)
         assert sent.status == 201, str(sent)
         print(f"put of 1 GiB through the frontend: {GIB / 1e6 / sent.seconds:.0f} MB/s")
@@ -46,7 +46,7 @@ def test_a_gigabyte_through_the_frontend_and_back_through_every_server(random_gi
             got = fetch(url, "/gigabyte")
             print(f"get of 1 GiB through {name}: {GIB / 1e6 / got.seconds:.0f} MB/s")
             assert (got.status, got.size, got.sha256) == (200, GIB, digest)
-        settle(cluster)
+        verify_converged(cluster)
         print(f"term at the end: {status_of(cluster.node_urls['n1'])['term']}")
     print(memory)
     assert memory.samples > 0
@@ -54,14 +54,14 @@ def test_a_gigabyte_through_the_frontend_and_back_through_every_server(random_gi
     assert max(memory.peak.values()) < MEMORY_BYTES_MAX, str(memory)
 
 
-def _raftfs(*arguments: str) -> str:
+def _run_cli(*arguments: str) -> str:
     command = [*raftfs_command(), *arguments]
     done = subprocess.run(command, env=raftfs_environment(), capture_output=True, text=True, timeout=240, check=False)
     assert done.returncode == 0, f"{arguments} ended with {done.returncode}\n{done.stdout}\n{done.stderr}"
     return done.stdout
 
 
-def _copy_of_the_standard_library(target: Path) -> int:
+def _copy_standard_library(target: Path) -> int:
     """Copy the standard library's sources, without bytecode that may change during the test. Return the file count."""
     source = sysconfig.get_path("stdlib")
     excluded = [
@@ -82,18 +82,18 @@ def _copy_of_the_standard_library(target: Path) -> int:
 
 
 @pytest.mark.deep
-def test_a_tree_of_real_files_with_the_real_command_from_every_node(tmp_path: Path) -> None:
+def test_tree_uploaded_with_the_cli_downloads_identically_from_every_node(tmp_path: Path) -> None:
     tree = tmp_path / "stdlib"
-    number = _copy_of_the_standard_library(tree)
+    number = _copy_standard_library(tree)
     sizes = sorted(path.stat().st_size for path in tree.rglob("*") if path.is_file())
     print(f"{number} files, {sum(sizes) / 1e6:.0f} MB, sizes {sizes[0]} to {sizes[-1]}, median {sizes[number // 2]}")
     assert number >= FILES_MIN
-    with running(**CALM) as cluster, MemoryWatch(cluster) as memory:
-        _raftfs("put", "-r", "--quiet", "--endpoint", cluster.url, str(tree), "/stdlib")
+    with run_cluster(**NO_ELECTIONS) as cluster, MemorySampler(cluster) as memory:
+        _run_cli("put", "-r", "--quiet", "--endpoint", cluster.url, str(tree), "/stdlib")
         for node, url in cluster.node_urls.items():
             copy = tmp_path / f"from-{node}"
-            _raftfs("get", "-r", "--quiet", "--endpoint", url, "/stdlib", str(copy))
+            _run_cli("get", "-r", "--quiet", "--endpoint", url, "/stdlib", str(copy))
             subprocess.run(["diff", "-r", str(tree), str(copy)], check=True)
             assert sum(len(files) for _, _, files in os.walk(copy)) == number
-        settle(cluster)
+        verify_converged(cluster)
     print(memory)

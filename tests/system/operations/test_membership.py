@@ -16,9 +16,9 @@ from raftfs.errors import Conflict, NotFound, Unavailable
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
 from raftfs_cli.terminal import exit_codes
-from tests.support.clusters import CALM, running, settle, wait_until
+from tests.support.clusters import NO_ELECTIONS, run_cluster, verify_converged, wait_until
 from tests.support.http_requests import status_of
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 from tests.system.operations.test_state_transfer import SHORT_LOG
 
 
@@ -27,35 +27,35 @@ def role(cluster: LocalCluster, node: str, *, seen_by: str | None = None) -> str
     return next((member["role"] for member in status_of(url)["members"] if member["id"] == node), None)
 
 
-def wait_for_vote(cluster: LocalCluster, node: str) -> None:
+def wait_until_voter(cluster: LocalCluster, node: str) -> None:
     wait_until(f"{node} to vote", lambda: role(cluster, node) in ("follower", "leader"))
 
 
-def add(cluster: LocalCluster, client: Client) -> str:
+def add_member(cluster: LocalCluster, client: Client) -> str:
     node = cluster.grow()
     assert client.cluster_add(node, cluster.peer(node), cluster.node_urls[node]).role == "learner"
     return node
 
 
-def check(cluster: LocalCluster, ledger: Ledger, nodes: list[str]) -> None:
+def assert_no_lost_writes(cluster: LocalCluster, ledger: WriteLedger, nodes: list[str]) -> None:
     for node in nodes:
         complaints = ledger.check(fetcher(cluster.node_urls[node]))
         assert not complaints, f"through {node}: {complaints}"
 
 
-def wipe(cluster: LocalCluster, node: str) -> None:
+def wipe_disk(cluster: LocalCluster, node: str) -> None:
     if cluster.pid(node) is not None:
         cluster.kill(node)
     shutil.rmtree(cluster.data_dir(node))
 
 
-def test_three_become_five_and_three_again_under_traffic() -> None:
-    with running(**SHORT_LOG, **CALM) as cluster, cluster.client() as client:
-        ledger = Ledger()
+def test_cluster_grows_to_five_members_and_shrinks_to_three_under_load() -> None:
+    with run_cluster(**SHORT_LOG, **NO_ELECTIONS) as cluster, cluster.client() as client:
+        ledger = WriteLedger()
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=3):
             wait_until("the first writes", lambda: ledger.acknowledged >= 20)
             for _ in range(2):
-                wait_for_vote(cluster, add(cluster, client))
+                wait_until_voter(cluster, add_member(cluster, client))
             goal = ledger.acknowledged + 20
             wait_until("writes with five", lambda: ledger.acknowledged >= goal)
             first = cluster.leader()
@@ -70,58 +70,58 @@ def test_three_become_five_and_three_again_under_traffic() -> None:
         term = status_of(cluster.url)["term"]
         for node in set(cluster.nodes) - set(left):  # a removed node keeps running, but is ignored
             wait_until(f"{node} to be refused", lambda node=node: "is not a member" in cluster.log_tail(node, 200))
-        check(cluster, ledger, left)
+        assert_no_lost_writes(cluster, ledger, left)
         assert status_of(cluster.url)["term"] == term
         print(f"the longest time without an acknowledgement was {ledger.longest_pause_s:.2f} s")
 
 
-def test_a_member_with_an_emptied_disk_is_refused_until_it_is_replaced() -> None:
-    with running(**SHORT_LOG) as cluster, cluster.client() as client:
-        ledger = Ledger()
+def test_member_with_a_wiped_disk_is_rejected_until_it_is_replaced() -> None:
+    with run_cluster(**SHORT_LOG) as cluster, cluster.client() as client:
+        ledger = WriteLedger()
         lost = next(node for node in cluster.nodes if node != cluster.leader())
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=3):
             wait_until("the first writes", lambda: ledger.acknowledged >= 20)
-            wipe(cluster, lost)
+            wipe_disk(cluster, lost)
             cluster.start(lost, wait=False)
             wait_until("the refusal", lambda: f"raftfs cluster replace {lost}" in cluster.log_tail(lost, 200))
             assert not next(m for m in status_of(cluster.url)["members"] if m["id"] == lost)["reachable"]
             client.cluster_replace(lost)
-            wait_for_vote(cluster, lost)
+            wait_until_voter(cluster, lost)
             goal = ledger.acknowledged + 20
             wait_until("writes afterwards", lambda: ledger.acknowledged >= goal)
-        settle(cluster)
-        check(cluster, ledger, cluster.nodes)
+        verify_converged(cluster)
+        assert_no_lost_writes(cluster, ledger, cluster.nodes)
 
 
 @pytest.mark.deep
-def test_an_emptied_member_cannot_elect_one_that_lacks_what_was_acknowledged() -> None:
+def test_wiped_member_cannot_elect_a_leader_that_lacks_acknowledged_writes() -> None:
     """Two of three members have an acknowledged write; one loses its disk and the other is down. The third member must
     not become leader with the wiped member's vote."""
-    with running() as cluster, cluster.client(deadline_s=10) as client:
+    with run_cluster() as cluster, cluster.client(deadline_s=10) as client:
         leader = cluster.leader()
-        emptied, behind = (node for node in cluster.nodes if node != leader)
-        cluster.pause(behind)
+        emptied, lagging = (node for node in cluster.nodes if node != leader)
+        cluster.pause(lagging)
         client.write("/precious", b"acknowledged")
         cluster.kill(leader)
-        wipe(cluster, emptied)
-        cluster.resume(behind)
+        wipe_disk(cluster, emptied)
+        cluster.resume(lagging)
         cluster.start(emptied, wait=False)
         wait_until("the refusal", lambda: f"raftfs cluster replace {emptied}" in cluster.log_tail(emptied, 200))
-        wait_until("the third to be without a leader", lambda: not status_of(cluster.node_urls[behind])["quorum"])
-        term = status_of(cluster.node_urls[behind])["term"]
+        wait_until("the third to be without a leader", lambda: not status_of(cluster.node_urls[lagging])["quorum"])
+        term = status_of(cluster.node_urls[lagging])["term"]
         with pytest.raises(Unavailable):  # ten seconds span many election timeouts
             client.write("/precious", b"by a leader that must not be", if_match=1)
-        assert not status_of(cluster.node_urls[behind])["quorum"]
-        assert status_of(cluster.node_urls[behind])["term"] == term
+        assert not status_of(cluster.node_urls[lagging])["quorum"]
+        assert status_of(cluster.node_urls[lagging])["term"] == term
         cluster.start(leader)
         assert client.read("/precious") == b"acknowledged"
         client.cluster_replace(emptied)
-        wait_for_vote(cluster, emptied)
-        settle(cluster)
+        wait_until_voter(cluster, emptied)
+        verify_converged(cluster)
 
 
-def test_changes_that_may_not_be_are_refused() -> None:
-    with running() as cluster, cluster.client() as client:
+def test_invalid_membership_changes_are_rejected() -> None:
+    with run_cluster() as cluster, cluster.client() as client:
         follower = next(node for node in cluster.nodes if node != cluster.leader())
         with pytest.raises(NotFound, match="members are n1, n2, n3"):
             client.cluster_remove("n9")
@@ -147,21 +147,21 @@ def test_changes_that_may_not_be_are_refused() -> None:
 
 def test_members_with_new_addresses_keep_their_data() -> None:
     """Move one member, then all members at once, as after a migration to another network."""
-    with running() as cluster, cluster.client(*running_at(cluster)) as client:
+    with run_cluster() as cluster, cluster.client(*node_urls(cluster)) as client:
         client.write("/before", b"kept")
         moved = next(node for node in cluster.nodes if node != cluster.leader())
         with pytest.raises(Conflict, match="start it with its new address first"):
             client.cluster_move(moved, peer="127.0.0.1:1")
         old = next(member for member in client.cluster_status().members if member.id == moved)
-        new = renumber(cluster, [moved])
+        new = change_peer_ports(cluster, [moved])
         client.write("/meanwhile", b"by the others")
         cluster._spawn(moved)  # start() would regenerate the configuration
         member = client.cluster_move(moved, new[moved])
         assert (member.peer, member.url, member.uuid) == (new[moved], old.url, old.uuid)
         client.cluster_wait(timeout=60)
-        settle(cluster)
+        verify_converged(cluster)
 
-        new = renumber(cluster, cluster.nodes)
+        new = change_peer_ports(cluster, cluster.nodes)
         for node in cluster.nodes:
             cluster._spawn(node)
         cluster.wait_ready()
@@ -169,14 +169,14 @@ def test_members_with_new_addresses_keep_their_data() -> None:
             client.cluster_move(node, peer)
         assert {member.id: member.peer for member in client.cluster_wait(timeout=60).members} == new
         assert client.read("/before") == b"kept"
-        settle(cluster)
+        verify_converged(cluster)
 
 
-def running_at(cluster: LocalCluster) -> list[str]:
+def node_urls(cluster: LocalCluster) -> list[str]:
     return list(cluster.node_urls.values())
 
 
-def renumber(cluster: LocalCluster, nodes: Sequence[str]) -> dict[str, str]:
+def change_peer_ports(cluster: LocalCluster, nodes: Sequence[str]) -> dict[str, str]:
     """Stop these nodes, and assign them new peer ports in each of their configuration files."""
     for node in nodes:
         cluster.stop(node)

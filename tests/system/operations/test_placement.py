@@ -31,16 +31,16 @@ def cluster() -> Iterator[LocalCluster]:
         yield cluster
 
 
-def copies(cluster: LocalCluster) -> dict[str, int]:
+def chunk_counts(cluster: LocalCluster) -> dict[str, int]:
     """Return the number of chunk files on each node's disk."""
     return {node: len([*(cluster.data_dir(node) / "chunks").glob("[0-9a-f][0-9a-f]/*")]) for node in cluster.nodes}
 
 
-def lacking(cluster: LocalCluster, node: str) -> list[str]:
+def missing_chunks(cluster: LocalCluster, node: str) -> list[str]:
     """Return the chunks that a stopped node should store but that are missing or corrupt."""
     data_dir = cluster.data_dir(node)
     with closing(Reader(data_dir / "state.db")) as reader:
-        due = [ref for ref in reader.chunks(b"", 1000) if reader.placement().is_due(node, ref.digest[0])]
+        due = [ref for ref in reader.chunks_by_digest(b"", 1000) if reader.placement().owns_slot(node, ref.digest[0])]
     return [ref.digest.hex() for ref in due if not is_whole(data_dir / "chunks", ref.digest, ref.length, read=True)]
 
 
@@ -61,7 +61,7 @@ def recover(cluster: LocalCluster, node: str, *words: str) -> str:
     return done.stdout
 
 
-def test_files_move_to_some_of_the_members_and_machines_come_and_go(cluster: LocalCluster) -> None:
+def test_files_survive_rebalancing_and_member_replacement_and_removal(cluster: LocalCluster) -> None:
     with Client(cluster.url) as client:
         for path, data in list(FILES.items())[:8]:
             client.write(path, data)
@@ -70,7 +70,7 @@ def test_files_move_to_some_of_the_members_and_machines_come_and_go(cluster: Loc
             client.write(path, data)
         client.cluster_wait(timeout=60)
         chunks = sum(-(-len(data) // (4 * MIB)) for data in FILES.values() if len(data) > 100)
-        wait_until("only the holders have copies", lambda: sum(copies(cluster).values()) == 3 * chunks, 180)
+        wait_until("only the holders have copies", lambda: sum(chunk_counts(cluster).values()) == 3 * chunks, 180)
         check_files([*cluster.node_urls.values()], FILES)
 
         lost = next(node for node in cluster.nodes if node != cluster.leader())
@@ -90,10 +90,10 @@ def test_files_move_to_some_of_the_members_and_machines_come_and_go(cluster: Loc
         check_files([cluster.node_urls[node] for node in cluster.nodes if node != "n5"], FILES)
     for node in cluster.nodes[:-1]:
         cluster.stop(node)
-    assert {node: found for node in cluster.nodes[:-1] if (found := lacking(cluster, node))} == {}
+    assert {node: found for node in cluster.nodes[:-1] if (found := missing_chunks(cluster, node))} == {}
 
 
-def test_all_survivors_of_a_lost_quorum_bring_their_copies(cluster: LocalCluster, tmp_path: Path) -> None:
+def test_recovery_from_quorum_loss_uses_the_replicas_of_all_survivors(cluster: LocalCluster, tmp_path: Path) -> None:
     with Client(cluster.url) as client:
         client.cluster_place(copies=3)
         for path, data in FILES.items():

@@ -18,25 +18,25 @@ from selenium.webdriver.common.keys import Keys
 from yarl import URL
 
 from raftfs.testing import LocalCluster
-from raftfs.testing.ports import free_ports, is_free
+from raftfs.testing.ports import free_ports, is_port_free
 from tests.dashboard.browser import chromium
 from tests.dashboard.helpers import row
-from tests.docs.conftest import blocks
+from tests.docs.conftest import code_blocks
 from tests.support.clusters import wait_until
-from tests.support.host_resources import not_shown
+from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
-from tests.system.tls.invalid_certificates import issued
+from tests.system.tls.invalid_certificates import valid_certificate
 
-PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
+MANUAL_PAGE = ROOT / "docs" / "operations" / "reverse-proxy.md"
 MIB = 1024 * 1024
-FAR = "127.0.0.2"
+CLIENT_ADDRESS = "127.0.0.2"
 """A local address that is not a trusted proxy."""
 
 
-def block(language: str, folder: Path, port: int, server: str) -> str:
+def documented_config(language: str, folder: Path, port: int, server: str) -> str:
     """Return a configuration from the manual, with its addresses and file names replaced for the test."""
-    found = next(each.text for each in blocks(PAGE.read_text()) if each.language == language)
-    files = issued(folder / "ca", "proxy")
+    found = next(each.text for each in code_blocks(MANUAL_PAGE.read_text()) if each.language == language)
+    files = valid_certificate(folder / "ca", "proxy")
     changes = {
         "http://127.0.0.1:7400": server,
         "127.0.0.1:7400": server.removeprefix("http://"),
@@ -53,30 +53,28 @@ def block(language: str, folder: Path, port: int, server: str) -> str:
 
 def nginx(folder: Path, port: int, server: str) -> list[str]:
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
-    places = "".join(f"{kind}_temp_path {folder / kind};\n" for kind in kinds)
-    about = (
-        f"daemon off; pid {folder / 'pid'}; error_log stderr; events {{}}\nhttp {{ access_log off; gzip on;\n{places}"
-    )
-    (folder / "nginx.conf").write_text(f"{about}{block('nginx', folder, port, server)}}}\n")
+    temp_paths = "".join(f"{kind}_temp_path {folder / kind};\n" for kind in kinds)
+    about = f"daemon off; pid {folder / 'pid'}; error_log stderr; events {{}}\nhttp {{ access_log off; gzip on;\n{temp_paths}"
+    (folder / "nginx.conf").write_text(f"{about}{documented_config('nginx', folder, port, server)}}}\n")
     return ["nginx", "-e", "stderr", "-p", str(folder), "-c", str(folder / "nginx.conf")]
 
 
 def caddy(folder: Path, port: int, server: str) -> list[str]:
     about = "{\nadmin off\nauto_https disable_redirects\n}\n"
-    (folder / "Caddyfile").write_text(about + block("text", folder, port, server))
+    (folder / "Caddyfile").write_text(about + documented_config("text", folder, port, server))
     return ["caddy", "run", "--config", str(folder / "Caddyfile"), "--adapter", "caddyfile"]
 
 
 @contextmanager
-def started(command: list[str], folder: Path, port: int) -> Iterator[None]:
+def running_proxy(command: list[str], folder: Path, port: int) -> Iterator[None]:
     program = shutil.which(command[0], path="/usr/sbin:/usr/bin:/usr/local/bin")
     if program is None:
-        not_shown(f"raftfs behind {command[0]} (Debian's package is not here)")
+        skip_unsupported(f"raftfs behind {command[0]} (Debian's package is not here)")
     with (folder / "log").open("w+") as log:
         environment = {"HOME": str(folder)}
         process = subprocess.Popen([program, *command[1:]], stdout=log, stderr=log, env=environment)
         try:
-            wait_until(f"{command[0]} to listen", lambda: process.poll() is not None or not is_free(port))
+            wait_until(f"{command[0]} to listen", lambda: process.poll() is not None or not is_port_free(port))
             yield
         finally:
             process.terminate()
@@ -101,7 +99,7 @@ def proxy(request: pytest.FixtureRequest, cluster: LocalCluster, url: str, tmp_p
     program, server = request.param.split()
     port = URL(url).port or 0
     command = {"nginx": nginx, "caddy": caddy}[program](tmp_path, port, cluster.url_of(server))
-    with started(command, tmp_path, port):
+    with running_proxy(command, tmp_path, port):
         yield server
 
 
@@ -115,30 +113,30 @@ async def page(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> A
     """A session that sends requests as the dashboard does."""
     context = ssl.create_default_context(cafile=tmp_path / "ca" / "ca.crt")
     headers = {"Authorization": f"Bearer {token(cluster)}", "Origin": str(URL(url).origin())}
-    connector = aiohttp.TCPConnector(ssl=context, local_addr=(FAR, 0))
+    connector = aiohttp.TCPConnector(ssl=context, local_addr=(CLIENT_ADDRESS, 0))
     async with aiohttp.ClientSession(f"{url}/", headers=headers, connector=connector) as session:
         yield session
 
 
-async def test_what_a_proxy_could_spoil(
+async def test_proxy_preserves_origins_etags_paths_and_metadata(
     proxy: str, cluster: LocalCluster, url: str, page: aiohttp.ClientSession, tmp_path: Path
 ) -> None:
-    async with page.put("v1/files/page.html", data=b"<p>" * 1000, headers={"Content-Type": "text/html"}) as answer:
-        assert answer.ok
-    async with page.put("v1/files/page.html", headers={"Origin": "https://elsewhere.example"}) as answer:
-        assert answer.status == 403
-    async with page.get("v1/files/page.html", headers={"Accept-Encoding": "gzip"}) as answer:
-        assert re.fullmatch(r'"r\d+"', answer.headers["ETag"]), "an ETag that If-Match would not take"
-    async with page.put(URL(f"{url}/v1/files/a/../b", encoded=True), data=b"x") as answer:
-        assert (answer.status, answer.headers["Raftfs-Error"]) == (400, "invalid_path")
-    async with page.get(URL(url)) as answer:
-        assert (answer.status, str(answer.url)) == (200, f"{url}/"), "where the links of the page lead somewhere"
-    async with page.get("openapi.json") as answer:
-        assert urljoin(str(answer.url), (await answer.json())["servers"][0]["url"]) == url
-    async with page.post("v1/uploads", params={"path": "/later"}, headers={"Upload-Length": "1"}) as answer:
-        assert answer.headers["Location"].startswith("/store/v1/uploads/")
+    async with page.put("v1/files/page.html", data=b"<p>" * 1000, headers={"Content-Type": "text/html"}) as response:
+        assert response.ok
+    async with page.put("v1/files/page.html", headers={"Origin": "https://elsewhere.example"}) as response:
+        assert response.status == 403
+    async with page.get("v1/files/page.html", headers={"Accept-Encoding": "gzip"}) as response:
+        assert re.fullmatch(r'"r\d+"', response.headers["ETag"]), "an ETag that If-Match would not take"
+    async with page.put(URL(f"{url}/v1/files/a/../b", encoded=True), data=b"x") as response:
+        assert (response.status, response.headers["Raftfs-Error"]) == (400, "invalid_path")
+    async with page.get(URL(url)) as response:
+        assert (response.status, str(response.url)) == (200, f"{url}/"), "where the links of the page lead somewhere"
+    async with page.get("openapi.json") as response:
+        assert urljoin(str(response.url), (await response.json())["servers"][0]["url"]) == url
+    async with page.post("v1/uploads", params={"path": "/later"}, headers={"Upload-Length": "1"}) as response:
+        assert response.headers["Location"].startswith("/store/v1/uploads/")
     if proxy == "n1":
-        assert f'address="{FAR}"' in cluster.log_path("n1").read_text()
+        assert f'address="{CLIENT_ADDRESS}"' in cluster.log_path("n1").read_text()
 
     metadata = {"with_underscore": "a", "with.dot": "b", "größe": "ü" * 3000}
     with cluster.client(url, ca=tmp_path / "ca" / "ca.crt", direct=False) as client:
@@ -148,12 +146,12 @@ async def test_what_a_proxy_could_spoil(
         assert client.read(odd) == b"odd"
 
 
-async def test_what_comes_goes_on_at_once(page: aiohttp.ClientSession) -> None:
+async def test_proxy_streams_request_bodies_and_events_without_buffering(page: aiohttp.ClientSession) -> None:
     async def body() -> AsyncIterator[bytes]:
         yield bytes(MIB)
         while True:  # until the server behind the proxy has the request, but not yet its whole body
-            async with page.get("metrics") as answer:
-                found = re.search(r"^raftfs_http_requests_in_flight (\d)", await answer.text(), re.MULTILINE)
+            async with page.get("metrics") as response:
+                found = re.search(r"^raftfs_http_requests_in_flight (\d)", await response.text(), re.MULTILINE)
             if found is not None and int(found[1]) >= 3:  # this request, the watch and the upload
                 break
             await asyncio.sleep(0.02)
@@ -162,8 +160,8 @@ async def test_what_comes_goes_on_at_once(page: aiohttp.ClientSession) -> None:
     async with page.get("v1/watch") as events:
         while await events.content.readline() != b"\n":
             pass
-        async with page.put("v1/files/long", data=body()) as answer:
-            assert (await answer.json())["size"] == 5 * MIB
+        async with page.put("v1/files/long", data=body()) as response:
+            assert (await response.json())["size"] == 5 * MIB
         while b'"path":"/long"' not in await events.content.readline():
             pass
         assert events.connection is not None
@@ -172,29 +170,29 @@ async def test_what_comes_goes_on_at_once(page: aiohttp.ClientSession) -> None:
 
 
 @pytest.mark.parametrize("proxy", ["nginx frontend"], indirect=True)
-def test_the_dashboard_in_a_folder(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> None:
+def test_dashboard_works_under_a_path_prefix(proxy: str, cluster: LocalCluster, url: str, tmp_path: Path) -> None:
     source = tmp_path / "from the page.txt"
     source.write_text("hello")
     with chromium(tmp_path / "browser") as browser:
-        browser.tell("Security.setIgnoreCertificateErrors", ignore=True)
+        browser.send_cdp("Security.setIgnoreCertificateErrors", ignore=True)
         browser.open(f"{url}/")
-        browser.one("#token").send_keys(token(cluster), Keys.ENTER)
-        browser.one("#state", "Online")
+        browser.find("#token").send_keys(token(cluster), Keys.ENTER)
+        browser.find("#state", "Online")
         browser.chrome.find_element("id", "picked").send_keys(str(source))
-        browser.one("#rows .name a", source.name)
+        browser.find("#rows .name a", source.name)
         browser.click(f"{row(source.name)} .size")
         browser.click("#selection button", "Download")
-        assert browser.downloaded() == b"hello"
+        assert browser.take_download() == b"hello"
         browser.click("#selection button", "Share")
         browser.click("dialog button", "Create link")
-        link = browser.one("#secret").get_attribute("value") or ""
+        link = browser.find("#secret").get_attribute("value") or ""
         browser.click("dialog button", "Done")
-        browser.gone("dialog[open]")
+        browser.wait_gone("dialog[open]")
         assert link.startswith(f"{url}/s/")
         browser.click("#views a", "Cluster")
-        browser.one("#events li", source.name)
-        assert not browser.complaints()
+        browser.find("#events li", source.name)
+        assert not browser.console_errors()
         browser.open(link)
-        browser.one("h1", source.name)
+        browser.find("h1", source.name)
         with cluster.client() as client:
             client.remove(f"/{source.name}")

@@ -10,13 +10,13 @@ from typing import Any
 import pytest
 
 from raftfs.testing import LocalCluster
-from tests.support.clusters import running, settle, wait_until
-from tests.support.write_ledger import Ledger, Writers, fetcher
+from tests.support.clusters import run_cluster, verify_converged, wait_until
+from tests.support.write_ledger import WriteLedger, Writers, fetcher
 
 SHORT_LOG: dict[str, Any] = {"journal_segment_bytes": 128 * 1024, "journal_segments_kept": 3}
 
 
-def leave_behind(cluster: LocalCluster, ledger: Ledger) -> str:
+def make_follower_lag(cluster: LocalCluster, ledger: WriteLedger) -> str:
     """Kill a follower, and write until the other members have truncated the log entries that it needs."""
     away = next(node for node in cluster.nodes if node != cluster.leader())
     with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
@@ -31,31 +31,31 @@ def oldest_segment(journal: Path) -> int:
     return min(int(path.stem) for path in journal.glob("*.segment"))
 
 
-def check(cluster: LocalCluster, ledger: Ledger) -> None:
-    settle(cluster)
+def assert_no_lost_writes(cluster: LocalCluster, ledger: WriteLedger) -> None:
+    verify_converged(cluster)
     for name, url in cluster.node_urls.items():
         complaints = ledger.check(fetcher(url))
         assert not complaints, f"through {name}: {complaints}"
 
 
-def test_a_member_behind_the_log_catches_up_while_writes_go_on() -> None:
-    with running(**SHORT_LOG) as cluster:
-        ledger = Ledger()
-        away = leave_behind(cluster, ledger)
+def test_member_beyond_the_log_start_catches_up_while_writes_continue() -> None:
+    with run_cluster(**SHORT_LOG) as cluster:
+        ledger = WriteLedger()
+        away = make_follower_lag(cluster, ledger)
         with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=4):
             goal = ledger.acknowledged + 30
             cluster.start(away)
             wait_until("the snapshot to be installed", lambda: "installing the snapshot" in cluster.log_tail(away, 200))
             wait_until("writes meanwhile", lambda: ledger.acknowledged >= goal)
         print(f"the longest time without an acknowledgement was {ledger.longest_pause_s:.2f} s")
-        check(cluster, ledger)
+        assert_no_lost_writes(cluster, ledger)
 
 
 @pytest.mark.deep
-def test_a_member_killed_again_and_again_while_it_catches_up_starts_every_time() -> None:
-    with running(**SHORT_LOG) as cluster:
-        ledger = Ledger()
-        away = leave_behind(cluster, ledger)
+def test_member_killed_repeatedly_during_state_transfer_always_restarts() -> None:
+    with run_cluster(**SHORT_LOG) as cluster:
+        ledger = WriteLedger()
+        away = make_follower_lag(cluster, ledger)
         seed = secrets.randbits(32)
         print(f"seed {seed}")
         for life in range(8):
@@ -64,4 +64,4 @@ def test_a_member_killed_again_and_again_while_it_catches_up_starts_every_time()
             if cluster.pid(away) is not None:
                 cluster.kill(away)
         cluster.start(away)
-        check(cluster, ledger)
+        assert_no_lost_writes(cluster, ledger)

@@ -4,5 +4,5 @@ from __future__ import annotations
 
 import pytest
 
-ROOT = [pytest.mark.deep, pytest.mark.timeout(1200)]
+NEEDS_ROOT = [pytest.mark.deep, pytest.mark.timeout(1200)]
 """These tests need root and FUSE, and fail on a machine without them."""

@@ -10,12 +10,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raftfs.fault_injection.powercut.image import ROOT, File, Image
+from raftfs.fault_injection.powercut.image import ROOT_INODE, DiskImage, FileInode
 
 SEEDS = range(200)
 
 
-def outcomes(image: Image) -> list[dict[str, bytes | None]]:
+def outcomes(image: DiskImage) -> list[dict[str, bytes | None]]:
     """Return, for each seed, the surviving content by path (None for a directory)."""
     return [
         {path: None if file is None else bytes(file.data) for path, file in image.survivors(random.Random(seed))}
@@ -23,63 +23,67 @@ def outcomes(image: Image) -> list[dict[str, bytes | None]]:
     ]
 
 
-def put(image: Image, path: str, data: bytes) -> int:
+def put(image: DiskImage, path: str, data: bytes) -> int:
     inode = image.create(path, 0o600, 1)
     image.file(inode).write(data, 0, 1)
     return inode
 
 
-def put_durably(image: Image, path: str, data: bytes) -> int:
+def put_durably(image: DiskImage, path: str, data: bytes) -> int:
     inode = put(image, path, data)
     image.file(inode).sync(data_only=True)
-    image.sync_directory(ROOT)
+    image.sync_directory(ROOT_INODE)
     return inode
 
 
-def seen(image: Image, holds: Callable[[dict[str, bytes | None]], bool]) -> int:
+def count_outcomes(image: DiskImage, holds: Callable[[dict[str, bytes | None]], bool]) -> int:
     return sum(map(holds, outcomes(image)))
 
 
-def test_what_is_synced_survives_every_cut() -> None:
-    image = Image()
+def test_synced_data_survives_every_cut() -> None:
+    image = DiskImage()
     put_durably(image, "/a", b"synced" * 1000)
-    image.make_directory("/d", 0o700, 1)
-    image.sync_directory(ROOT)
-    assert seen(image, lambda left: left == {"a": b"synced" * 1000, "d": None}) == len(SEEDS)
+    image.create_directory("/d", 0o700, 1)
+    image.sync_directory(ROOT_INODE)
+    assert count_outcomes(image, lambda left: left == {"a": b"synced" * 1000, "d": None}) == len(SEEDS)
 
 
-def test_without_a_sync_of_its_directory_a_synced_file_may_be_gone() -> None:
-    image = Image()
+def test_synced_file_may_vanish_without_a_directory_sync() -> None:
+    image = DiskImage()
     inode = put(image, "/a", b"synced")
     image.file(inode).sync(data_only=False)
-    gone = seen(image, lambda left: "a" not in left)
+    gone = count_outcomes(image, lambda left: "a" not in left)
     assert 0 < gone < len(SEEDS)
-    assert gone + seen(image, lambda left: left.get("a") == b"synced") == len(SEEDS)
+    assert gone + count_outcomes(image, lambda left: left.get("a") == b"synced") == len(SEEDS)
 
 
-def test_a_name_whose_file_is_not_synced_may_stand_for_less() -> None:
-    image = Image()
+def test_unsynced_file_with_a_durable_name_may_be_short_or_garbled() -> None:
+    image = DiskImage()
     put(image, "/a", bytes([1]) * 5000)
-    image.sync_directory(ROOT)
+    image.sync_directory(ROOT_INODE)
     lengths = {len(left["a"] or b"") for left in outcomes(image)}
     assert {0, 5000} < lengths
     # Zeros or garbage, where a file grew and nothing was written to the disk.
-    assert seen(image, lambda left: bytes(512) in (left["a"] or b"")) > 0
-    assert seen(image, lambda left: bool(set(left["a"] or b"") - {0, 1})) > 0
+    assert count_outcomes(image, lambda left: bytes(512) in (left["a"] or b"")) > 0
+    assert count_outcomes(image, lambda left: bool(set(left["a"] or b"") - {0, 1})) > 0
 
 
-def test_a_later_write_may_survive_an_earlier_one() -> None:
-    image = Image()
+def test_later_write_may_survive_while_an_earlier_one_is_lost() -> None:
+    image = DiskImage()
     file = image.file(put_durably(image, "/a", bytes(16384)))
     file.write(b"1" * 4096, 0, 2)
     file.write(b"2" * 4096, 8192, 3)
-    assert seen(image, lambda left: left["a"][:4096] == bytes(4096) and left["a"][8192:12288] == b"2" * 4096) > 0  # type: ignore[index]
-    assert seen(image, lambda left: left["a"][:4096] == b"1" * 4096 and left["a"][8192:12288] == bytes(4096)) > 0  # type: ignore[index]
-    assert seen(image, lambda left: left["a"][12288:] == bytes(4096)) == len(SEEDS)  # type: ignore[index]
+    assert (
+        count_outcomes(image, lambda left: left["a"][:4096] == bytes(4096) and left["a"][8192:12288] == b"2" * 4096) > 0
+    )  # type: ignore[index]
+    assert (
+        count_outcomes(image, lambda left: left["a"][:4096] == b"1" * 4096 and left["a"][8192:12288] == bytes(4096)) > 0
+    )  # type: ignore[index]
+    assert count_outcomes(image, lambda left: left["a"][12288:] == bytes(4096)) == len(SEEDS)  # type: ignore[index]
 
 
-def test_a_write_is_torn_between_sectors_and_never_within_one() -> None:
-    image = Image()
+def test_write_is_torn_only_at_sector_boundaries() -> None:
+    image = DiskImage()
     file = image.file(put_durably(image, "/a", b"0" * 8192))
     file.write(b"1" * 8192, 0, 2)
     torn = 0
@@ -91,16 +95,16 @@ def test_a_write_is_torn_between_sectors_and_never_within_one() -> None:
     assert torn > len(SEEDS) / 10
 
 
-def test_a_truncation_may_not_have_happened() -> None:
-    image = Image()
+def test_unsynced_truncation_may_be_lost() -> None:
+    image = DiskImage()
     file = image.file(put_durably(image, "/a", b"0" * 8192))
     file.truncate(100, 2)
     lengths = {len(left["a"] or b"") for left in outcomes(image)}
     assert lengths == {100, 8192}
 
 
-def test_a_rename_is_undone_or_done_and_its_target_is_never_missing() -> None:
-    image = Image()
+def test_rename_is_atomic_and_its_target_is_never_missing() -> None:
+    image = DiskImage()
     put_durably(image, "/a", b"old")
     put_durably(image, "/a.new", b"new")
     image.rename("/a.new", "/a")
@@ -108,27 +112,27 @@ def test_a_rename_is_undone_or_done_and_its_target_is_never_missing() -> None:
     left = outcomes(image)
     assert all(one in both for one in left)
     assert all(one in left for one in both)
-    image.sync_directory(ROOT)
-    assert seen(image, lambda left: left == {"a": b"new"}) == len(SEEDS)
+    image.sync_directory(ROOT_INODE)
+    assert count_outcomes(image, lambda left: left == {"a": b"new"}) == len(SEEDS)
 
 
-def test_a_rename_between_directories_never_loses_the_file() -> None:
+def test_rename_across_directories_never_loses_the_file() -> None:
     for synced in ("/d", "/", None):
-        image = Image()
+        image = DiskImage()
         put_durably(image, "/a", b"bytes")
-        image.make_directory("/d", 0o700, 1)
-        image.sync_directory(ROOT)
+        image.create_directory("/d", 0o700, 1)
+        image.sync_directory(ROOT_INODE)
         image.rename("/a", "/d/b")
         if synced:
-            image.sync_directory(image.find(synced))
-        assert seen(image, lambda left: "a" in left or "d/b" in left) == len(SEEDS)
+            image.sync_directory(image.lookup(synced))
+        assert count_outcomes(image, lambda left: "a" in left or "d/b" in left) == len(SEEDS)
         if synced:
-            assert seen(image, lambda left: left.get("d/b") == b"bytes") == len(SEEDS)
-        assert (seen(image, lambda left: "a" in left) > 0) is (synced != "/")
+            assert count_outcomes(image, lambda left: left.get("d/b") == b"bytes") == len(SEEDS)
+        assert (count_outcomes(image, lambda left: "a" in left) > 0) is (synced != "/")
 
 
-def test_names_are_lost_in_any_order() -> None:
-    image = Image()
+def test_unsynced_name_changes_are_lost_in_any_order() -> None:
+    image = DiskImage()
     for name in "abc":
         put_durably(image, f"/{name}", b"1")
     for name in "abc":
@@ -137,35 +141,40 @@ def test_names_are_lost_in_any_order() -> None:
     assert {"", "abc", "bc", "c", "a"} <= found
 
 
-def test_a_file_that_is_gone_for_good_is_forgotten() -> None:
-    image = Image()
+def test_inode_is_collected_once_durably_removed_and_closed() -> None:
+    image = DiskImage()
     inode = put_durably(image, "/a", b"1")
     image.remove("/a")
-    image.collect([])
+    image.collect_garbage([])
     assert inode in image.inodes  # the removal may be lost
-    image.sync_directory(ROOT)
-    image.collect([inode])
+    image.sync_directory(ROOT_INODE)
+    image.collect_garbage([inode])
     assert inode in image.inodes  # it is open
-    image.collect([])
+    image.collect_garbage([])
     assert inode not in image.inodes
 
 
-def test_a_directory_that_is_gone_can_still_come_back_with_what_was_in_it() -> None:
-    image = Image()
-    image.make_directory("/d", 0o700, 1)
-    image.sync_directory(ROOT)
+def test_removed_directory_may_reappear_with_its_contents() -> None:
+    image = DiskImage()
+    image.create_directory("/d", 0o700, 1)
+    image.sync_directory(ROOT_INODE)
     put(image, "/d/a", b"1")
     image.remove("/d/a")
     image.remove("/d")
-    image.collect([])
-    assert 0 < seen(image, lambda left: "d/a" in left) < seen(image, lambda left: "d" in left) < len(SEEDS)
-    image.sync_directory(ROOT)
-    image.collect([])
-    assert seen(image, lambda left: left == {}) == len(SEEDS)
+    image.collect_garbage([])
+    assert (
+        0
+        < count_outcomes(image, lambda left: "d/a" in left)
+        < count_outcomes(image, lambda left: "d" in left)
+        < len(SEEDS)
+    )
+    image.sync_directory(ROOT_INODE)
+    image.collect_garbage([])
+    assert count_outcomes(image, lambda left: left == {}) == len(SEEDS)
 
 
-def test_one_seed_is_one_outcome(tmp_path: Path) -> None:
-    image = Image()
+def test_seed_determines_the_survivors(tmp_path: Path) -> None:
+    image = DiskImage()
     for number in range(20):
         put(image, f"/{number}", bytes([number]) * 3000)
     trees = [tmp_path / "1", tmp_path / "2", tmp_path / "3"]
@@ -173,7 +182,7 @@ def test_one_seed_is_one_outcome(tmp_path: Path) -> None:
         image.lose_power(random.Random(seed), tree)
     contents = [{path.name: path.read_bytes() for path in tree.iterdir()} for tree in trees]
     assert contents[0] == contents[1] != contents[2]
-    again = Image.load(trees[0])
+    again = DiskImage.load(trees[0])
     assert outcomes(again) == [contents[0]] * len(SEEDS)
 
 
@@ -188,9 +197,9 @@ WRITES = st.lists(
 
 
 @given(WRITES, st.integers(0, 2**32))
-def test_what_survives_of_a_file_is_made_of_what_it_was(steps: list[tuple[str, int, int]], seed: int) -> None:
+def test_torn_file_consists_of_earlier_sector_contents(steps: list[tuple[str, int, int]], seed: int) -> None:
     """Each sector matches some state since the last sync, or lies where the file grew and was never written."""
-    file = File()
+    file = FileInode()
     states = [b""]
     for number, (what, first, second) in enumerate(steps, start=1):
         if what == "write":
@@ -201,8 +210,8 @@ def test_what_survives_of_a_file_is_made_of_what_it_was(steps: list[tuple[str, i
             file.sync(data_only=True)
             states = []
         states.append(bytes(file.data))
-    assert file.durable() == states[0]
-    torn = file.torn(random.Random(seed))
+    assert file.durable_content() == states[0]
+    torn = file.torn_content(random.Random(seed))
     assert min(map(len, states)) <= len(torn) <= max(map(len, states))
     durable = states[0]
     for start in range(0, len(torn), 512):
@@ -211,16 +220,16 @@ def test_what_survives_of_a_file_is_made_of_what_it_was(steps: list[tuple[str, i
         assert sector in past or start + 512 > len(durable)
 
 
-def test_errors_are_those_of_a_file_system() -> None:
-    image = Image()
+def test_errors_match_those_of_a_real_file_system() -> None:
+    image = DiskImage()
     put(image, "/a", b"1")
-    image.make_directory("/d", 0o700, 1)
+    image.create_directory("/d", 0o700, 1)
     put(image, "/d/x", b"1")
     cases: list[tuple[type[OSError], Callable[[], object]]] = [
-        (FileNotFoundError, lambda: image.find("/b")),
-        (NotADirectoryError, lambda: image.find("/a/b")),
+        (FileNotFoundError, lambda: image.lookup("/b")),
+        (NotADirectoryError, lambda: image.lookup("/a/b")),
         (FileExistsError, lambda: image.create("/a", 0o600, 1)),
-        (IsADirectoryError, lambda: image.file(image.find("/d"))),
+        (IsADirectoryError, lambda: image.file(image.lookup("/d"))),
         (IsADirectoryError, lambda: image.rename("/a", "/d")),
         (NotADirectoryError, lambda: image.rename("/d", "/a")),
         (FileNotFoundError, lambda: image.rename("/b", "/c")),

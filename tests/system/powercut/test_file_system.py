@@ -15,15 +15,15 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.fault_injection.powercut.disk import PowerDisk
-from tests.system.powercut.requirements import ROOT
+from raftfs.fault_injection.powercut.disk import PowerCutDisk
+from tests.system.powercut.requirements import NEEDS_ROOT
 
-pytestmark = ROOT
+pytestmark = NEEDS_ROOT
 
 
 @pytest.fixture
-def disk(tmp_path: Path) -> Iterator[PowerDisk]:
-    disk = PowerDisk(tmp_path / "mount", tmp_path / "trees", "test")
+def disk(tmp_path: Path) -> Iterator[PowerCutDisk]:
+    disk = PowerCutDisk(tmp_path / "mount", tmp_path / "trees", "test")
     disk.power_on()
     yield disk
     disk.close()
@@ -35,44 +35,44 @@ def sync(path: Path) -> None:
     os.close(fd)
 
 
-def power_cycle(disk: PowerDisk) -> None:
+def power_cycle(disk: PowerCutDisk) -> None:
     disk.power_off()
     disk.power_on()
 
 
-def test_synced_bytes_survive_with_their_names(disk: PowerDisk) -> None:
-    path = disk.folder / "a"
+def test_synced_bytes_survive_with_their_names(disk: PowerCutDisk) -> None:
+    path = disk.mountpoint / "a"
     path.write_bytes(b"synced" * 10_000)
     sync(path)
-    sync(disk.folder)
+    sync(disk.mountpoint)
     for _ in range(5):
         power_cycle(disk)
         assert path.read_bytes() == b"synced" * 10_000
-    assert disk.life == 5
+    assert disk.cycle == 5
 
 
-def test_unsynced_writes_are_lost_or_torn(disk: PowerDisk) -> None:
-    paths = [disk.folder / f"{number:02}" for number in range(40)]
+def test_unsynced_writes_are_lost_or_torn(disk: PowerCutDisk) -> None:
+    paths = [disk.mountpoint / f"{number:02}" for number in range(40)]
     for path in paths:
         path.write_bytes(b"0" * 16384)
         sync(path)
-    sync(disk.folder)
+    sync(disk.mountpoint)
     for path in paths:
         with path.open("r+b") as file:
             file.write(b"1" * 16384)
     power_cycle(disk)
     kinds = {frozenset(path.read_bytes()) for path in paths}
     assert kinds == {frozenset(b"0"), frozenset(b"1"), frozenset(b"01")}, "lost, kept and torn"
-    assert disk.counts["unsynced_files"] == 40
+    assert disk.last_stats["unsynced_files"] == 40
 
 
-def test_names_need_their_directory_synced(disk: PowerDisk) -> None:
+def test_rename_without_a_directory_sync_may_be_lost(disk: PowerCutDisk) -> None:
     left = []
     for number in range(12):
-        new, old = disk.folder / f"{number}.new", disk.folder / str(number)
+        new, old = disk.mountpoint / f"{number}.new", disk.mountpoint / str(number)
         old.write_bytes(b"old")
         sync(old)
-        sync(disk.folder)
+        sync(disk.mountpoint)
         new.write_bytes(b"new")
         sync(new)
         os.replace(new, old)
@@ -81,18 +81,18 @@ def test_names_need_their_directory_synced(disk: PowerDisk) -> None:
     assert set(left) == {b"old", b"new"}
 
 
-def test_mapped_memory_is_durable_once_it_is_synced_and_not_before(disk: PowerDisk) -> None:
+def test_mapped_memory_is_durable_only_after_a_sync(disk: PowerCutDisk) -> None:
     lost = 0
     for number in range(8):
-        path = disk.folder / str(number)
+        path = disk.mountpoint / str(number)
         path.write_bytes(bytes(8192))
         sync(path)
-        sync(disk.folder)
+        sync(disk.mountpoint)
         with path.open("r+b") as file, closing(mmap.mmap(file.fileno(), 8192)) as view:
             view[:6] = b"synced"
             os.fsync(file.fileno())
             view[4096:4100] = b"lost"
-            disk.cut()
+            disk.cut_power()
             power_cycle(disk)
         data = path.read_bytes()
         assert data[:6] == b"synced"
@@ -100,8 +100,8 @@ def test_mapped_memory_is_durable_once_it_is_synced_and_not_before(disk: PowerDi
     assert lost == 8, "the kernel had not written it, and must not do so later"
 
 
-def test_nothing_that_the_kernel_cached_comes_back(disk: PowerDisk) -> None:
-    path = disk.folder / "a"
+def test_page_cache_does_not_survive_a_power_cycle(disk: PowerCutDisk) -> None:
+    path = disk.mountpoint / "a"
     path.write_bytes(b"cached")
     assert path.read_bytes() == b"cached"
     assert path.stat().st_size == 6
@@ -117,20 +117,20 @@ def test_nothing_that_the_kernel_cached_comes_back(disk: PowerDisk) -> None:
     pytest.fail("twenty cuts took nothing")
 
 
-def test_after_the_cut_nobody_is_answered(disk: PowerDisk) -> None:
-    path = disk.folder / "a"
+def test_no_request_completes_after_the_cut(disk: PowerCutDisk) -> None:
+    path = disk.mountpoint / "a"
     path.write_bytes(b"1")
     sync(path)
-    sync(disk.folder)
+    sync(disk.mountpoint)
     disk.cut_after(3)
-    answered: list[int] = []
+    completed: list[int] = []
 
     def write() -> None:
         fd = os.open(path, os.O_WRONLY)
         try:
             for number in range(10):
                 os.pwrite(fd, b"x", number)
-                answered.append(number)
+                completed.append(number)
         except OSError:
             pass  # the blocked write fails when the file system exits
         finally:
@@ -138,15 +138,15 @@ def test_after_the_cut_nobody_is_answered(disk: PowerDisk) -> None:
 
     thread = threading.Thread(target=write)
     thread.start()
-    assert disk.wait_cut(30)
+    assert disk.wait_for_cut(30)
     disk.power_off()
     thread.join(30)
-    assert answered == [0, 1], "the third change was never done"
+    assert completed == [0, 1], "the third change was never done"
     disk.power_on()
 
 
-def test_a_wal_database_works_and_keeps_what_was_checkpointed(disk: PowerDisk) -> None:
-    path = disk.folder / "state.db"
+def test_wal_database_keeps_checkpointed_rows(disk: PowerCutDisk) -> None:
+    path = disk.mountpoint / "state.db"
     for round_ in range(6):
         with closing(sqlite3.connect(path)) as db, closing(sqlite3.connect(path)) as reader:
             assert db.execute("PRAGMA journal_mode = WAL").fetchone() == ("wal",)
@@ -160,20 +160,20 @@ def test_a_wal_database_works_and_keeps_what_was_checkpointed(disk: PowerDisk) -
             )
             db.commit()
             db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
-            sync(disk.folder)
+            sync(disk.mountpoint)
             for number in range(10):
                 db.execute("INSERT INTO t VALUES (?, ?)", ((round_ + 1) * 20 + number, bytes(3000)))
                 db.commit()
             assert reader.execute("SELECT count(*) FROM t").fetchone()[0] >= (round_ + 1) * 20 + 10
-            disk.cut()
+            disk.cut_power()
             disk.power_off()
         disk.power_on()
         with closing(sqlite3.connect(path)) as db:
             assert db.execute("PRAGMA integrity_check").fetchone() == ("ok",)
 
 
-def test_locks_sendfile_and_space(disk: PowerDisk) -> None:
-    path = disk.folder / "a"
+def test_flock_sendfile_statvfs_and_truncate_work(disk: PowerCutDisk) -> None:
+    path = disk.mountpoint / "a"
     path.write_bytes(b"0123456789" * 1000)
     with path.open("rb") as one, path.open("rb") as two:
         fcntl.flock(one, fcntl.LOCK_EX)
@@ -183,24 +183,24 @@ def test_locks_sendfile_and_space(disk: PowerDisk) -> None:
         with left, right:
             assert os.sendfile(left.fileno(), one.fileno(), 0, 100) == 100
             assert right.recv(200) == b"0123456789" * 10
-    found = os.statvfs(disk.folder)
+    found = os.statvfs(disk.mountpoint)
     assert 0 < found.f_bavail < found.f_blocks
     os.truncate(path, 10)
     assert path.read_bytes() == b"0123456789"
     with pytest.raises(OSError):
-        disk.folder.joinpath("nowhere", "b").write_bytes(b"")
+        disk.mountpoint.joinpath("nowhere", "b").write_bytes(b"")
 
 
-def test_a_seed_decides(tmp_path: Path) -> None:
+def test_seed_determines_what_survives_on_the_mounted_disk(tmp_path: Path) -> None:
     left = []
     for number, seed in enumerate(("7", "7", "8")):
-        disk = PowerDisk(tmp_path / f"m{number}", tmp_path / f"t{number}", seed)
+        disk = PowerCutDisk(tmp_path / f"m{number}", tmp_path / f"t{number}", seed)
         try:
             disk.power_on()
             for name in range(20):
-                (disk.folder / f"{name:02}").write_bytes(bytes([name]) * 9000)
+                (disk.mountpoint / f"{name:02}").write_bytes(bytes([name]) * 9000)
             disk.power_off()
-            left.append({path.name: path.read_bytes() for path in disk.tree.iterdir()})
+            left.append({path.name: path.read_bytes() for path in disk.cycle_dir.iterdir()})
         finally:
             disk.close()
     assert left[0] == left[1] != left[2]

@@ -12,23 +12,23 @@ import pytest
 from raftfs.fault_injection.nemesis import Report
 from raftfs.fault_injection.nemesis.machine import clean_up
 from raftfs.fault_injection.powercut.run import Options, run
-from tests.system.powercut.requirements import ROOT
+from tests.system.powercut.requirements import NEEDS_ROOT
 
 BROKEN = Path(__file__).parent / "broken"
 PLANTED = ("journal_unsynced", "names_unsynced", "chunks_unsynced", "chunk_names_unsynced", "votes_unsynced")
 
 SEED, ROUNDS = 7, 12
 
-pytestmark = ROOT
+pytestmark = NEEDS_ROOT
 
 
-def _run(tmp_path: Path, rounds: int, script: Path | None, seed: int, *, places: bool = False) -> Report:
-    report = run(Options(seed, rounds=rounds, folder=tmp_path / f"{seed}", node_script=script, places=places))
+def _run(tmp_path: Path, rounds: int, script: Path | None, seed: int, *, move_chunks: bool = False) -> Report:
+    report = run(Options(seed, rounds=rounds, folder=tmp_path / f"{seed}", node_script=script, move_chunks=move_chunks))
     print(f"seed {seed}: {report.verdict}, {report.outcomes}, {report.faults}, {report.complaints[:1]}")
     return report
 
 
-def test_power_cuts_lose_nothing_that_was_acknowledged(tmp_path: Path) -> None:
+def test_power_cuts_lose_no_acknowledged_write(tmp_path: Path) -> None:
     clean_up()  # leftovers of other, dead runs
     report = _run(tmp_path, ROUNDS, None, SEED)
     print(*report.schedule, sep="\n")
@@ -37,13 +37,13 @@ def test_power_cuts_lose_nothing_that_was_acknowledged(tmp_path: Path) -> None:
 
 
 def test_power_cuts_lose_nothing_while_chunks_move(tmp_path: Path) -> None:
-    report = _run(tmp_path, ROUNDS, None, SEED + 1, places=True)
+    report = _run(tmp_path, ROUNDS, None, SEED + 1, move_chunks=True)
     print(*report.schedule, sep="\n")
     assert report.verdict == "clean", report.complaints
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_broken_node_is_caught(name: str, tmp_path: Path) -> None:
+def test_power_cuts_catch_a_node_that_skips_an_fsync(name: str, tmp_path: Path) -> None:
     for seed in range(1, 6):  # the timing of cuts is random, so it may take more than one run
         report = _run(tmp_path, 6, BROKEN / f"{name}.py", seed)
         if report.verdict == "violated" and not any("too little" in one for one in report.complaints):

@@ -12,14 +12,14 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client, LocalCluster
-from tests.support.host_resources import not_shown, require_aws
+from tests.support.host_resources import require_aws, skip_unsupported
 
-INSTALLED = Path(sys.prefix) / "clients"
+CLIENTS_DIR = Path(sys.prefix) / "clients"
 """The directory into which scripts/clients.sh installs."""
 LARGE = b"".join(b"%08d" % number for number in range(1_400_000))  # several parts of 5 or 8 MiB
 FILES = {"a": b"a", "empty": b"", "odd näme/b c+d&e%20.txt": b"odd", "x/large": LARGE}
 MODE, MTIME = 0o640, 1_600_000_000
-_OFFLINE = {
+_OFFLINE_ENVIRONMENT = {
     "AWS_EC2_METADATA_DISABLED": "true", "AWS_DEFAULT_REGION": "us-east-1", "MC_UPDATE": "off", "LC_ALL": "C.UTF-8",
 }  # fmt: skip
 
@@ -27,12 +27,12 @@ _OFFLINE = {
 class Shell:
     """Runs commands in ``directory``, inheriting only PATH. ``$BUCKET`` is a bucket name unique to the test."""
 
-    def __init__(self, cluster: LocalCluster, folder: Path, bucket: str) -> None:
-        path = os.pathsep.join((str(Path(sys.executable).parent), str(INSTALLED / "mc" / "bin"), os.environ["PATH"]))
-        self.folder, self.bucket = folder, bucket
+    def __init__(self, cluster: LocalCluster, directory: Path, bucket: str) -> None:
+        path = os.pathsep.join((str(Path(sys.executable).parent), str(CLIENTS_DIR / "mc" / "bin"), os.environ["PATH"]))
+        self.directory, self.bucket = directory, bucket
         self.environment = {
-            **_OFFLINE, **cluster.s3_environment, "HOME": str(folder), "PATH": path, "BUCKET": bucket,
-            "JOBS": str(Path(__file__).with_name("jobs")), "NODE_PATH": str(INSTALLED / "javascript" / "node_modules"),
+            **_OFFLINE_ENVIRONMENT, **cluster.s3_environment, "HOME": str(directory), "PATH": path, "BUCKET": bucket,
+            "JOBS": str(Path(__file__).with_name("jobs")), "NODE_PATH": str(CLIENTS_DIR / "javascript" / "node_modules"),
         }  # fmt: skip
 
     def __call__(self, command: str) -> str:
@@ -40,9 +40,9 @@ class Shell:
         if program == "aws":
             require_aws()
         if shutil.which(program, path=self.environment["PATH"]) is None:
-            not_shown(f"{program} is not installed: see scripts/packages.sh and scripts/clients.sh")
+            skip_unsupported(f"{program} is not installed: see scripts/packages.sh and scripts/clients.sh")
         done = subprocess.run(
-            ["bash", "-euo", "pipefail", "-c", command], cwd=self.folder, env=self.environment, capture_output=True,
+            ["bash", "-euo", "pipefail", "-c", command], cwd=self.directory, env=self.environment, capture_output=True,
             stdin=subprocess.DEVNULL, text=True, timeout=300, check=False,
         )  # fmt: skip
         assert done.returncode == 0, done.stderr + done.stdout

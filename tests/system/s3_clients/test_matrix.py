@@ -18,32 +18,32 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.s3.test_notifications import wait_for
-from tests.support.host_resources import not_shown
+from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import wait_for
+from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
-from tests.system.s3_clients.conftest import FILES, INSTALLED, LARGE, MODE, MTIME, Shell
+from tests.system.s3_clients.conftest import CLIENTS_DIR, FILES, LARGE, MODE, MTIME, Shell
 
 client = pytest.mark.client
 FAMILIES = {"Python", "C++", "Go", "minio-go", "Rust", "JavaScript", "libcurl"}
 
 
-def local(folder: Path) -> dict[str, bytes]:
-    return {str(file.relative_to(folder)): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
+def local_files(directory: Path) -> dict[str, bytes]:
+    return {str(file.relative_to(directory)): file.read_bytes() for file in directory.rglob("*") if file.is_file()}
 
 
-def stored(fs: Client, folder: str) -> dict[str, bytes]:
+def stored_files(fs: Client, directory: str) -> dict[str, bytes]:
     """Return the files below a directory, read without S3."""
-    files = [entry.path for entry in fs.glob(f"{folder}/**") if entry.type == "file"]
-    return {path.removeprefix(f"{folder}/"): fs.read(path) for path in files}
+    files = [entry.path for entry in fs.glob(f"{directory}/**") if entry.type == "file"]
+    return {path.removeprefix(f"{directory}/"): fs.read(path) for path in files}
 
 
-def attributes(folder: Path) -> set[tuple[int, int]]:
-    return {(found.st_mode & 0o777, int(found.st_mtime)) for found in ((folder / name).stat() for name in FILES)}
+def modes_and_mtimes(directory: Path) -> set[tuple[int, int]]:
+    return {(found.st_mode & 0o777, int(found.st_mtime)) for found in ((directory / name).stat() for name in FILES)}
 
 
 def run_python(run: Shell, package: str) -> str:
     if importlib.util.find_spec(package) is None:
-        not_shown(f"{package} is not installed: `make test-clients` installs it")
+        skip_unsupported(f"{package} is not installed: `make test-clients` installs it")
     return run(f'python "$JOBS/{package}_job.py"')
 
 
@@ -52,13 +52,13 @@ def test_aws(run: Shell, fs: Client) -> None:
     """`s3 sync` in both directions with `--metadata`, server-side `cp`, `presign`, `rm --recursive`"""
     run("aws s3 mb s3://$BUCKET")
     run("aws s3 sync source s3://$BUCKET/tree --no-progress --metadata colour=red")
-    assert stored(fs, f"/{run.bucket}/tree") == FILES
+    assert stored_files(fs, f"/{run.bucket}/tree") == FILES
     assert run("aws s3 sync source s3://$BUCKET/tree --no-progress") == "", "nothing was left to do"
     run("aws s3 cp s3://$BUCKET/tree s3://$BUCKET/copy --recursive")
     assert {fs.stat(f"/{run.bucket}/{name}").metadata["colour"] for name in ("tree/x/large", "copy/a")} == {"red"}
     run("aws s3 rm s3://$BUCKET/copy// --recursive")
     run("aws s3 sync s3://$BUCKET/copy back")
-    assert local(run.folder / "back") == FILES
+    assert local_files(run.directory / "back") == FILES
     assert run('curl -sf "$(aws s3 presign s3://$BUCKET/tree/a)"') == "a"
     run("aws s3 rb s3://$BUCKET --force")
     assert not fs.exists(f"/{run.bucket}")
@@ -69,15 +69,15 @@ def test_s3cmd(run: Shell, fs: Client) -> None:
     """`sync --preserve` in both directions, keeping modes and times; `del --recursive`"""
     found = run.environment
     host = found["AWS_ENDPOINT_URL"].removeprefix("http://")
-    (run.folder / ".s3cfg").write_text(
+    (run.directory / ".s3cfg").write_text(
         f"[default]\naccess_key = {found['AWS_ACCESS_KEY_ID']}\nsecret_key = {found['AWS_SECRET_ACCESS_KEY']}\n"
         f"host_base = {host}\nhost_bucket = {host}\nuse_https = False\nmultipart_chunk_size_mb = 5\n"
     )
     run("s3cmd mb s3://$BUCKET")
     run("s3cmd sync --preserve --no-progress source/ s3://$BUCKET/tree/")
-    assert stored(fs, f"/{run.bucket}/tree") == FILES
+    assert stored_files(fs, f"/{run.bucket}/tree") == FILES
     run("s3cmd sync --preserve --no-progress s3://$BUCKET/tree/ back/")
-    assert (local(run.folder / "back"), attributes(run.folder / "back")) == (FILES, {(MODE, MTIME)})
+    assert (local_files(run.directory / "back"), modes_and_mtimes(run.directory / "back")) == (FILES, {(MODE, MTIME)})
     run("s3cmd del --recursive --force s3://$BUCKET && s3cmd rb s3://$BUCKET")
     assert not fs.exists(f"/{run.bucket}")
 
@@ -86,16 +86,16 @@ def test_s3cmd(run: Shell, fs: Client) -> None:
 def test_minio(run: Shell, fs: Client) -> None:
     """multipart upload with metadata and tags, copy, list, download, batch delete"""
     run_python(run, "minio")
-    assert stored(fs, f"/{run.bucket}") == {f"copy/{name}": data for name, data in FILES.items()}
-    assert local(run.folder / "back") == FILES
+    assert stored_files(fs, f"/{run.bucket}") == {f"copy/{name}": data for name, data in FILES.items()}
+    assert local_files(run.directory / "back") == FILES
 
 
 @client("pyarrow", "C++")
 def test_pyarrow(run: Shell, fs: Client) -> None:
     """write and query a partitioned Parquet dataset; streams with metadata, random access, move, delete"""
     assert json.loads(run_python(run, "pyarrow")) == {"north": [12, 5], "tail": LARGE[-8:].decode(), "type": "a/b"}
-    assert stored(fs, f"/{run.bucket}/tree") == local(run.folder / "back") == FILES
-    assert stored(fs, f"/{run.bucket}/moved") == {"large": LARGE}
+    assert stored_files(fs, f"/{run.bucket}/tree") == local_files(run.directory / "back") == FILES
+    assert stored_files(fs, f"/{run.bucket}/moved") == {"large": LARGE}
     assert not fs.exists(f"/{run.bucket}/sales")
 
 
@@ -109,9 +109,9 @@ def test_rclone(run: Shell, fs: Client) -> None:
         "RCLONE_CONFIG_R_SECRET_ACCESS_KEY": run.environment["AWS_SECRET_ACCESS_KEY"],
     }  # fmt: skip
     run("rclone sync --metadata source r:$BUCKET/tree && rclone check source r:$BUCKET/tree")
-    assert stored(fs, f"/{run.bucket}/tree") == FILES
+    assert stored_files(fs, f"/{run.bucket}/tree") == FILES
     run("rclone copy --metadata r:$BUCKET/tree r:$BUCKET/copy && rclone sync --metadata r:$BUCKET/copy back")
-    assert (local(run.folder / "back"), attributes(run.folder / "back")) == (FILES, {(MODE, MTIME)})
+    assert (local_files(run.directory / "back"), modes_and_mtimes(run.directory / "back")) == (FILES, {(MODE, MTIME)})
     run("rclone purge r:$BUCKET")
     assert not fs.exists(f"/{run.bucket}")
 
@@ -120,15 +120,15 @@ def test_rclone(run: Shell, fs: Client) -> None:
 def test_mc(run: Shell, fs: Client) -> None:
     """`mirror --preserve` to, between and from buckets, keeping modes and times; `ready`, `rb --force`"""
     if "MinIO" not in run("mc --version"):  # Midnight Commander has the same name
-        not_shown("MinIO's mc is not installed: scripts/clients.sh needs micromamba")
+        skip_unsupported("MinIO's mc is not installed: scripts/clients.sh needs micromamba")
     found = run.environment
     credentials = f"{found['AWS_ACCESS_KEY_ID']}:{found['AWS_SECRET_ACCESS_KEY']}"
     found["MC_HOST_r"] = found["AWS_ENDPOINT_URL"].replace("://", f"://{credentials}@")
     run("mc ready r && mc mb r/$BUCKET r/$BUCKET-copy")
     run("mc mirror --preserve source r/$BUCKET && mc mirror --preserve r/$BUCKET r/$BUCKET-copy")
-    assert stored(fs, f"/{run.bucket}") == stored(fs, f"/{run.bucket}-copy") == FILES
+    assert stored_files(fs, f"/{run.bucket}") == stored_files(fs, f"/{run.bucket}-copy") == FILES
     run("mc mirror --preserve r/$BUCKET-copy back")
-    assert (local(run.folder / "back"), attributes(run.folder / "back")) == (FILES, {(MODE, MTIME)})
+    assert (local_files(run.directory / "back"), modes_and_mtimes(run.directory / "back")) == (FILES, {(MODE, MTIME)})
     run("mc rb --force r/$BUCKET")
     assert not fs.exists(f"/{run.bucket}")
 
@@ -141,7 +141,10 @@ def test_restic(run: Shell) -> None:
     run("restic init && restic backup source && restic backup source")
     run("restic forget --keep-last 1 --prune && restic check --read-data")
     run("restic restore latest --target back")
-    assert (local(run.folder / "back/source"), attributes(run.folder / "back/source")) == (FILES, {(MODE, MTIME)})
+    assert (local_files(run.directory / "back/source"), modes_and_mtimes(run.directory / "back/source")) == (
+        FILES,
+        {(MODE, MTIME)},
+    )
 
 
 @client("obstore (object_store)", "Rust")
@@ -149,8 +152,8 @@ def test_obstore(run: Shell, fs: Client) -> None:
     """multipart upload with attributes and tags, conditional writes, rename, ranges, batch delete"""
     fs.mkdir(f"/{run.bucket}")
     run_python(run, "obstore")
-    assert stored(fs, f"/{run.bucket}") == {f"moved/{name}": data for name, data in FILES.items()}
-    assert local(run.folder / "back") == FILES
+    assert stored_files(fs, f"/{run.bucket}") == {f"moved/{name}": data for name, data in FILES.items()}
+    assert local_files(run.directory / "back") == FILES
 
 
 @client("delta-rs", "Rust")
@@ -158,17 +161,19 @@ def test_deltalake(run: Shell, fs: Client) -> None:
     """concurrent appends to a Delta table, compaction, time travel, vacuum"""
     fs.mkdir(f"/{run.bucket}")
     assert json.loads(run_python(run, "deltalake")) == {"first": [0], "last": [0, 1, 2, 3, 4]}
-    assert len([name for name in stored(fs, f"/{run.bucket}/table") if name.startswith("part-")]) == 1
+    assert len([name for name in stored_files(fs, f"/{run.bucket}/table") if name.startswith("part-")]) == 1
 
 
 @client("AWS SDK for JavaScript v3", "JavaScript")
 def test_javascript(run: Shell, fs: Client) -> None:
     """streamed multipart upload with metadata and checksums, copy, paginated list, presigned URLs, batch delete"""
-    if not (INSTALLED / "javascript.installed").exists():
-        not_shown("the AWS SDK for JavaScript is not installed: scripts/clients.sh needs npm")
+    if not (CLIENTS_DIR / "javascript.installed").exists():
+        skip_unsupported("the AWS SDK for JavaScript is not installed: scripts/clients.sh needs npm")
     run('node "$JOBS/javascript_job.cjs"')
-    assert stored(fs, f"/{run.bucket}") == {"presigned": b"by URL"} | {f"copy/{k}": data for k, data in FILES.items()}
-    assert local(run.folder / "back") == FILES
+    assert stored_files(fs, f"/{run.bucket}") == {"presigned": b"by URL"} | {
+        f"copy/{k}": data for k, data in FILES.items()
+    }
+    assert local_files(run.directory / "back") == FILES
 
 
 @contextmanager
@@ -176,10 +181,10 @@ def s3fs_mount(run: Shell) -> Iterator[None]:
     """Mount the bucket at ``mount``, with an empty cache."""
     run("s3fs --version")
     if not os.access("/dev/fuse", os.R_OK | os.W_OK):
-        not_shown("s3fs needs /dev/fuse")
-    point, found = run.folder / "mount", run.environment
+        skip_unsupported("s3fs needs /dev/fuse")
+    point, found = run.directory / "mount", run.environment
     point.mkdir(exist_ok=True)
-    passwords = run.folder / "passwords"
+    passwords = run.directory / "passwords"
     passwords.touch(0o600)
     passwords.write_text(f"{found['AWS_ACCESS_KEY_ID']}:{found['AWS_SECRET_ACCESS_KEY']}\n")
     options = f"url={found['AWS_ENDPOINT_URL']},endpoint=us-east-1,use_path_request_style,passwd_file={passwords}"
@@ -199,10 +204,12 @@ def test_s3fs(run: Shell, fs: Client) -> None:
     fs.mkdir(f"/{run.bucket}")
     with s3fs_mount(run):
         run("cp -a source mount/first && mv mount/first mount/tree && echo 1 > mount/log && echo 2 >> mount/log")
-    assert stored(fs, f"/{run.bucket}") == {"log": b"1\n2\n"} | {f"tree/{name}": data for name, data in FILES.items()}
+    assert stored_files(fs, f"/{run.bucket}") == {"log": b"1\n2\n"} | {
+        f"tree/{name}": data for name, data in FILES.items()
+    }
     with s3fs_mount(run):
         run("cp -a mount/tree back && rm -r mount/tree mount/log")
-    assert (local(run.folder / "back"), attributes(run.folder / "back")) == (FILES, {(MODE, MTIME)})
+    assert (local_files(run.directory / "back"), modes_and_mtimes(run.directory / "back")) == (FILES, {(MODE, MTIME)})
     assert list(fs.list(f"/{run.bucket}")) == []
 
 
@@ -217,10 +224,10 @@ def test_curl(run: Shell, fs: Client) -> None:
     assert fs.stat(f"/{run.bucket}/large").metadata["colour"] == "red"
     assert run(f"{curl}/large").encode() == LARGE
     run(f"{curl}/large -X DELETE")
-    assert stored(fs, f"/{run.bucket}") == {}
+    assert stored_files(fs, f"/{run.bucket}") == {}
 
 
-def test_the_manual_has_this_matrix() -> None:
+def test_compatibility_table_in_the_manual_matches_these_tests() -> None:
     tests = [test for name, test in globals().items() if name.startswith("test_") and hasattr(test, "pytestmark")]
     rows = [(*test.pytestmark[0].args, inspect.getdoc(test)) for test in tests]
     assert {family for _, family, _ in rows} == FAMILIES

@@ -20,9 +20,9 @@ from raftfs import errors, limits
 from raftfs.client import Slice
 from raftfs.follow.bucket import Bucket
 from raftfs.testing.ports import free_ports
-from tests.follow.test_bucket import STUCK, catch_up, files, objects, source  # noqa: F401
-from tests.support.host_resources import not_shown
-from tests.system.s3_clients.conftest import INSTALLED
+from tests.follow.test_bucket import ONE_CHUNK_ONLY, catch_up, expected_objects, read_objects, source  # noqa: F401
+from tests.support.host_resources import skip_unsupported
+from tests.system.s3_clients.conftest import CLIENTS_DIR
 
 # ruff: noqa: F811
 
@@ -30,18 +30,18 @@ CHUNK = limits.CHUNK_BYTES
 KEY, SECRET = "replicator", "replicator-secret"
 
 
-def minio(folder: Path, port: int) -> list[str]:
-    return ["minio/bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", str(folder / "data")]
+def minio(directory: Path, port: int) -> list[str]:
+    return ["minio/bin/minio", "server", "--quiet", "--address", f"127.0.0.1:{port}", str(directory / "data")]
 
 
-def seaweedfs(folder: Path, port: int) -> list[str]:
+def seaweedfs(directory: Path, port: int) -> list[str]:
     identity = {"name": KEY, "credentials": [{"accessKey": KEY, "secretKey": SECRET}], "actions": ["Admin"]}
-    (folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
     names = ["s3.port.grpc", *(f"{one}.port{kind}" for one in ("master", "volume", "filer") for kind in ("", ".grpc"))]
     ports = [f"-{name}={number}" for name, number in zip(names, free_ports(len(names)), strict=True)]
     return [
-        "seaweedfs/bin/weed", "server", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
-        "-s3.ip.bind=127.0.0.1", f"-s3.port={port}", "-s3.port.iceberg=0", f"-s3.config={folder / 's3.json'}",
+        "seaweedfs/bin/weed", "server", f"-dir={directory}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-s3",
+        "-s3.ip.bind=127.0.0.1", f"-s3.port={port}", "-s3.port.iceberg=0", f"-s3.config={directory / 's3.json'}",
         "-master.telemetry=false", "-master.volumeSizeLimitMB=100", "-volume.max=100", *ports,
     ]  # fmt: skip
 
@@ -49,12 +49,12 @@ def seaweedfs(folder: Path, port: int) -> list[str]:
 @pytest.fixture(scope="module", params=[minio, pytest.param(seaweedfs, marks=pytest.mark.deep)])
 def server(request, tmp_path_factory) -> Iterator[dict[str, str]]:
     """Start a server and yield the arguments for ``boto3.client``."""
-    folder, (port,) = tmp_path_factory.mktemp("server"), free_ports(1)
-    program, *arguments = request.param(folder, port)
-    if not (INSTALLED / program).exists():
-        not_shown(f"{program} is not installed: see scripts/clients.sh")
+    directory, (port,) = tmp_path_factory.mktemp("server"), free_ports(1)
+    program, *arguments = request.param(directory, port)
+    if not (CLIENTS_DIR / program).exists():
+        skip_unsupported(f"{program} is not installed: see scripts/clients.sh")
     environment = {
-        "HOME": str(folder), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
+        "HOME": str(directory), "PATH": os.environ["PATH"], "MINIO_ROOT_USER": KEY, "MINIO_ROOT_PASSWORD": SECRET,
         "MINIO_UPDATE": "off", "MINIO_BROWSER": "off", "MINIO_CALLHOME_ENABLE": "off",
     }  # fmt: skip
     options = {
@@ -62,8 +62,10 @@ def server(request, tmp_path_factory) -> Iterator[dict[str, str]]:
         "aws_secret_access_key": SECRET,
     }  # fmt: skip
     with (
-        (folder / "log").open("w") as log,
-        subprocess.Popen([INSTALLED / program, *arguments], env=environment, cwd=folder, stdout=log, stderr=log) as one,
+        (directory / "log").open("w") as log,
+        subprocess.Popen(
+            [CLIENTS_DIR / program, *arguments], env=environment, cwd=directory, stdout=log, stderr=log
+        ) as one,
     ):
         try:
             s3, end_s = (
@@ -75,7 +77,7 @@ def server(request, tmp_path_factory) -> Iterator[dict[str, str]]:
                     s3.list_buckets()
                     break
                 except (BotoCoreError, ClientError):
-                    assert one.poll() is None, (folder / "log").read_text()
+                    assert one.poll() is None, (directory / "log").read_text()
                     assert time.monotonic() < end_s, "the server has not started"
                     time.sleep(0.2)
             yield options
@@ -98,20 +100,20 @@ def target(server, request) -> Iterator[Bucket]:
 
 async def replicate(source, target, **options) -> None:
     assert (await catch_up(source, target, **options)).left_out == {}
-    found, expected = await objects(target), await files(source)
+    found, expected = await read_objects(target), await expected_objects(source)
     assert [path for path in found.keys() | expected.keys() if found.get(path) != expected.get(path)] == []
 
 
-async def test_multipart_uploads_copies_and_a_comparison(source, target):
+async def test_replication_uses_multipart_and_server_side_copies_and_repairs_differences(source, target):
     data = random.Random(1).randbytes(4 * CHUNK + 5)
     await source.write("/d/large", data, parents=True)
     await source.write("/d/medium", data[1 : CHUNK + 2])
     await replicate(source, target)
     await source.rename("/d", "/e")
     await source.copy("/e/medium", "/copy")
-    await replicate(source, target, rates=STUCK)  # so the provider must copy
+    await replicate(source, target, rates=ONE_CHUNK_ONLY)  # so the provider must copy
     await source.compose("/e/large", [Slice("/e/large", 0, 4 * CHUNK), b"other end"])
-    await replicate(source, target, rates=STUCK)
+    await replicate(source, target, rates=ONE_CHUNK_ONLY)
     head = await target.head("copy/copy")
     await target.call(
         "put_object",
@@ -125,7 +127,7 @@ async def test_multipart_uploads_copies_and_a_comparison(source, target):
     assert (await target.head("copy/e/large"))["ETag"] == intact
 
 
-async def test_odd_names_rotations_and_changes_of_type(source, target):
+async def test_unusual_names_log_rotation_and_type_changes_are_replicated(source, target):
     names = ["a b+c%20", "ü?#&=;", "'\"<>", " space ", "dot.", "~*:|", "😀"]
     for number, name in enumerate(names):
         await source.write(f"/{name}/{name}", bytes([number]) * 40_000, parents=True, metadata={"n": str(number)})
@@ -146,7 +148,7 @@ async def test_odd_names_rotations_and_changes_of_type(source, target):
         assert (await target.call("get_object", Key=key))["Body"] == b"x"
 
 
-async def test_what_the_server_may_reject_does_not_stop_other_files(source, target, server):
+async def test_files_that_the_server_rejects_do_not_block_other_files(source, target, server):
     difficult = {
         "/tagged": {f"field{number:02}": "v" * 85 for number in range(20)},
         "/line\nbreak\x01": {}, "/blank/ /name": {}, "/dots/.. /x": {}, "/" + "é" * 127: {},

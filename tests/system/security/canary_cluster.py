@@ -10,7 +10,7 @@ from typing import Any
 import aiohttp
 
 from raftfs.net.tokens import make_share_secret, make_token, share_digest
-from tests.system.security.token_requests import ROOT, Answer, sha256
+from tests.system.security.token_requests import ROOT, HttpResponse, sha256
 
 ROLES = ("reader", "writer", "admin")
 TUS = {"Upload-Length": "9", "Upload-Offset": "0", "Content-Type": "application/offset+octet-stream"}
@@ -40,7 +40,7 @@ def needs(role: str, path: str) -> Rule:
 
 
 _EVERYTHING, _TEAM = needs("reader", "/"), needs("reader", "/team")
-PLANTED: Mapping[str, Rule] = {
+CANARIES: Mapping[str, Rule] = {
     "zqOutsideName": _EVERYTHING,
     "zqOutsideMetadata": _EVERYTHING,
     "zqRootMetadata": _EVERYTHING,
@@ -68,7 +68,7 @@ PLANTED: Mapping[str, Rule] = {
 
 
 @dataclass
-class World:
+class CanaryCluster:
     """Sends requests to a node, with the root token unless another is given."""
 
     session: aiohttp.ClientSession
@@ -78,7 +78,7 @@ class World:
     async def send(
         self, method: str, target: str, body: bytes | dict[str, Any] | None = None, *, token: str | None = ROOT,
         headers: Mapping[str, str] | None = None, url: str | None = None,
-    ) -> Answer:  # fmt: skip
+    ) -> HttpResponse:  # fmt: skip
         sent = dict(headers or {}) | ({} if token is None else {"Authorization": f"Bearer {token}"})
         if isinstance(body, dict):
             body, sent["Content-Type"] = json.dumps(body).encode(), "application/json"
@@ -87,7 +87,7 @@ class World:
         ) as response:
             is_stream = response.content_type == "text/event-stream"
             data = await (self._read_events(response) if is_stream else response.read())
-            return Answer(response.status, dict(response.headers), data)
+            return HttpResponse(response.status, dict(response.headers), data)
 
     async def _read_events(self, response: aiohttp.ClientResponse) -> bytes:
         """Read a watch stream up to the last revision that ``plant_canaries`` created."""
@@ -101,9 +101,9 @@ class World:
 
     async def do(self, method: str, target: str, body: bytes | dict[str, Any] | None = None, **options: Any) -> Any:
         """Send a request that must succeed, and return its JSON if it has any."""
-        answer = await self.send(method, target, body, **options)
-        assert answer.status < 300, (method, target, answer.body)
-        return answer.json if answer.body.startswith(b"{") else None
+        response = await self.send(method, target, body, **options)
+        assert response.status < 300, (method, target, response.body)
+        return response.json if response.body.startswith(b"{") else None
 
     async def create_token(self, name: str, role: str = "", scope: str = "") -> Caller:
         token, grants = make_token(), [{"role": role, "prefix": scope}] if role else []
@@ -111,7 +111,7 @@ class World:
         return Caller(token, role, scope)
 
 
-async def plant(world: World) -> None:
+async def plant_canaries(world: CanaryCluster) -> None:
     """Fill an empty cluster. The routes are tested on /team; /tea and /team/part are other scopes."""
     await _plant_files(world)
     do = world.do
@@ -136,7 +136,7 @@ async def plant(world: World) -> None:
     world.values |= {"lease": lease["token"], "secret": secret, "revision": revision}
 
 
-async def _plant_files(world: World) -> None:
+async def _plant_files(world: CanaryCluster) -> None:
     do = world.do
     await do("PUT", "/v1/files/vault/zqOutsideName?parents", b"x", headers={"Raftfs-Meta-a": "zqOutsideMetadata"})
     await do("PATCH", "/v1/files/", {"metadata": {"a": "zqRootMetadata"}})

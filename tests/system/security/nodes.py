@@ -19,11 +19,11 @@ from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from tests.support.three_services import until
 from tests.system.security.token_requests import AUTH
-from tests.system.tls.invalid_certificates import issued
+from tests.system.tls.invalid_certificates import valid_certificate
 
 
 @dataclass
-class Doors:
+class TlsCluster:
     """The CA's directory, the nodes by name, and the frontend's URL."""
 
     ca: Path
@@ -45,12 +45,12 @@ class Doors:
         """Return a client context with a certificate for ``name``, issued by the cluster's CA or by ``ca``."""
         if name is None:
             return client_context(self.ca / "ca.crt")
-        files = issued(ca or self.ca, name)
+        files = valid_certificate(ca or self.ca, name)
         return client_context(self.ca / "ca.crt", files.cert, files.key)
 
 
 @asynccontextmanager
-async def doors(folder: Path, **settings: Any) -> AsyncIterator[Doors]:
+async def tls_cluster(folder: Path, **settings: Any) -> AsyncIterator[TlsCluster]:
     ca, ports = folder / "ca", free_ports(7)
     members = [
         MemberConfig(id=f"n{n}", peer=f"127.0.0.1:{ports[n]}", url=f"https://127.0.0.1:{ports[n + 3]}")
@@ -58,12 +58,12 @@ async def doors(folder: Path, **settings: Any) -> AsyncIterator[Doors]:
     ]
     nodes = {}
     for member in members:
-        files = asdict(issued(ca, member.id))
+        files = asdict(valid_certificate(ca, member.id))
         values = {"peer_tls": files, "client_tls": files, "auth": AUTH, **settings}
         nodes[member.id] = Node(
             NodeConfig(id=member.id, cluster_id="c", data_dir=folder / member.id, members=members, **values)
         )
-    mine = issued(ca, "frontend")
+    mine = valid_certificate(ca, "frontend")
     config = FrontendConfig(
         listen=f"127.0.0.1:{ports[0]}",
         nodes=[member.url for member in members],
@@ -74,8 +74,10 @@ async def doors(folder: Path, **settings: Any) -> AsyncIterator[Doors]:
         for node in nodes.values():
             await stack.enter_async_context(node)
         frontend = await stack.enter_async_context(Frontend(config))
-        await until(lambda: all(all(ok for _, ok, _ in node.service.cluster.ready()) for node in nodes.values()))
-        yield Doors(ca, nodes, frontend.url)
+        await until(
+            lambda: all(all(ok for _, ok, _ in node.service.cluster.readiness_checks()) for node in nodes.values())
+        )
+        yield TlsCluster(ca, nodes, frontend.url)
 
 
 async def get(url: str, context: ssl.SSLContext, target: str = "/v1/whoami", **headers: str) -> tuple[int, Any]:
@@ -83,6 +85,6 @@ async def get(url: str, context: ssl.SSLContext, target: str = "/v1/whoami", **h
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
     async with (
         aiohttp.ClientSession(connector=aiohttp.TCPConnector(ssl=context)) as session,
-        session.get(url + target, headers=sent) as answer,
+        session.get(url + target, headers=sent) as response,
     ):
-        return answer.status, await answer.json(content_type=None)
+        return response.status, await response.json(content_type=None)

@@ -31,10 +31,10 @@ class Row:
     anonymous: int = 401
 
 
-def fill(template: str | Body, values: Mapping[str, Any]) -> Any:
+def fill_in(template: str | Body, values: Mapping[str, Any]) -> Any:
     """Replace the placeholders. In JSON, the fencing token becomes a number."""
     if isinstance(template, dict):
-        return json.loads(fill(json.dumps(template).replace('"<lease>"', "<lease>"), values))
+        return json.loads(fill_in(json.dumps(template).replace('"<lease>"', "<lease>"), values))
     return re.sub(r"<(\w+)>", lambda found: str(values[found[1]]), template) if isinstance(template, str) else template
 
 
@@ -42,7 +42,7 @@ def examples() -> Iterator[tuple[str, str, Body]]:
     """Yield the method, target and body of one well-formed request for each route and method."""
     values = defaultdict(lambda: 32 * "a", lease="1", revision="1", secret=43 * "a")
     for (_, method), (row, *_) in TABLE.items():
-        yield method, fill(row.target, values), fill(row.body, values)
+        yield method, fill_in(row.target, values), fill_in(row.body, values)
 
 
 def anyone(_caller: Caller) -> bool:

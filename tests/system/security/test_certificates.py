@@ -12,16 +12,16 @@ from msgspec.structs import replace
 
 from raftfs import AsyncClient, errors
 from raftfs.net.tls import client_context
-from tests.system.security.nodes import Doors, doors, get
+from tests.system.security.nodes import TlsCluster, get, tls_cluster
 from tests.system.security.token_requests import AUTH, ROOT
-from tests.system.tls.invalid_certificates import forge, issued
+from tests.system.tls.invalid_certificates import issue_with_validity, valid_certificate
 
 
 @pytest.fixture
-async def cluster(tmp_path: Path) -> AsyncIterator[Doors]:
+async def cluster(tmp_path: Path) -> AsyncIterator[TlsCluster]:
     auth = replace(AUTH, frontends=["frontend"])
     async with (
-        doors(tmp_path, auth=auth) as cluster,
+        tls_cluster(tmp_path, auth=auth) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,
     ):
         await root.certificate_allow("alice", ["writer:/alice"])
@@ -29,45 +29,47 @@ async def cluster(tmp_path: Path) -> AsyncIterator[Doors]:
         yield cluster
 
 
-def client(cluster: Doors, url: str, name: str) -> AsyncClient:
-    files = issued(cluster.ca, name)
+def client(cluster: TlsCluster, url: str, name: str) -> AsyncClient:
+    files = valid_certificate(cluster.ca, name)
     return AsyncClient(url, ca=files.ca, cert=files.cert, key=files.key)
 
 
-async def test_a_certificate_is_known_through_every_door(cluster: Doors, caplog: pytest.LogCaptureFixture) -> None:
+async def test_certificate_identifies_the_caller_on_every_server(
+    cluster: TlsCluster, caplog: pytest.LogCaptureFixture
+) -> None:
     caplog.set_level(logging.INFO, logger="raftfs.audit")
-    for door, url in cluster.urls.items():
+    for server, url in cluster.urls.items():
         async with client(cluster, url, "alice") as alice:
-            assert (await alice.whoami()).name == "alice", door
-            await alice.write(f"/alice/{door}", b"x")
+            assert (await alice.whoami()).name == "alice", server
+            await alice.write(f"/alice/{server}", b"x")
             with pytest.raises(errors.Forbidden, match="alice has writer:/alice"):
                 await alice.write("/x", b"x")
     lines = [record.getMessage() for record in caplog.records if "status=201" in record.getMessage()]
     assert [line.split()[0] for line in lines] == ['caller="alice"'] * 3
 
 
-async def test_nobody_can_say_that_he_is_somebody_else(cluster: Doors) -> None:
+async def test_caller_cannot_impersonate_another_identity(cluster: TlsCluster) -> None:
     """Neither the forwarding headers nor a frontend's certificate are sufficient alone."""
-    lies = {"Raftfs_Certificate": "alice", "Raftfs_Forwarded": "1"}
-    for door, url in cluster.urls.items():
+    forged = {"Raftfs_Certificate": "alice", "Raftfs_Forwarded": "1"}
+    for server, url in cluster.urls.items():
         for name in (None, "bob", "frontend"):
             context = cluster.context(name)
-            assert (await get(url, context))[0] == 401, (door, name)
-            assert (await get(url, context, Raftfs_Certificate="alice"))[0] == 401, (door, name)
+            assert (await get(url, context))[0] == 401, (server, name)
+            assert (await get(url, context, Raftfs_Certificate="alice"))[0] == 401, (server, name)
         for name in (None, "bob"):
-            assert (await get(url, cluster.context(name), **lies))[0] == 401, (door, name)
+            assert (await get(url, cluster.context(name), **forged))[0] == 401, (server, name)
         # An authenticated caller cannot become an administrator either.
-        said = await get(url, cluster.context("alice"), Raftfs_Certificate="n1")
-        assert (said[0], said[1]["name"]) == (200, "alice")
+        whoami = await get(url, cluster.context("alice"), Raftfs_Certificate="n1")
+        assert (whoami[0], whoami[1]["name"]) == (200, "alice")
     # The holder of a frontend's key can assert a client's certificate name, but not a member's.
     node = cluster.urls["leader"]
-    assert (await get(node, cluster.context("frontend"), **lies))[1]["name"] == "alice"
-    assert (await get(node, cluster.context("frontend"), **{**lies, "Raftfs_Certificate": "n1"}))[0] == 401
+    assert (await get(node, cluster.context("frontend"), **forged))[1]["name"] == "alice"
+    assert (await get(node, cluster.context("frontend"), **{**forged, "Raftfs_Certificate": "n1"}))[0] == 401
 
 
-async def test_wrong_certificates_get_no_connection(cluster: Doors, tmp_path: Path) -> None:
-    expired = forge(cluster.ca, tmp_path / "expired", "alice", start_days=-2, end_days=-1)
-    early = forge(cluster.ca, tmp_path / "early", "alice", start_days=1, end_days=2)
+async def test_invalid_certificates_cannot_connect(cluster: TlsCluster, tmp_path: Path) -> None:
+    expired = issue_with_validity(cluster.ca, tmp_path / "expired", "alice", start_days=-2, end_days=-1)
+    early = issue_with_validity(cluster.ca, tmp_path / "early", "alice", start_days=1, end_days=2)
     trusted = cluster.ca / "ca.crt"
     contexts = {
         "another CA's": cluster.context("alice", tmp_path / "other"),
@@ -80,7 +82,7 @@ async def test_wrong_certificates_get_no_connection(cluster: Doors, tmp_path: Pa
                 print(what, await get(url, context))
 
 
-async def test_a_member_may_do_everything_until_it_is_removed(cluster: Doors) -> None:
+async def test_member_certificate_has_all_permissions_until_the_member_is_removed(cluster: TlsCluster) -> None:
     """The holder of a member's key could do the same through the peer port."""
     leader = cluster.leader()
     victim, other = (name for name in cluster.nodes if name != leader)
@@ -93,7 +95,7 @@ async def test_a_member_may_do_everything_until_it_is_removed(cluster: Doors) ->
                 await call()
 
 
-async def test_a_certificate_is_revoked_like_a_token(cluster: Doors) -> None:
+async def test_certificate_is_revoked_like_a_token(cluster: TlsCluster) -> None:
     async with client(cluster, cluster.frontend, "alice") as alice, client(cluster, cluster.frontend, "n1") as none:
         await alice.write("/alice/f", b"x")
         with pytest.raises(errors.Unauthorized):  # a frontend cannot vouch for members

@@ -16,7 +16,7 @@ from raftfs.server.service.authorization import Caller
 from raftfs.server.state import Grant
 from tests.support.three_services import until
 from tests.system.security.canary_cluster import TUS
-from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
+from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
 @pytest.fixture
@@ -25,18 +25,18 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
         yield cluster
 
 
-async def test_a_reader_cannot_interrupt_a_running_upload(cluster: InProcessCluster) -> None:
+async def test_reader_cannot_interrupt_a_running_upload(cluster: InProcessCluster) -> None:
     """A new request for an upload normally cancels the previous one."""
     (url,), uploads = cluster.urls, cluster.nodes["n1"].service.uploads
-    reader, target, size = await let_in(url, "reader", "reader:/"), f"/v1/uploads/{32 * 'a'}", 2 * limits.CHUNK_BYTES
-    created = await ask(url, "POST", f"/v1/uploads?path=/f&upload={32 * 'a'}", ROOT, Upload_Length=str(size))
+    reader, target, size = await new_token(url, "reader", "reader:/"), f"/v1/uploads/{32 * 'a'}", 2 * limits.CHUNK_BYTES
+    created = await send(url, "POST", f"/v1/uploads?path=/f&upload={32 * 'a'}", ROOT, Upload_Length=str(size))
     assert created.status == 201
 
     async def body() -> AsyncIterator[bytes]:
         yield bytes(size - 1)
-        await until(lambda: uploads.peek(32 * "a").offset > 0)
+        await until(lambda: uploads.peek_progress(32 * "a").offset > 0)
         for method in ("HEAD", "DELETE"):
-            assert (await ask(url, method, target, reader)).status == 403
+            assert (await send(url, method, target, reader)).status == 403
         yield b"x"
 
     headers = TUS | {"Authorization": f"Bearer {ROOT}", "Content-Length": str(size)}
@@ -48,18 +48,18 @@ async def test_a_reader_cannot_interrupt_a_running_upload(cluster: InProcessClus
         assert (response.status, response.headers["Upload-Offset"]) == (204, str(size))
 
 
-async def test_one_token_leaves_watches_to_others(cluster: InProcessCluster) -> None:
+async def test_one_token_cannot_use_all_watch_slots(cluster: InProcessCluster) -> None:
     service = cluster.nodes["n1"].service
     async with AsyncExitStack() as stack:
 
         async def watch(name: str) -> None:
             token = service.reader.token(name=name)
             assert token is not None
-            with service.access.acting(Caller(name, [Grant("reader", "/")], token.id)):
+            with service.access.acting_as(Caller(name, [Grant("reader", "/")], token.id)):
                 await stack.enter_async_context(service.watches.watch("/", None, 5.0))
 
         for name in ("greedy", "other"):
-            await let_in(cluster.urls[0], name, "reader:/")
+            await new_token(cluster.urls[0], name, "reader:/")
         for _ in range(limits.WATCHERS_MAX // 2):
             await watch("greedy")
         with pytest.raises(errors.Overloaded, match="reserved"):

@@ -5,28 +5,28 @@ from __future__ import annotations
 from pathlib import Path
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
+from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
-async def test_the_cookie_reads_files_and_does_nothing_else(tmp_path: Path) -> None:
+async def test_download_cookie_authorizes_only_file_and_archive_reads(tmp_path: Path) -> None:
     """Browsers send cookies automatically, so the cookie must not authorize requests that another site could forge."""
     async with InProcessCluster(tmp_path, nodes=3, auth=AUTH) as cluster:
-        assert (await ask(cluster.urls[0], "PUT", "/v1/files/mine/f?parents", ROOT, b"content")).status == 201
-        assert (await ask(cluster.urls[0], "PUT", "/v1/files/theirs", ROOT, b"secret")).status == 201
-        cookie = f"raftfs_download={await let_in(cluster.urls[0], 'reader', 'reader:/mine')}"
+        assert (await send(cluster.urls[0], "PUT", "/v1/files/mine/f?parents", ROOT, b"content")).status == 201
+        assert (await send(cluster.urls[0], "PUT", "/v1/files/theirs", ROOT, b"secret")).status == 201
+        cookie = f"raftfs_download={await new_token(cluster.urls[0], 'reader', 'reader:/mine')}"
         root = f"raftfs_download={ROOT}"
         for url in cluster.urls:
-            answer = await ask(url, "GET", "/v1/files/mine/f", Cookie=cookie)
-            assert (answer.status, answer.body) == (200, b"content")
-            assert (await ask(url, "HEAD", "/v1/files/mine/f", Cookie=cookie)).status == 200
-            assert (await ask(url, "GET", "/v1/files/theirs", Cookie=cookie)).status == 403
-            assert (await ask(url, "GET", "/v1/archive/mine?names=f", Cookie=cookie)).body.startswith(b"PK")
-            assert (await ask(url, "GET", "/v1/archive/?names=theirs", Cookie=cookie)).status == 403
-            assert (await ask(url, "GET", "/v1/files/mine/f", Cookie="raftfs_download=x")).status == 401
+            response = await send(url, "GET", "/v1/files/mine/f", Cookie=cookie)
+            assert (response.status, response.body) == (200, b"content")
+            assert (await send(url, "HEAD", "/v1/files/mine/f", Cookie=cookie)).status == 200
+            assert (await send(url, "GET", "/v1/files/theirs", Cookie=cookie)).status == 403
+            assert (await send(url, "GET", "/v1/archive/mine?names=f", Cookie=cookie)).body.startswith(b"PK")
+            assert (await send(url, "GET", "/v1/archive/?names=theirs", Cookie=cookie)).status == 403
+            assert (await send(url, "GET", "/v1/files/mine/f", Cookie="raftfs_download=x")).status == 401
             for method, target in (
                 ("PUT", "/v1/files/mine/f"), ("PATCH", "/v1/files/mine/f"), ("DELETE", "/v1/files/mine/f"),
                 ("GET", "/v1/dirs/"), ("GET", "/v1/history/mine/f"), ("GET", "/v1/cluster"), ("GET", "/v1/tokens"),
             ):  # fmt: skip
                 assert (
-                    await ask(url, method, target, body=b"" if method != "GET" else None, Cookie=root)
+                    await send(url, method, target, body=b"" if method != "GET" else None, Cookie=root)
                 ).status == 401

@@ -13,15 +13,15 @@ import pytest
 from raftfs import Node, NodeConfig
 from raftfs.client.options import Options
 from raftfs.config import AuthConfig, FrontendConfig, MemberConfig, RaftTimes
-from raftfs.http.host_names import HostNames
+from raftfs.http.host_names import AllowedHosts
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
-from raftfs.webdav.callers import Callers
+from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from tests.support.three_services import until
-from tests.system.security.token_requests import AUTH, ROOT, ask
+from tests.system.security.token_requests import AUTH, ROOT, send
 
-PAGE = "pages.example:7400"
+FOREIGN_HOST = "pages.example:7400"
 
 
 @pytest.mark.parametrize(
@@ -34,33 +34,33 @@ PAGE = "pages.example:7400"
         socket.gethostname(), f"{socket.gethostname().partition('.')[0]}.local", socket.getfqdn(),
     ],
 )  # fmt: skip
-async def test_a_name_of_this_server(host: str) -> None:
+async def test_own_host_name_is_accepted(host: str) -> None:
     given = ["https://files.example.org/store", "peer.example:7411", "listen.example", "b\u00fccher.example", None]
-    assert await HostNames(given, "host_names").accepts_name(host)
+    assert await AllowedHosts(given, "host_names").accepts_host(host)
 
 
 @pytest.mark.parametrize(
     "host",
     [
         "pages.example",
-        PAGE,
+        FOREIGN_HOST,
         "localhost.example",
         "127.0.0.1.example",
         "files.example.org.example",
         "a.files.example.org",
     ],
 )
-async def test_a_name_of_somebody_else(host: str) -> None:
-    assert not await HostNames(["https://files.example.org"], "host_names").accepts_name(host)
+async def test_foreign_host_name_is_rejected(host: str) -> None:
+    assert not await AllowedHosts(["https://files.example.org"], "host_names").accepts_host(host)
 
 
-class Servers(NamedTuple):
+class ServerUrls(NamedTuple):
     node: str
     frontend: str
     webdav: str
 
 
-async def serve(stack: AsyncExitStack, folder: Path, auth: AuthConfig | None) -> Servers:
+async def serve(stack: AsyncExitStack, folder: Path, auth: AuthConfig | None) -> ServerUrls:
     http, peer, front = free_ports(3)
     member = MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")
     times = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200)
@@ -68,11 +68,11 @@ async def serve(stack: AsyncExitStack, folder: Path, auth: AuthConfig | None) ->
         id="n1", cluster_id="c", data_dir=folder, members=[member], times=times, auth=auth, host_names=["files.example"]
     )
     node = await stack.enter_async_context(Node(config))
-    await until(lambda: all(ok for _, ok, _ in node.service.cluster.ready()))
+    await until(lambda: all(ok for _, ok, _ in node.service.cluster.readiness_checks()))
     frontend = FrontendConfig(listen=f"127.0.0.1:{front}", nodes=[node.url], host_names=["files.example"])
-    webdav = WebdavServer(WebdavConfig("127.0.0.1:0", host_names=("files.example",)), Callers(Options((node.url,))))
+    webdav = WebdavServer(WebdavConfig("127.0.0.1:0", host_names=("files.example",)), CallerAuth(Options((node.url,))))
     url = (await stack.enter_async_context(Frontend(frontend))).url
-    return Servers(node.url, url, (await stack.enter_async_context(webdav)).url)
+    return ServerUrls(node.url, url, (await stack.enter_async_context(webdav)).url)
 
 
 @pytest.fixture
@@ -81,30 +81,30 @@ async def stack() -> AsyncIterator[AsyncExitStack]:
         yield stack
 
 
-async def test_a_page_under_its_own_name_gets_nothing(tmp_path: Path, stack: AsyncExitStack) -> None:
+async def test_dns_rebinding_requests_are_rejected(tmp_path: Path, stack: AsyncExitStack) -> None:
     servers = await serve(stack, tmp_path / "n1", None)
-    own = {"Host": PAGE, "Origin": f"http://{PAGE}"}
+    own = {"Host": FOREIGN_HOST, "Origin": f"http://{FOREIGN_HOST}"}
     for name, url in servers._asdict().items():
         file = "/a" if name == "webdav" else "/v1/files/a"
-        assert (await ask(url, "PUT", file, None, b"x", Host="files.example:1")).status in (200, 201, 204)
+        assert (await send(url, "PUT", file, None, b"x", Host="files.example:1")).status in (200, 201, 204)
         for more in ({}, {"Connection": "close"}, {"Raftfs_Forwarded": "1"}, {"Authorization": f"Bearer {ROOT}"}):
             for method in ("GET", "PUT", "DELETE"):
-                answer = await ask(url, method, file, None, b"y" if method == "PUT" else None, **own, **more)
-                assert answer.status == 403, (name, method, more)
-                assert b"host_names" in answer.body or b"--host-name" in answer.body
-        assert (await ask(url, "GET", file)).body == b"x"
+                response = await send(url, method, file, None, b"y" if method == "PUT" else None, **own, **more)
+                assert response.status == 403, (name, method, more)
+                assert b"host_names" in response.body or b"--host-name" in response.body
+        assert (await send(url, "GET", file)).body == b"x"
     for url in servers[:2]:
-        places = ("/", "/metrics", "/v1/cluster", f"/s/{43 * 'a'}")
-        assert [(await ask(url, "GET", place, **own)).status for place in places] == 4 * [403]
-        assert (await ask(url, "GET", "/readyz", **own)).status == 200
+        targets = ("/", "/metrics", "/v1/cluster", f"/s/{43 * 'a'}")
+        assert [(await send(url, "GET", target, **own)).status for target in targets] == 4 * [403]
+        assert (await send(url, "GET", "/readyz", **own)).status == 200
 
 
-async def test_with_access_control_any_name_will_do(tmp_path: Path, stack: AsyncExitStack) -> None:
+async def test_any_host_name_is_accepted_with_access_control(tmp_path: Path, stack: AsyncExitStack) -> None:
     servers = await serve(stack, tmp_path / "n1", AUTH)
     for name, url in servers._asdict().items():
         file = "/a" if name == "webdav" else "/v1/files/a"
         for token, status in ((ROOT, 200), (None, 401)):
-            assert (await ask(servers.node, "PUT", "/v1/files/a", ROOT, b"x")).status in (200, 201)
-            assert (await ask(url, "GET", file, token, Host=PAGE)).status == status
+            assert (await send(servers.node, "PUT", "/v1/files/a", ROOT, b"x")).status in (200, 201)
+            assert (await send(url, "GET", file, token, Host=FOREIGN_HOST)).status == status
     for url in servers[:2]:
-        assert (await ask(url, "GET", "/", Host=PAGE)).status == 200
+        assert (await send(url, "GET", "/", Host=FOREIGN_HOST)).status == 200

@@ -29,52 +29,52 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.config import FrontendConfig, MemberConfig, RaftTimes
 from raftfs.http import header_names
 from raftfs.net.tokens import s3_token
-from raftfs.s3.auth.access_keys import Keys
+from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from raftfs.testing.processes import raftfs_command
-from raftfs.webdav.callers import Callers
+from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import DENIED
-from tests.mount.conftest import check_can_mount
+from tests.mount.conftest import skip_unless_mountable
 from tests.system.security.token_requests import AUTH, ROOT
 
 ROLES = ("reader", "writer", "admin")
-RIGHTS = {
+GRANTS = {
     "none": [], "reader of a part": ["reader:/a/b"], "writer of a part": ["writer:/a/b"], "reader": ["reader:/"],
     "writer": ["writer:/"], "administrator": ["admin:/"], "expired": ["admin:/"], "revoked": ["admin:/"],
 }  # fmt: skip
-ENDED = ("expired", "revoked")
+INVALID_TOKENS = ("expired", "revoked")
 FILES = ("/a/b/f", "/a/c/f", "/d/f")
 _numbers = itertools.count(1)
 
 
-def may(right: str, role: str, path: str) -> bool:
+def is_allowed(kind: str, role: str, path: str) -> bool:
     """The reference rule that all interfaces must follow."""
-    grants = [] if right in ENDED else [grant.split(":") for grant in RIGHTS[right]]
+    grants = [] if kind in INVALID_TOKENS else [grant.split(":") for grant in GRANTS[kind]]
     return any(ROLES.index(has) >= ROLES.index(role) and paths.is_inside(path, top) for has, top in grants)
 
 
-def shown(right: str, path: str) -> set[str] | None:
+def visible_names(kind: str, path: str) -> set[str] | None:
     """Return the names that are readable or lead to something readable, or None if the listing must be rejected."""
     prefix = "/" if path == "/" else f"{path}/"
     found = {file.removeprefix(prefix).partition("/")[0]: file for file in FILES if file.startswith(prefix)}
-    tops = [] if right in ENDED else [grant.split(":")[1] for grant in RIGHTS[right]]
-    seen = {name for name in found for top in tops if _meet(prefix + name, top)}
+    tops = [] if kind in INVALID_TOKENS else [grant.split(":")[1] for grant in GRANTS[kind]]
+    seen = {name for name in found for top in tops if _overlaps(prefix + name, top)}
     return seen or None
 
 
-def _meet(one: str, other: str) -> bool:
+def _overlaps(one: str, other: str) -> bool:
     return paths.is_inside(one, other) or paths.is_inside(other, one)
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """The interface denied permission."""
 
 
-class Way(Protocol):
+class Interface(Protocol):
     """One caller's operations through one interface. Each raises Rejected if permission is denied."""
 
     def read(self, path: str) -> bytes: ...
@@ -100,15 +100,15 @@ class Http:
     def __init__(self, url: str, **headers: str) -> None:
         self.url, self.headers = url, {name.replace("_", "-"): value for name, value in headers.items()}
 
-    def ask(self, method: str, target: str, body: bytes | None = None, **headers: str) -> bytes:
+    def send(self, method: str, target: str, body: bytes | None = None, **headers: str) -> bytes:
         host = urlsplit(self.url)
         with closing(http.client.HTTPConnection(host.hostname or "", host.port, timeout=60)) as connection:
             connection.request(method, target, body, self.headers | headers)
-            answer = connection.getresponse()
-            content = answer.read()
-        if answer.status in (401, 403):
-            raise Refused(content)
-        assert answer.status < 300, (method, target, answer.status, content)
+            response = connection.getresponse()
+            content = response.read()
+        if response.status in (401, 403):
+            raise Rejected(content)
+        assert response.status < 300, (method, target, response.status, content)
         return content
 
 
@@ -117,16 +117,16 @@ class Api(Http):
         super().__init__(url, Authorization=f"Bearer {key.token}")
 
     def read(self, path: str) -> bytes:
-        return self.ask("GET", f"/v1/files{path}")
+        return self.send("GET", f"/v1/files{path}")
 
     def write(self, path: str) -> None:
-        self.ask("PUT", f"/v1/files{path}", b"new")
+        self.send("PUT", f"/v1/files{path}", b"new")
 
     def remove(self, path: str) -> None:
-        self.ask("DELETE", f"/v1/files{path}")
+        self.send("DELETE", f"/v1/files{path}")
 
     def names(self, path: str) -> set[str]:
-        return {entry["name"] for entry in json.loads(self.ask("GET", f"/v1/dirs{path}"))["entries"]}
+        return {entry["name"] for entry in json.loads(self.send("GET", f"/v1/dirs{path}"))["entries"]}
 
 
 class Dashboard(Api):
@@ -138,7 +138,7 @@ class Dashboard(Api):
         self._download = Http(url, Cookie=f"{header_names.DOWNLOAD_COOKIE}={key.token}")
 
     def read(self, path: str) -> bytes:
-        return self._download.ask("GET", f"/v1/files{path}")
+        return self._download.send("GET", f"/v1/files{path}")
 
 
 class Webdav(Http):
@@ -146,20 +146,20 @@ class Webdav(Http):
         super().__init__(url, Authorization=f"Basic {base64.b64encode(f'x:{key.token}'.encode()).decode()}")
 
     def read(self, path: str) -> bytes:
-        return self.ask("GET", path)
+        return self.send("GET", path)
 
     def write(self, path: str) -> None:
-        self.ask("PUT", path, b"new")
+        self.send("PUT", path, b"new")
 
     def remove(self, path: str) -> None:
-        self.ask("DELETE", path)
+        self.send("DELETE", path)
 
     def names(self, path: str) -> set[str]:
         """PROPFIND and the HTML listing must show the same names."""
-        found = ElementTree.fromstring(self.ask("PROPFIND", path, Depth="1"))
+        found = ElementTree.fromstring(self.send("PROPFIND", path, Depth="1"))
         listed = {(each.text or "").strip("/").rpartition("/")[2] for each in found.iter("{DAV:}href")}
         listed.discard(path.strip("/").rpartition("/")[2])
-        page = self.ask("GET", path).decode()
+        page = self.send("GET", path).decode()
         assert all(f">{name}" in page for name in listed)
         assert page.count("<li>") == len(listed)
         return listed
@@ -173,40 +173,40 @@ class S3:
             aws_secret_access_key=key.secret, config=config,
         )  # fmt: skip
 
-    def _ask(self, call: Callable[[], Any]) -> Any:
+    def _call(self, call: Callable[[], Any]) -> Any:
         try:
             return call()
         except ClientError as error:
-            if error.response["ResponseMetadata"]["HTTPStatusCode"] in (401, 403):
-                raise Refused(str(error)) from None
+            if error.scrape_response["ResponseMetadata"]["HTTPStatusCode"] in (401, 403):
+                raise Rejected(str(error)) from None
             raise
 
-    def _place(self, path: str) -> dict[str, str]:
+    def _locate(self, path: str) -> dict[str, str]:
         _, bucket, key = path.split("/", 2)
         return {"Bucket": bucket, "Key": key}
 
     def read(self, path: str) -> bytes:
-        found: bytes = self._ask(lambda: self._client.get_object(**self._place(path))["Body"].read())
+        found: bytes = self._call(lambda: self._client.get_object(**self._locate(path))["Body"].read())
         return found
 
     def write(self, path: str) -> None:
-        self._ask(lambda: self._client.put_object(**self._place(path), Body=b"new"))
+        self._call(lambda: self._client.put_object(**self._locate(path), Body=b"new"))
 
     def remove(self, path: str) -> None:
-        self._ask(lambda: self._client.delete_object(**self._place(path)))
+        self._call(lambda: self._client.delete_object(**self._locate(path)))
 
     def names(self, path: str) -> set[str]:
         if path == "/":
-            return {each["Name"] for each in self._ask(self._client.list_buckets)["Buckets"]}
+            return {each["Name"] for each in self._call(self._client.list_buckets)["Buckets"]}
         bucket, _, folder = path[1:].partition("/")
         prefix = f"{folder}/" if folder else ""
-        found = self._ask(lambda: self._client.list_objects_v2(Bucket=bucket, Prefix=prefix, Delimiter="/"))
+        found = self._call(lambda: self._client.list_objects_v2(Bucket=bucket, Prefix=prefix, Delimiter="/"))
         keys = [each["Key"] for each in found.get("Contents", ())]
         keys += [each["Prefix"] for each in found.get("CommonPrefixes", ())]
         return {key.removeprefix(prefix).rstrip("/") for key in keys}
 
 
-class Command:
+class Cli:
     """Runs the CLI in this process."""
 
     def __init__(self, url: str, key: Key, capture: pytest.CaptureFixture[str]) -> None:
@@ -217,7 +217,7 @@ class Command:
         code = run([*self._before, *words])
         out, err = self._capture.readouterr()
         if code == DENIED:
-            raise Refused(err)
+            raise Rejected(err)
         assert code == 0, (words, out, err)
         return out
 
@@ -246,35 +246,35 @@ class Mount:
         self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL)
         while not os.path.ismount(self._top) and self.process.poll() is None:
             time.sleep(0.02)
-        self._is_refused = self.process.poll() == DENIED
-        assert self._is_refused or self.process.poll() is None
+        self._is_rejected = self.process.poll() == DENIED
+        assert self._is_rejected or self.process.poll() is None
 
-    def _ask(self, call: Callable[[Path], Any], path: str) -> Any:
-        if self._is_refused:
-            raise Refused
+    def _call(self, call: Callable[[Path], Any], path: str) -> Any:
+        if self._is_rejected:
+            raise Rejected
         try:
             return call(self._top / path[1:])
         except PermissionError as error:
-            raise Refused from error
+            raise Rejected from error
         except OSError as error:
             if error.errno != errno.EROFS:
                 raise
-            raise Refused from error
+            raise Rejected from error
 
     def read(self, path: str) -> bytes:
-        found: bytes = self._ask(Path.read_bytes, path)
+        found: bytes = self._call(Path.read_bytes, path)
         return found
 
     def write(self, path: str) -> None:
-        self._ask(lambda file: file.write_bytes(b"new"), path)
+        self._call(lambda file: file.write_bytes(b"new"), path)
 
     def remove(self, path: str) -> None:
-        self._ask(Path.unlink, path)
+        self._call(Path.unlink, path)
 
     def names(self, path: str) -> set[str]:
-        return set(self._ask(os.listdir, path))
+        return set(self._call(os.listdir, path))
 
-    def end(self) -> None:
+    def unmount(self) -> None:
         self.process.terminate()
         self.process.wait()
 
@@ -307,28 +307,28 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
 
         node = serve(Node(config))
         frontend = serve(Frontend(FrontendConfig(listen=f"127.0.0.1:{front}", nodes=[node])))
-        s3 = serve(S3Server(S3Config("127.0.0.1:0"), Keys(Options((node,), token=ROOT))))
-        webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), Callers(Options((node,)))))
+        s3 = serve(S3Server(S3Config("127.0.0.1:0"), AccessKeys(Options((node,), token=ROOT))))
+        webdav = serve(WebdavServer(WebdavConfig("127.0.0.1:0"), CallerAuth(Options((node,)))))
         fs = stack.enter_context(Client(node, token=ROOT))
         while fs.cluster_status().format != FORMAT_VERSION:
             pass
         for file in FILES:
             fs.write(file, file.encode(), parents=True)
         keys = {}
-        for right, grants in RIGHTS.items():
-            name = right.replace(" ", "-")
-            expires_s = 0.001 if right == "expired" else None
-            keys[right] = Key(name, fs.token_create(name, grants, s3=True, expires_s=expires_s))
+        for kind, grants in GRANTS.items():
+            name = kind.replace(" ", "-")
+            expires_s = 0.001 if kind == "expired" else None
+            keys[kind] = Key(name, fs.token_create(name, grants, s3=True, expires_s=expires_s))
         fs.token_revoke("revoked")
         yield Servers(node, frontend, s3, webdav, keys)
 
 
-WAYS = ("node", "frontend", "dashboard", "s3", "webdav", "command")
+INTERFACES = ("node", "frontend", "dashboard", "s3", "webdav", "command")
 
 
 @pytest.fixture
-def enter(servers: Servers, capfd: pytest.CaptureFixture[str]) -> Callable[[str, str], Way]:
-    def enter(way: str, right: str) -> Way:
+def enter(servers: Servers, capfd: pytest.CaptureFixture[str]) -> Callable[[str, str], Interface]:
+    def enter(way: str, right: str) -> Interface:
         key = servers.keys[right]
         match way:
             case "node":
@@ -342,70 +342,70 @@ def enter(servers: Servers, capfd: pytest.CaptureFixture[str]) -> Callable[[str,
             case "webdav":
                 return Webdav(servers.webdav, key)
             case _:
-                return Command(servers.frontend, key, capfd)
+                return Cli(servers.frontend, key, capfd)
 
     return enter
 
 
-@pytest.mark.parametrize("way", WAYS)
-def test_every_way_in_follows_the_rule(way: str, enter: Callable[[str, str], Way]) -> None:
-    _compare({right: enter(way, right) for right in RIGHTS})
+@pytest.mark.parametrize("way", INTERFACES)
+def test_every_interface_enforces_the_permission_rule(way: str, enter: Callable[[str, str], Interface]) -> None:
+    _assert_follows_rule({right: enter(way, right) for right in GRANTS})
 
 
-def test_a_mount_follows_the_rule(servers: Servers, tmp_path: Path) -> None:
+def test_mount_enforces_the_permission_rule(servers: Servers, tmp_path: Path) -> None:
     """Checks fewer kinds of token, because each needs its own mount."""
-    check_can_mount()
+    skip_unless_mountable()
     mounts = {
         right: Mount(servers.node, servers.keys[right], tmp_path) for right in ("writer of a part", "reader", "revoked")
     }
     try:
-        _compare(mounts)
+        _assert_follows_rule(mounts)
     finally:
         for mount in mounts.values():
-            mount.end()
+            mount.unmount()
 
 
-def _compare(callers: Mapping[str, Way]) -> None:
+def _assert_follows_rule(callers: Mapping[str, Interface]) -> None:
     """Compare what each caller can do with what the rule allows."""
     wrong = []
-    for right, caller in callers.items():
+    for kind, caller in callers.items():
         for path in ("/", "/a", "/a/b", "/a/c"):
-            found = _try(caller.names, path)
-            if found != shown(right, path):
-                wrong.append(f"{right}: in {path} it sees {found}, not {shown(right, path)}")
+            found = _result_or_none(caller.names, path)
+            if found != visible_names(kind, path):
+                wrong.append(f"{kind}: in {path} it sees {found}, not {visible_names(kind, path)}")
         for path in FILES:
             new = f"{paths.split(path)[0]}/new-{next(_numbers)}"
-            expected = [may(right, "reader", path), *[may(right, "writer", path)] * 2]
-            did = [_try(caller.read, path) == path.encode(), _did(caller.write, new)]
-            did.append(_did(caller.remove, new if did[1] else path))
+            expected = [is_allowed(kind, "reader", path), *[is_allowed(kind, "writer", path)] * 2]
+            did = [_result_or_none(caller.read, path) == path.encode(), _succeeds(caller.write, new)]
+            did.append(_succeeds(caller.remove, new if did[1] else path))
             if did != expected:
-                wrong.append(f"{right}: it could read, write and remove {path}: {did}, not {expected}")
+                wrong.append(f"{kind}: it could read, write and remove {path}: {did}, not {expected}")
     assert not wrong, "\n".join(wrong)
 
 
-def _try(call: Callable[[str], Any], path: str) -> Any:
+def _result_or_none(call: Callable[[str], Any], path: str) -> Any:
     """Return None if the call is rejected."""
     try:
         return call(path)
-    except Refused:
+    except Rejected:
         return None
 
 
-def _did(call: Callable[[str], None], path: str) -> bool:
+def _succeeds(call: Callable[[str], None], path: str) -> bool:
     try:
         call(path)
-    except Refused:
+    except Rejected:
         return False
     return True
 
 
-def test_metrics_of_a_frontend_are_shown_as_those_of_a_node(servers: Servers) -> None:
+def test_frontend_and_node_metrics_require_a_valid_token(servers: Servers) -> None:
     for url in (servers.node, servers.frontend):
-        with pytest.raises(Refused):
-            Http(url).ask("GET", "/metrics")
-        for right in RIGHTS:
-            if right in ENDED:
-                with pytest.raises(Refused):
-                    Api(url, servers.keys[right]).ask("GET", "/metrics")
+        with pytest.raises(Rejected):
+            Http(url).send("GET", "/metrics")
+        for right in GRANTS:
+            if right in INVALID_TOKENS:
+                with pytest.raises(Rejected):
+                    Api(url, servers.keys[right]).send("GET", "/metrics")
             else:
-                assert b"raftfs_http" in Api(url, servers.keys[right]).ask("GET", "/metrics")
+                assert b"raftfs_http" in Api(url, servers.keys[right]).send("GET", "/metrics")

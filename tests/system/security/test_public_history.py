@@ -12,8 +12,8 @@ import pytest
 from raftfs import AsyncClient
 from raftfs.client.options import Options
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.server.state.queries.listing import Query, encode_cursor
-from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
+from raftfs.server.state.queries.listing import ListingQuery, encode_cursor
+from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
 @pytest.fixture
@@ -28,7 +28,7 @@ async def fs(tmp_path: Path) -> AsyncIterator[AsyncClient]:
 
 
 @pytest.mark.parametrize("removed", ["before", "after"])
-async def test_no_request_shows_what_was_removed_or_replaced(fs: AsyncClient, removed: str) -> None:
+async def test_public_requests_never_reveal_removed_or_replaced_files(fs: AsyncClient, removed: str) -> None:
     """``removed`` says whether the files are removed before or after the directory is shared."""
     url, old = fs.options.endpoints[0], await fs.revision()
     await fs.snapshot_create("old")
@@ -42,37 +42,37 @@ async def test_no_request_shows_what_was_removed_or_replaced(fs: AsyncClient, re
     cursors = [
         f"/v1/dirs/site?{text}cursor={encode_cursor(query, old, ['a'])}"
         for text, query in (
-            ("", Query("/site", False, None)), ("recursive&", Query("/site", True, None)),
-            ("glob=*&", Query("/site", False, "*")),
+            ("", ListingQuery("/site", False, None)), ("recursive&", ListingQuery("/site", True, None)),
+            ("glob=*&", ListingQuery("/site", False, "*")),
         )
     ]  # fmt: skip
     for target in cursors:
-        assert b"z-secret" in (await ask(url, "GET", target, ROOT)).body, "the cursor is valid"
-    places = (
+        assert b"z-secret" in (await send(url, "GET", target, ROOT)).body, "the cursor is valid"
+    routes = (
         "/v1/files/site/a?", "/v1/files/site/z-secret?", "/v1/dirs/site?", "/v1/dirs/site?order=keys&",
         "/v1/dirs/site?glob=z*&", "/v1/archive/site?", "/v1/archive/site?names=z-secret&", "/v1/thumbnails/site/a?",
         "/v1/export?path=/site&", "/v1/export/written?path=/site&", "/v1/history/site?", "/v1/watch?prefix=/site&",
         f"{link}?", f"{link}/a?", f"{link}?download&",
     )  # fmt: skip
     pasts = (f"revision={old}", "snapshot=old", "time_ms=1", "since=0", "removed", "consistency=stale")
-    targets = [*cursors, *(f"{one}&revision={old}" for one in cursors), *(a + b for a in places for b in pasts)]
-    stranger = await let_in(url, "stranger", "reader:/other")
+    targets = [*cursors, *(f"{one}&revision={old}" for one in cursors), *(a + b for a in routes for b in pasts)]
+    outsider = await new_token(url, "stranger", "reader:/other")
     for target in targets:
-        for token, more in ((None, ""), (stranger, ""), (ROOT, "&public")):
-            answer = await ask(url, "GET", target + more, token)
-            shown = answer.body.replace(b"z-secret", b"") if "z-secret" in target else answer.body
-            assert b"secret" not in shown + str(answer.headers).encode(), (target, token)
-    with zipfile.ZipFile(io.BytesIO((await ask(url, "GET", f"{link}?download")).body)) as archive:
+        for token, more in ((None, ""), (outsider, ""), (ROOT, "&public")):
+            response = await send(url, "GET", target + more, token)
+            shown = response.body.replace(b"z-secret", b"") if "z-secret" in target else response.body
+            assert b"secret" not in shown + str(response.headers).encode(), (target, token)
+    with zipfile.ZipFile(io.BytesIO((await send(url, "GET", f"{link}?download")).body)) as archive:
         assert archive.read("site/c") == b"new"
 
 
-async def test_a_public_list_continues_after_changes(fs: AsyncClient) -> None:
+async def test_public_listing_continues_after_changes(fs: AsyncClient) -> None:
     """Pagination continues even if the directory in which the last page ended has been removed."""
     url, target = fs.options.endpoints[0], "/v1/dirs/site?recursive&limit=3"
     await fs.share("/site", public=True)
-    first = (await ask(url, "GET", target)).json
+    first = (await send(url, "GET", target)).json
     assert [one["path"] for one in first["entries"]] == ["/site/a", "/site/b", "/site/b/1"]
     await fs.remove("/site/b", recursive=True)
     await fs.remove("/site/z-secret")
-    second = (await ask(url, "GET", f"{target}&cursor={first['next']}")).json
+    second = (await send(url, "GET", f"{target}&cursor={first['next']}")).json
     assert ([one["path"] for one in second["entries"]], second["next"]) == (["/site/c"], None)

@@ -16,15 +16,15 @@ from raftfs.net.tls import client_context
 from raftfs.net.tokens import make_token
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
-from tests.system.security.token_requests import AUTH, ROOT, ask
-from tests.system.tls.invalid_certificates import issued
+from tests.system.security.token_requests import AUTH, ROOT, send
+from tests.system.tls.invalid_certificates import valid_certificate
 
-LIES = {"Raftfs_Forwarded": "1", "Raftfs_Client": "192.0.2.7"}
+FORGED_HEADERS = {"Raftfs_Forwarded": "1", "Raftfs_Client": "192.0.2.7"}
 
 
-async def test_who_reaches_a_frontend_over_a_network_is_asked(tmp_path: Path) -> None:
+async def test_frontend_rejects_remote_clients_if_nodes_lack_access_control(tmp_path: Path) -> None:
     """Nodes on loopback may run without access control. A frontend must not expose them to other machines."""
-    files = issued(tmp_path / "ca", "frontend")
+    files = valid_certificate(tmp_path / "ca", "frontend")
     (port,) = free_ports(1)
     # 127.1 is loopback, but the configuration does not recognize it as such, so it counts as a network address.
     values = {"listen": f"127.1:{port}", "tls": FrontendTLS(cert=files.cert, key=files.key)}
@@ -35,39 +35,39 @@ async def test_who_reaches_a_frontend_over_a_network_is_asked(tmp_path: Path) ->
             async with (
                 Frontend(config),
                 aiohttp.ClientSession(connector=connector) as session,
-                session.put(f"https://127.0.0.1:{port}/v1/files/a", data=b"x") as answer,
+                session.put(f"https://127.0.0.1:{port}/v1/files/a", data=b"x") as response,
             ):
-                assert answer.status == status
-                assert insecure or "configure [auth] on every node" in await answer.text()
+                assert response.status == status
+                assert insecure or "configure [auth] on every node" in await response.text()
 
 
 @pytest.mark.parametrize("door", ["node", "frontend"])
-async def test_an_address_gets_no_more_than_its_share(tmp_path: Path, door: str) -> None:
+async def test_address_is_rate_limited_despite_forged_headers(tmp_path: Path, door: str) -> None:
     """The limit applies whatever identity is claimed, because each unknown token costs a node a quorum round."""
     auth = replace(AUTH, requests_per_s=int(door == "node"))
     async with InProcessCluster(tmp_path, nodes=1, auth=auth) as cluster:
         config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls, requests_per_s=1)
         async with Frontend(config) as frontend:
             url = cluster.urls[0] if door == "node" else frontend.url
-            while (answer := await ask(url, "GET", "/v1/whoami", make_token(), **LIES)).status == 401:
+            while (response := await send(url, "GET", "/v1/whoami", make_token(), **FORGED_HEADERS)).status == 401:
                 pass  # until two requests arrive within one second
-            assert (answer.status, answer.code) == (429, "too_many_requests")
-            assert 0 < int(answer.headers["Raftfs-Retry-After-Ms"]) <= 1000
-            assert (await ask(url, "GET", "/livez")).status == 200
+            assert (response.status, response.code) == (429, "too_many_requests")
+            assert 0 < int(response.headers["Raftfs-Retry-After-Ms"]) <= 1000
+            assert (await send(url, "GET", "/livez")).status == 200
 
 
-async def test_metrics_of_a_frontend_are_there_while_no_node_answers(tmp_path: Path) -> None:
+async def test_frontend_serves_metrics_while_no_node_responds(tmp_path: Path) -> None:
     """Only for tokens that a node has authorized before."""
     async with InProcessCluster(tmp_path, nodes=1, auth=AUTH) as cluster:
         config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls)
         async with Frontend(config) as frontend:
-            assert (await ask(frontend.url, "GET", "/metrics", ROOT)).status == 200
+            assert (await send(frontend.url, "GET", "/metrics", ROOT)).status == 200
             await cluster.nodes["n1"].stop()
-            assert (await ask(frontend.url, "GET", "/metrics", ROOT)).status == 200
-            assert (await ask(frontend.url, "GET", "/metrics", make_token())).status == 503
+            assert (await send(frontend.url, "GET", "/metrics", ROOT)).status == 200
+            assert (await send(frontend.url, "GET", "/metrics", make_token())).status == 503
 
 
-def test_who_is_counted_is_bounded() -> None:
+def test_rate_limiter_tracks_a_bounded_number_of_callers() -> None:
     rates = RateLimiter(known_max=2)
     for who in "abc":
         rates.take(who, who, 1, 0.0)
@@ -88,7 +88,7 @@ def test_who_is_counted_is_bounded() -> None:
         ("fe80::1%eth0", "fe80::2%eth0", True),
     ],
 )
-async def test_a_network_of_ipv6_is_one_caller(one: str, other: str, same: bool) -> None:
+async def test_ipv6_subnet_is_rate_limited_as_one_caller(one: str, other: str, same: bool) -> None:
     addresses = AddressRateLimiter(1)
     addresses.count(one)
     if same:

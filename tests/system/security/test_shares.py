@@ -18,7 +18,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.net.tokens import make_share_secret, share_digest
 from raftfs.server.state import StateMachine
 from tests.support.three_services import until
-from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
+from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
 @pytest.fixture
@@ -26,11 +26,11 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
     """Three nodes, of which the first is the leader."""
     async with InProcessCluster(tmp_path, auth=AUTH) as cluster:
         for path in ("/site/a/f", "/site/g", "/site2/f", "/theirs/f"):
-            assert (await ask(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
+            assert (await send(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
         yield cluster
 
 
-def link(path: str, **more: Any) -> tuple[str, dict[str, Any]]:
+def new_link(path: str, **more: Any) -> tuple[str, dict[str, Any]]:
     """Return a new secret, and the request body that shares ``path`` with it."""
     secret = make_share_secret()
     digest = share_digest(secret)
@@ -38,32 +38,32 @@ def link(path: str, **more: Any) -> tuple[str, dict[str, Any]]:
     return secret, {"path": path, "sha256": digest.hex(), **more}
 
 
-async def test_who_writes_at_a_path_shares_lists_and_revokes(cluster: InProcessCluster) -> None:
+async def test_writer_can_create_list_and_revoke_shares_in_its_scope(cluster: InProcessCluster) -> None:
     url = cluster.urls[2]
-    writer, reader = await let_in(url, "w", "writer:/site"), await let_in(url, "r", "reader:/site")
-    _, asked = link("/site/a")
-    assert (await ask(url, "POST", "/v1/shares", reader, asked)).code == "forbidden"
-    assert (await ask(url, "POST", "/v1/shares", writer, {**asked, "path": "/"})).code == "forbidden"
-    made = await ask(url, "POST", "/v1/shares", writer, asked)
-    assert made.status == 201
-    entry = made.json
+    writer, reader = await new_token(url, "w", "writer:/site"), await new_token(url, "r", "reader:/site")
+    _, body = new_link("/site/a")
+    assert (await send(url, "POST", "/v1/shares", reader, body)).code == "forbidden"
+    assert (await send(url, "POST", "/v1/shares", writer, {**body, "path": "/"})).code == "forbidden"
+    created = await send(url, "POST", "/v1/shares", writer, body)
+    assert created.status == 201
+    entry = created.json
     assert entry.pop("expires_ms") - entry.pop("created_ms") == 7 * 24 * 3600 * 1000
     assert entry == {
-        "name": asked["sha256"][:12], "path": "/site/a", "type": "link", "maker": "w", "password": False,
+        "name": body["sha256"][:12], "path": "/site/a", "type": "link", "maker": "w", "password": False,
     }  # fmt: skip
-    assert (await ask(url, "POST", "/v1/shares", writer, asked)).status == 200
-    _, other = link("/theirs/f", password="open")
-    assert (await ask(url, "POST", "/v1/shares", ROOT, other)).json["password"]
+    assert (await send(url, "POST", "/v1/shares", writer, body)).status == 200
+    _, other = new_link("/theirs/f", password="open")
+    assert (await send(url, "POST", "/v1/shares", ROOT, other)).json["password"]
     for token, paths in ((writer, ["/site/a"]), (reader, []), (ROOT, ["/site/a", "/theirs/f"])):
-        assert [one["path"] for one in (await ask(url, "GET", "/v1/shares", token)).json["shares"]] == paths
+        assert [one["path"] for one in (await send(url, "GET", "/v1/shares", token)).json["shares"]] == paths
     for token, name, status in (
         (reader, entry["name"], 403), (writer, other["sha256"][:12], 403), (writer, "no", 403), (ROOT, "no", 404),
         (writer, entry["name"], 204),
     ):  # fmt: skip
-        assert (await ask(url, "DELETE", f"/v1/shares/{name}", token)).status == status
+        assert (await send(url, "DELETE", f"/v1/shares/{name}", token)).status == status
 
 
-WRONG: list[dict[str, Any]] = [
+INVALID_REQUESTS: list[dict[str, Any]] = [
     {"path": "/site"},
     {"path": "/site", "sha256": "no"},
     {"path": "/site", "sha256": 64 * "a", "public": True},
@@ -76,37 +76,37 @@ WRONG: list[dict[str, Any]] = [
 ]
 
 
-async def test_what_is_wrong_is_refused(cluster: InProcessCluster) -> None:
+async def test_invalid_share_requests_are_rejected(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    for asked in WRONG:
-        assert (await ask(url, "POST", "/v1/shares", ROOT, asked)).status == 400, asked
-    assert (await ask(url, "POST", "/v1/shares", ROOT, link("/no")[1])).status == 404
+    for body in INVALID_REQUESTS:
+        assert (await send(url, "POST", "/v1/shares", ROOT, body)).status == 400, body
+    assert (await send(url, "POST", "/v1/shares", ROOT, new_link("/no")[1])).status == 404
     stale = {"path": "/site/g", "public": True, "revision": 1}
-    assert (await ask(url, "POST", "/v1/shares", ROOT, stale)).status == 412
+    assert (await send(url, "POST", "/v1/shares", ROOT, stale)).status == 412
 
 
-async def test_everybody_reads_what_is_public_as_it_is_now(cluster: InProcessCluster) -> None:
+async def test_anyone_can_read_only_the_current_state_of_a_public_path(cluster: InProcessCluster) -> None:
     leader, follower, _ = cluster.urls
-    strange = await let_in(leader, "strange", "reader:/theirs")
-    old = (await ask(leader, "GET", "/v1/cluster", ROOT)).json["revision"]
-    assert (await ask(leader, "PUT", "/v1/files/site/g", ROOT, b"new")).status == 200
-    assert (await ask(follower, "GET", "/v1/files/site/g")).status == 401
+    outsider = await new_token(leader, "strange", "reader:/theirs")
+    old = (await send(leader, "GET", "/v1/cluster", ROOT)).json["revision"]
+    assert (await send(leader, "PUT", "/v1/files/site/g", ROOT, b"new")).status == 200
+    assert (await send(follower, "GET", "/v1/files/site/g")).status == 401
     cluster.log.slow.add("n2")
-    assert (await ask(leader, "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})).status == 201
-    for token in (None, strange):
-        assert (await ask(follower, "GET", "/v1/files/site/g", token)).body == b"new"
-        assert (await ask(follower, "HEAD", "/v1/files/site/a/f", token)).headers["Content-Length"] == "9"
-        listed = (await ask(follower, "GET", "/v1/dirs/site?recursive", token)).json["entries"]
+    assert (await send(leader, "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})).status == 201
+    for token in (None, outsider):
+        assert (await send(follower, "GET", "/v1/files/site/g", token)).body == b"new"
+        assert (await send(follower, "HEAD", "/v1/files/site/a/f", token)).headers["Content-Length"] == "9"
+        listed = (await send(follower, "GET", "/v1/dirs/site?recursive", token)).json["entries"]
         assert [one["path"] for one in listed] == ["/site/a", "/site/a/f", "/site/g"]
-        page = (await ask(follower, "GET", "/v1/dirs/site?recursive&limit=1", token)).json
+        page = (await send(follower, "GET", "/v1/dirs/site?recursive&limit=1", token)).json
         target = f"/v1/dirs/site?recursive&limit=1&cursor={page['next']}"
-        assert (await ask(follower, "GET", target, token)).json["entries"][0]["path"] == "/site/a/f"
-    now = (await ask(follower, "GET", "/v1/files/site/g", ROOT)).headers["Raftfs-Revision"]
-    assert (await ask(follower, "GET", f"/v1/files/site/g?revision={now}")).body == b"new", "to go on with a download"
+        assert (await send(follower, "GET", target, token)).json["entries"][0]["path"] == "/site/a/f"
+    now = (await send(follower, "GET", "/v1/files/site/g", ROOT)).headers["Raftfs-Revision"]
+    assert (await send(follower, "GET", f"/v1/files/site/g?revision={now}")).body == b"new", "to go on with a download"
     for target, status in (("files/site/g", 200), ("dirs/site", 200), ("files/theirs/f", 403), ("dirs/", 403)):
-        assert (await ask(follower, "GET", f"/v1/{target}?public", ROOT)).status == status
-    assert (await ask(follower, "GET", "/v1/archive/site")).body.startswith(b"PK")
-    refused = 401
+        assert (await send(follower, "GET", f"/v1/{target}?public", ROOT)).status == status
+    assert (await send(follower, "GET", "/v1/archive/site")).body.startswith(b"PK")
+    unauthorized = 401
     for method, target in (
         ("GET", "/v1/files/site2/f"), ("GET", "/v1/files/theirs/f"), ("GET", "/v1/files/site/../theirs/f"),
         ("GET", "/v1/dirs/"), ("GET", "/v1/history/site/g"), ("GET", "/v1/export"),
@@ -114,31 +114,31 @@ async def test_everybody_reads_what_is_public_as_it_is_now(cluster: InProcessClu
         ("GET", "/v1/archive/site2"), ("GET", "/v1/watch?prefix=/site"), ("PUT", "/v1/files/site/g"),
         ("DELETE", "/v1/files/site/g"), ("GET", "/v1/quotas/site"), ("GET", "/v1/shares"),
     ):  # fmt: skip
-        assert (await ask(follower, method, target)).status == refused, target
+        assert (await send(follower, method, target)).status == unauthorized, target
     for past in (f"/v1/files/site/g?revision={old}", f"/v1/dirs/site?revision={old}", "/v1/dirs/site?time_ms=1",
                  f"/v1/archive/site?revision={old}"):  # fmt: skip
-        assert (await ask(follower, "GET", past)).code == "forbidden"
-        assert (await ask(follower, "GET", past.replace("revision", "re%76ision"))).code == "forbidden"
+        assert (await send(follower, "GET", past)).code == "forbidden"
+        assert (await send(follower, "GET", past.replace("revision", "re%76ision"))).code == "forbidden"
 
 
-async def test_what_was_public_is_not_from_the_answer_on(cluster: InProcessCluster) -> None:
+async def test_public_access_ends_on_revocation_or_expiry(cluster: InProcessCluster) -> None:
     leader, follower, _ = cluster.urls
-    made = (await ask(leader, "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})).json
-    assert (await ask(follower, "GET", "/v1/files/site/g")).status == 200
+    created = (await send(leader, "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})).json
+    assert (await send(follower, "GET", "/v1/files/site/g")).status == 200
     cluster.log.slow.add("n2")
-    assert (await ask(leader, "DELETE", f"/v1/shares/{made['name']}", ROOT)).status == 204
-    answer = await ask(follower, "GET", "/v1/files/site/g")
-    assert (answer.status, answer.code) == (401, "unauthorized")
+    assert (await send(leader, "DELETE", f"/v1/shares/{created['name']}", ROOT)).status == 204
+    response = await send(follower, "GET", "/v1/files/site/g")
+    assert (response.status, response.code) == (401, "unauthorized")
     assert (
-        await ask(leader, "POST", "/v1/shares", ROOT, {"path": "/", "public": True, "expires_s": 0.01})
+        await send(leader, "POST", "/v1/shares", ROOT, {"path": "/", "public": True, "expires_s": 0.01})
     ).status == 201
-    while (answer := await ask(follower, "GET", "/v1/dirs/")).status == 200:
+    while (response := await send(follower, "GET", "/v1/dirs/")).status == 200:
         pass
-    assert answer.status == 401
+    assert response.status == 401
 
 
-async def test_a_public_directory_is_downloaded_without_a_token(cluster: InProcessCluster, tmp_path: Path) -> None:
-    await ask(cluster.urls[0], "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})
+async def test_public_directory_can_be_downloaded_without_a_token(cluster: InProcessCluster, tmp_path: Path) -> None:
+    await send(cluster.urls[0], "POST", "/v1/shares", ROOT, {"path": "/site", "public": True})
     async with AsyncClient(cluster.urls[1]) as fs:
         assert (await fs.get_tree("/site", tmp_path / "copy")).files == 2
         assert (tmp_path / "copy/a/f").read_text() == "/site/a/f"
@@ -148,13 +148,13 @@ async def test_a_public_directory_is_downloaded_without_a_token(cluster: InProce
     assert not (tmp_path / "theirs").exists()
 
 
-async def test_the_library_makes_links_and_ends_them(cluster: InProcessCluster) -> None:
+async def test_client_creates_and_revokes_share_links(cluster: InProcessCluster) -> None:
     async with AsyncClient.from_options(Options((cluster.urls[1],), token=ROOT)) as fs:
         first = await fs.share("/site/g")
         assert first.startswith(f"{cluster.urls[1]}/s/")
         second = await fs.share("/site/g", expires_s=60, password="open")
         open_to_all = await fs.share("/site", public=True)
-        assert (await ask("", "GET", f"{open_to_all}/g")).body == b"/site/g"
+        assert (await send("", "GET", f"{open_to_all}/g")).body == b"/site/g"
         assert {(one.path, one.type, one.password) for one in await fs.shares()} == {
             ("/site", "public", False), ("/site/g", "link", False), ("/site/g", "link", True),
         }  # fmt: skip
@@ -168,7 +168,7 @@ async def test_the_library_makes_links_and_ends_them(cluster: InProcessCluster) 
 
 
 @pytest.mark.parametrize("version", [4, FORMAT_VERSION])
-async def test_a_token_is_revoked_with_its_shares_also_during_an_upgrade(tmp_path: Path, version: int) -> None:
+async def test_token_is_revoked_with_its_shares_even_during_an_upgrade(tmp_path: Path, version: int) -> None:
     (tmp_path / "n1").mkdir()
     StateMachine(tmp_path / "n1" / "state.db", version=version).close()
     async with (
@@ -176,12 +176,12 @@ async def test_a_token_is_revoked_with_its_shares_also_during_an_upgrade(tmp_pat
         AsyncClient.from_options(Options(tuple(cluster.urls), token=ROOT)) as fs,
     ):
         (url,) = cluster.urls
-        await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
+        await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
         (earlier,) = await fs.shares()
         await fs.token_revoke("ci")
         # Format 4 distinguishes tokens of the same name by their creation times.
         await until(lambda: time.time() * 1000 > earlier.created_ms + 100)
-        await ask(url, "POST", "/v1/shares", await let_in(url, "ci", "writer:/"), link("/")[1])
+        await send(url, "POST", "/v1/shares", await new_token(url, "ci", "writer:/"), new_link("/")[1])
         assert (len(await fs.shares()), len(await fs.shares(token="ci"))) == (2, 1)
         if version == 4:
             with pytest.raises(errors.UpgradeUnfinished):

@@ -12,11 +12,11 @@ import pytest
 from raftfs import AsyncClient, errors
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import Request, Response
-from raftfs.net.tokens import keep_token, make_token
+from raftfs.net.tokens import make_token, read_or_create_token
 from raftfs.server.service.authorization import Caller
 from raftfs.server.state import Grant, UploadAbort, UploadBegin, UploadChunk
 from raftfs.server.state.commands import ChunkRef, CommitFile
-from tests.system.security.token_requests import AUTH, ROOT, ask, let_in
+from tests.system.security.token_requests import AUTH, ROOT, new_token, send
 
 
 @pytest.fixture
@@ -24,11 +24,11 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
     """Three nodes, of which the first is the leader."""
     async with InProcessCluster(tmp_path, auth=AUTH) as cluster:
         for path in ("/mine/f", "/mine2/f", "/theirs/f"):
-            assert (await ask(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
+            assert (await send(cluster.urls[1], "PUT", f"/v1/files{path}?parents", ROOT, path.encode())).status == 201
         yield cluster
 
 
-TRICKS = [
+ESCAPE_ATTEMPTS = [
     "/v1/files/theirs/f",
     "/v1/files/mine2/f",
     "/v1/files/mine/../theirs/f",
@@ -51,40 +51,42 @@ TRICKS = [
 ]
 
 
-async def test_a_prefix_ends_where_it_says(cluster: InProcessCluster) -> None:
+async def test_token_cannot_escape_its_prefix(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    token = await let_in(url, "mine", "writer:/mine")
-    assert (await ask(url, "GET", "/v1/files/mine/f", token)).body == b"/mine/f"
-    assert (await ask(url, "GET", "/v1/dirs/mine", token)).status == 200
+    token = await new_token(url, "mine", "writer:/mine")
+    assert (await send(url, "GET", "/v1/files/mine/f", token)).body == b"/mine/f"
+    assert (await send(url, "GET", "/v1/dirs/mine", token)).status == 200
     for target, shown in (("/v1/dirs/", ["/mine"]), ("/v1/dirs?recursive", ["/mine", "/mine/f"])):
         for page in ("", "&order=keys"):
-            found = (await ask(url, "GET", f"{target}{'&' if '?' in target else '?'}{page[1:]}", token)).json["entries"]
+            found = (await send(url, "GET", f"{target}{'&' if '?' in target else '?'}{page[1:]}", token)).json[
+                "entries"
+            ]
             assert [one["path"] for one in found] == (shown if not page else shown[-1:])
-    for target in TRICKS:
+    for target in ESCAPE_ATTEMPTS:
         for method in ("GET", "HEAD", "DELETE") if "/v1/files" in target else ("GET",):
-            answer = await ask(url, method, target, token)
-            print(f"{method} {target}: {answer.status} {answer.code}")
-            assert answer.status in (400, 403)
-            assert answer.headers["Content-Type"] == "application/problem+json"
+            response = await send(url, method, target, token)
+            print(f"{method} {target}: {response.status} {response.code}")
+            assert response.status in (400, 403)
+            assert response.headers["Content-Type"] == "application/problem+json"
     for target in ("/v1/rename", "/v1/copy"):
         for source, to in (("/theirs/f", "/mine/g"), ("/mine/f", "/theirs/g"), ("/mine", "/theirs/mine")):
-            moved = await ask(url, "POST", target, token, {"from": source, "to": to, "replace": True})
+            moved = await send(url, "POST", target, token, {"from": source, "to": to, "replace": True})
             assert (moved.status, moved.code) == (403, "forbidden")
-    assert (await ask(url, "GET", "/v1/files/theirs/f", ROOT)).body == b"/theirs/f"
+    assert (await send(url, "GET", "/v1/files/theirs/f", ROOT)).body == b"/theirs/f"
 
 
-async def test_who_is_sent_on_is_asked_there(cluster: InProcessCluster) -> None:
-    token = await let_in(cluster.urls[0], "writer", "writer:/a")
+async def test_redirected_request_is_authorized_by_the_leader(cluster: InProcessCluster) -> None:
+    token = await new_token(cluster.urls[0], "writer", "writer:/a")
     for path, status in (("/a", 201), ("/b", 403)):
         target = f"/v1/files{path}?forward=never"
-        sent_on = await ask(cluster.urls[1], "PUT", target, token, b"x")
-        assert (sent_on.status, sent_on.headers["Location"]) == (307, cluster.urls[0] + target)
-        assert (await ask(cluster.urls[0], "PUT", target, token, b"x")).status == status
+        redirect = await send(cluster.urls[1], "PUT", target, token, b"x")
+        assert (redirect.status, redirect.headers["Location"]) == (307, cluster.urls[0] + target)
+        assert (await send(cluster.urls[0], "PUT", target, token, b"x")).status == status
 
 
-async def test_every_path_of_a_transaction_counts(cluster: InProcessCluster) -> None:
+async def test_every_path_of_a_transaction_is_authorized(cluster: InProcessCluster) -> None:
     url = cluster.urls[1]
-    token = await let_in(url, "mine", "writer:/mine", "reader:/shared")
+    token = await new_token(url, "mine", "writer:/mine", "reader:/shared")
     allowed = {"op": "mkdir", "path": "/mine/d"}
     for wrong in (
         {"do": [allowed, {"op": "write", "path": "/theirs/f", "text": "x"}]},
@@ -98,105 +100,105 @@ async def test_every_path_of_a_transaction_counts(cluster: InProcessCluster) -> 
         {"if": [{"path": "/theirs/f"}], "do": [allowed]},
         {"if": [{"path": "/theirs/no", "exists": False}], "do": [allowed]},
     ):
-        answer = await ask(url, "POST", "/v1/transactions", token, wrong)
-        assert (answer.status, answer.code) == (403, "forbidden"), wrong
-    assert (await ask(url, "GET", "/v1/dirs/mine/d", token)).status == 404
+        response = await send(url, "POST", "/v1/transactions", token, wrong)
+        assert (response.status, response.code) == (403, "forbidden"), wrong
+    assert (await send(url, "GET", "/v1/dirs/mine/d", token)).status == 404
     good = {"if": [{"path": "/shared", "exists": False}], "do": [allowed]}
-    assert (await ask(url, "POST", "/v1/transactions", token, good)).status == 200
+    assert (await send(url, "POST", "/v1/transactions", token, good)).status == 200
 
 
-async def test_a_quota_binds_the_administrators_of_its_directory(cluster: InProcessCluster) -> None:
+async def test_directory_administrator_cannot_lift_its_own_quota(cluster: InProcessCluster) -> None:
     url = cluster.urls[1]
-    token = await let_in(url, "mine", "admin:/mine")
-    assert (await ask(url, "PUT", "/v1/quotas/mine", ROOT, {"files_max": 1})).status == 200
-    assert (await ask(url, "GET", "/v1/quotas/mine", token)).json["files_max"] == 1
-    assert (await ask(url, "PUT", "/v1/quotas/", ROOT, {"files_max": 100})).status == 200
+    token = await new_token(url, "mine", "admin:/mine")
+    assert (await send(url, "PUT", "/v1/quotas/mine", ROOT, {"files_max": 1})).status == 200
+    assert (await send(url, "GET", "/v1/quotas/mine", token)).json["files_max"] == 1
+    assert (await send(url, "PUT", "/v1/quotas/", ROOT, {"files_max": 100})).status == 200
     for who, paths in ((ROOT, ["/", "/mine"]), (token, ["/mine"])):
-        assert [one["path"] for one in (await ask(url, "GET", "/v1/quotas", who)).json["quotas"]] == paths
-    assert (await ask(url, "PUT", "/v1/quotas/mine", token, {})).code == "forbidden"
-    assert (await ask(url, "PUT", "/v1/files/mine/g", token, b"x")).code == "quota_exceeded"
-    assert (await ask(url, "PUT", "/v1/dirs/mine/d", token)).status == 201
-    assert (await ask(url, "PUT", "/v1/quotas/mine/d", token, {"files_max": 1})).status == 200
+        assert [one["path"] for one in (await send(url, "GET", "/v1/quotas", who)).json["quotas"]] == paths
+    assert (await send(url, "PUT", "/v1/quotas/mine", token, {})).code == "forbidden"
+    assert (await send(url, "PUT", "/v1/files/mine/g", token, b"x")).code == "quota_exceeded"
+    assert (await send(url, "PUT", "/v1/dirs/mine/d", token)).status == 201
+    assert (await send(url, "PUT", "/v1/quotas/mine/d", token, {"files_max": 1})).status == 200
     anew = {"do": [{"op": "remove", "path": "/mine", "recursive": True}, {"op": "mkdir", "path": "/mine"}]}
-    assert (await ask(url, "POST", "/v1/transactions", token, anew)).code == "forbidden"
-    assert (await ask(url, "DELETE", "/v1/dirs/mine?recursive", token)).code == "forbidden"
-    writer = await let_in(url, "writer", "writer:/mine")
-    assert (await ask(url, "POST", "/v1/rename", writer, {"from": "/mine/d", "to": "/mine/e"})).code == "forbidden"
-    assert (await ask(url, "POST", "/v1/rename", token, {"from": "/mine/d", "to": "/mine/e"})).status == 200
-    assert (await ask(url, "DELETE", "/v1/files/mine/f", writer)).status in (200, 204)
+    assert (await send(url, "POST", "/v1/transactions", token, anew)).code == "forbidden"
+    assert (await send(url, "DELETE", "/v1/dirs/mine?recursive", token)).code == "forbidden"
+    writer = await new_token(url, "writer", "writer:/mine")
+    assert (await send(url, "POST", "/v1/rename", writer, {"from": "/mine/d", "to": "/mine/e"})).code == "forbidden"
+    assert (await send(url, "POST", "/v1/rename", token, {"from": "/mine/d", "to": "/mine/e"})).status == 200
+    assert (await send(url, "DELETE", "/v1/files/mine/f", writer)).status in (200, 204)
 
 
-async def test_roles(cluster: InProcessCluster) -> None:
+async def test_roles_limit_reads_and_writes(cluster: InProcessCluster) -> None:
     url = cluster.urls[2]  # a follower, which forwards writes to the leader for authorization
-    reader = await let_in(url, "r", "reader:/mine")
-    both = await let_in(url, "b", "reader:/theirs", "writer:/mine")
-    assert (await ask(url, "PUT", "/v1/files/mine/g", reader, b"x")).code == "forbidden"
-    assert (await ask(url, "GET", "/v1/files/mine/f", reader)).status == 200
-    copied = await ask(url, "POST", "/v1/copy", both, {"from": "/theirs/f", "to": "/mine/copy"})
+    reader = await new_token(url, "r", "reader:/mine")
+    both = await new_token(url, "b", "reader:/theirs", "writer:/mine")
+    assert (await send(url, "PUT", "/v1/files/mine/g", reader, b"x")).code == "forbidden"
+    assert (await send(url, "GET", "/v1/files/mine/f", reader)).status == 200
+    copied = await send(url, "POST", "/v1/copy", both, {"from": "/theirs/f", "to": "/mine/copy"})
     assert copied.status == 200
-    assert (await ask(url, "POST", "/v1/rename", both, {"from": "/theirs/f", "to": "/mine/g"})).code == "forbidden"
-    nothing = await let_in(url, "monitor")
-    assert (await ask(url, "GET", "/metrics", nothing)).status == 200
-    assert (await ask(url, "GET", "/v1/files/mine/f", nothing)).code == "forbidden"
-    said = (await ask(url, "GET", "/v1/whoami", both)).json
-    assert said == {
+    assert (await send(url, "POST", "/v1/rename", both, {"from": "/theirs/f", "to": "/mine/g"})).code == "forbidden"
+    nothing = await new_token(url, "monitor")
+    assert (await send(url, "GET", "/metrics", nothing)).status == 200
+    assert (await send(url, "GET", "/v1/files/mine/f", nothing)).code == "forbidden"
+    whoami = (await send(url, "GET", "/v1/whoami", both)).json
+    assert whoami == {
         "name": "b",
         "grants": [{"role": "reader", "prefix": "/theirs"}, {"role": "writer", "prefix": "/mine"}],
     }
 
 
-async def test_administrators_give_what_they_have_and_no_more(cluster: InProcessCluster) -> None:
+async def test_administrator_cannot_grant_more_than_its_own_scope(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    local = await let_in(url, "local", "admin:/mine")
-    await let_in(url, "other", "reader:/theirs")
+    local = await new_token(url, "local", "admin:/mine")
+    await new_token(url, "other", "reader:/theirs")
 
-    async def make(name: str, grants: list[dict[str, str]]) -> int:
+    async def create(name: str, grants: list[dict[str, str]]) -> int:
         body = {"name": name, "certificate": True, "grants": grants}
-        return (await ask(url, "POST", "/v1/tokens", local, body)).status
+        return (await send(url, "POST", "/v1/tokens", local, body)).status
 
-    assert await make("a", [{"role": "admin", "prefix": "/mine/deep"}]) == 201
-    assert await make("b", [{"role": "reader", "prefix": "/theirs"}]) == 403
-    assert await make("c", [{"role": "reader", "prefix": "/mine"}, {"role": "reader", "prefix": "/"}]) == 403
-    assert await make("d", []) == 403
-    assert [one["name"] for one in (await ask(url, "GET", "/v1/tokens", local)).json["tokens"]] == ["a", "local"]
-    assert (await ask(url, "DELETE", "/v1/tokens/other", local)).status == 403
-    assert (await ask(url, "DELETE", "/v1/tokens/a", local)).status == 204
-    assert (await ask(url, "POST", "/v1/cluster/leader", local, {})).status == 403
+    assert await create("a", [{"role": "admin", "prefix": "/mine/deep"}]) == 201
+    assert await create("b", [{"role": "reader", "prefix": "/theirs"}]) == 403
+    assert await create("c", [{"role": "reader", "prefix": "/mine"}, {"role": "reader", "prefix": "/"}]) == 403
+    assert await create("d", []) == 403
+    assert [one["name"] for one in (await send(url, "GET", "/v1/tokens", local)).json["tokens"]] == ["a", "local"]
+    assert (await send(url, "DELETE", "/v1/tokens/other", local)).status == 403
+    assert (await send(url, "DELETE", "/v1/tokens/a", local)).status == 204
+    assert (await send(url, "POST", "/v1/cluster/leader", local, {})).status == 403
 
 
-async def test_a_revoked_token_is_nothing_from_the_answer_on(cluster: InProcessCluster) -> None:
+async def test_revocation_takes_effect_on_a_lagging_node(cluster: InProcessCluster) -> None:
     """The exception is a stale read, which a node may serve without contacting the leader."""
     leader, follower, _ = cluster.urls
-    token = await let_in(leader, "ci", "writer:/mine")
-    assert (await ask(follower, "GET", "/v1/files/mine/f", token)).status == 200
+    token = await new_token(leader, "ci", "writer:/mine")
+    assert (await send(follower, "GET", "/v1/files/mine/f", token)).status == 200
     cluster.log.slow.add("n2")
-    assert (await ask(leader, "DELETE", "/v1/tokens/ci", ROOT)).status == 204
-    assert (await ask(follower, "GET", "/v1/files/mine/f?consistency=stale", token)).status == 200, "it cannot know"
+    assert (await send(leader, "DELETE", "/v1/tokens/ci", ROOT)).status == 204
+    assert (await send(follower, "GET", "/v1/files/mine/f?consistency=stale", token)).status == 200, "it cannot know"
     for method, target in (("PUT", "/v1/files/mine/g"), ("GET", "/v1/files/mine/f"), ("GET", "/v1/dirs/mine")):
-        answer = await ask(follower, method, target, token, b"x" if method == "PUT" else None)
-        assert (answer.status, answer.code) == (401, "unauthorized")
+        response = await send(follower, method, target, token, b"x" if method == "PUT" else None)
+        assert (response.status, response.code) == (401, "unauthorized")
         cluster.log.slow.add("n2")
-    assert (await ask(leader, "GET", "/v1/files/mine/g", ROOT)).status == 404
+    assert (await send(leader, "GET", "/v1/files/mine/g", ROOT)).status == 404
 
 
-async def test_a_new_token_is_known_on_every_node_at_once(cluster: InProcessCluster) -> None:
+async def test_new_token_works_on_every_node_immediately(cluster: InProcessCluster) -> None:
     leader, follower, _ = cluster.urls
     cluster.log.slow.add("n2")
-    token = await let_in(leader, "ci", "reader:/mine")
-    assert (await ask(follower, "GET", "/v1/cluster", token)).status == 200
+    token = await new_token(leader, "ci", "reader:/mine")
+    assert (await send(follower, "GET", "/v1/cluster", token)).status == 200
 
 
-async def test_without_a_quorum_known_tokens_still_read_what_is_stale(cluster: InProcessCluster) -> None:
-    token = await let_in(cluster.urls[0], "ci", "reader:/mine")
-    assert (await ask(cluster.urls[2], "GET", "/v1/files/mine/f", token)).status == 200
+async def test_known_tokens_allow_stale_reads_without_a_quorum(cluster: InProcessCluster) -> None:
+    token = await new_token(cluster.urls[0], "ci", "reader:/mine")
+    assert (await send(cluster.urls[2], "GET", "/v1/files/mine/f", token)).status == 200
     cluster.network.down |= {"n1", "n2"}
     survivor = cluster.urls[2]
-    assert (await ask(survivor, "GET", "/v1/files/mine/f?consistency=stale", token)).body == b"/mine/f"
-    unknown = await ask(survivor, "GET", "/v1/files/mine/f?consistency=stale", make_token())
+    assert (await send(survivor, "GET", "/v1/files/mine/f?consistency=stale", token)).body == b"/mine/f"
+    unknown = await send(survivor, "GET", "/v1/files/mine/f?consistency=stale", make_token())
     assert (unknown.status, unknown.code) == (503, "unavailable"), "it may be new"
 
 
-NO_TOKENS = [
+INVALID_HEADERS = [
     "",
     "Bearer",
     "Basic cm9vdDpyb290",
@@ -209,55 +211,55 @@ NO_TOKENS = [
 ]
 
 
-async def test_what_is_no_token(cluster: InProcessCluster) -> None:
+async def test_invalid_authorization_headers_are_rejected(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    for header in NO_TOKENS:
-        answer = await ask(url, "GET", "/v1/whoami", Authorization=header)
-        assert (answer.status, answer.code) == (401, "unauthorized"), header
-    assert (await ask(url, "GET", "/v1/whoami", Authorization=f"bEARER  {ROOT}")).status == 200
+    for header in INVALID_HEADERS:
+        response = await send(url, "GET", "/v1/whoami", Authorization=header)
+        assert (response.status, response.code) == (401, "unauthorized"), header
+    assert (await send(url, "GET", "/v1/whoami", Authorization=f"bEARER  {ROOT}")).status == 200
 
 
-async def test_an_ended_token_is_refused(cluster: InProcessCluster) -> None:
+async def test_expired_token_is_rejected(cluster: InProcessCluster) -> None:
     url = cluster.urls[1]
-    token = await let_in(url, "short", "reader:/", expires_s=0.001)
-    while (answer := await ask(url, "GET", "/v1/files/mine/f", token)).status == 200:
+    token = await new_token(url, "short", "reader:/", expires_s=0.001)
+    while (response := await send(url, "GET", "/v1/files/mine/f", token)).status == 200:
         pass
-    assert (answer.status, answer.code) == (401, "unauthorized")
+    assert (response.status, response.code) == (401, "unauthorized")
 
 
-async def test_a_rate_is_kept(cluster: InProcessCluster) -> None:
+async def test_token_rate_limit_is_enforced(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    token = await let_in(url, "slow", "writer:/mine", requests_per_s=1)
-    while (answer := await ask(url, "PUT", "/v1/files/mine/g", token, b"x")).status in (200, 201):
+    token = await new_token(url, "slow", "writer:/mine", requests_per_s=1)
+    while (response := await send(url, "PUT", "/v1/files/mine/g", token, b"x")).status in (200, 201):
         pass  # until two requests arrive within one second
-    assert (answer.status, answer.code, answer.json["outcome"]) == (429, "too_many_requests", "not_applied")
-    assert 0 < int(answer.headers["Raftfs-Retry-After-Ms"]) <= 1000
-    assert (await ask(url, "GET", "/v1/whoami", ROOT)).status == 200, "others are not held up"
+    assert (response.status, response.code, response.json["outcome"]) == (429, "too_many_requests", "not_applied")
+    assert 0 < int(response.headers["Raftfs-Retry-After-Ms"]) <= 1000
+    assert (await send(url, "GET", "/v1/whoami", ROOT)).status == 200, "others are not held up"
 
 
-async def test_whoever_may_read_everything_may_hold_it_for_a_backup(cluster: InProcessCluster) -> None:
+async def test_root_reader_may_manage_only_short_lived_backup_snapshots(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    token = await let_in(url, "backup", "reader:/")
+    token = await new_token(url, "backup", "reader:/")
     for name, expires_s, status in (("backup-1", 900, 201), ("backup-2", 9_000, 403), ("backup-3", None, 403),
                                     ("mine", 900, 403)):  # fmt: skip
-        answer = await ask(url, "POST", "/v1/snapshots", token, {"name": name, "expires_s": expires_s})
-        assert (name, answer.status) == (name, status)
-    assert (await ask(url, "POST", "/v1/snapshots", ROOT, {"name": "theirs"})).status == 201
-    assert (await ask(url, "DELETE", "/v1/snapshots/theirs", token)).status == 403
-    assert (await ask(url, "DELETE", "/v1/snapshots/backup-1", token)).status == 204
-    kept = {"name": "backup-before-the-upgrade"}
-    assert (await ask(url, "POST", "/v1/snapshots", ROOT, kept)).status == 201
-    assert (await ask(url, "POST", "/v1/snapshots", token, {**kept, "expires_s": 1})).status == 403
-    assert (await ask(url, "DELETE", f"/v1/snapshots/{kept['name']}", token)).status == 403
+        response = await send(url, "POST", "/v1/snapshots", token, {"name": name, "expires_s": expires_s})
+        assert (name, response.status) == (name, status)
+    assert (await send(url, "POST", "/v1/snapshots", ROOT, {"name": "theirs"})).status == 201
+    assert (await send(url, "DELETE", "/v1/snapshots/theirs", token)).status == 403
+    assert (await send(url, "DELETE", "/v1/snapshots/backup-1", token)).status == 204
+    lasting = {"name": "backup-before-the-upgrade"}
+    assert (await send(url, "POST", "/v1/snapshots", ROOT, lasting)).status == 201
+    assert (await send(url, "POST", "/v1/snapshots", token, {**lasting, "expires_s": 1})).status == 403
+    assert (await send(url, "DELETE", f"/v1/snapshots/{lasting['name']}", token)).status == 403
 
 
-async def test_uploads_are_their_owners(cluster: InProcessCluster) -> None:
+async def test_upload_commands_require_write_permission_at_the_destination(cluster: InProcessCluster) -> None:
     """Upload ids are small numbers, so any client can guess one."""
     service = cluster.nodes["n1"].service
-    begun = await service.proposer.propose(UploadBegin("/theirs/big", 60_000))
-    assert begun.upload is not None
-    upload = begun.upload.id
-    with service.access.acting(Caller("mine", [Grant("writer", "/mine")])):
+    started = await service.proposer.propose(UploadBegin("/theirs/big", 60_000))
+    assert started.upload is not None
+    upload = started.upload.id
+    with service.access.acting_as(Caller("mine", [Grant("writer", "/mine")])):
         for command in (
             UploadChunk(upload, 0, ChunkRef(bytes(32), 1)),
             UploadAbort(upload),
@@ -267,15 +269,15 @@ async def test_uploads_are_their_owners(cluster: InProcessCluster) -> None:
                 await service.proposer.propose(command)
 
 
-async def test_lists_and_refusals_tell_nothing_of_others(cluster: InProcessCluster) -> None:
+async def test_listings_and_rejections_leak_nothing_from_other_scopes(cluster: InProcessCluster) -> None:
     url = cluster.urls[0]
-    token = await let_in(url, "mine", "writer:/mine")
-    await let_in(url, "project", "reader:/theirs/merger")
+    token = await new_token(url, "mine", "writer:/mine")
+    await new_token(url, "project", "reader:/theirs/merger")
     for name, path in (("A", "/theirs/merger"), ("B", "/mine/b"), ("C", "/mine2/c"), ("D", "/mine/d")):
-        assert (await ask(url, "PUT", f"/v1/uploads?path={path}&upload={32 * name}", ROOT, b"x")).status == 204
+        assert (await send(url, "PUT", f"/v1/uploads?path={path}&upload={32 * name}", ROOT, b"x")).status == 204
     names, after = [], ""
     while after is not None:
-        page = (await ask(url, "GET", f"/v1/uploads?path=/mine&limit=1&after={after}", token)).json
+        page = (await send(url, "GET", f"/v1/uploads?path=/mine&limit=1&after={after}", token)).json
         names += [one["name"] for one in page["uploads"]]
         after = page["next"]
         assert after in (None, *names)
@@ -286,16 +288,16 @@ async def test_lists_and_refusals_tell_nothing_of_others(cluster: InProcessClust
         ("PUT", f"/v1/uploads?path=/mine/a&upload={32 * 'A'}", b"x"),
         ("DELETE", "/v1/tokens/project", None),
     ):
-        answer = await ask(url, method, target, token, body, Tus_Resumable="1.0.0")
-        assert answer.status == 403
-        assert b"merger" not in answer.body
+        response = await send(url, method, target, token, body, Tus_Resumable="1.0.0")
+        assert response.status == 403
+        assert b"merger" not in response.body
     held = {"name": "/theirs/merger", "holder": "the chairwoman", "ttl_s": 60}
-    assert (await ask(url, "POST", "/v1/leases", ROOT, held)).status in (200, 201)
-    answer = await ask(url, "PUT", "/v1/files/mine/f", token, b"x", Raftfs_Lease="/theirs/merger=4711")
-    assert (answer.status, b"chairwoman" in answer.body) == (403, False)
+    assert (await send(url, "POST", "/v1/leases", ROOT, held)).status in (200, 201)
+    response = await send(url, "PUT", "/v1/files/mine/f", token, b"x", Raftfs_Lease="/theirs/merger=4711")
+    assert (response.status, b"chairwoman" in response.body) == (403, False)
 
 
-async def test_an_answer_for_which_nobody_was_asked_is_held_back(cluster: InProcessCluster) -> None:
+async def test_response_without_an_authorization_check_is_withheld(cluster: InProcessCluster) -> None:
     """Installs a handler that forgets to declare the paths that it accesses."""
 
     async def forgetful(request: Request) -> Response:
@@ -304,22 +306,24 @@ async def test_an_answer_for_which_nobody_was_asked_is_held_back(cluster: InProc
     node = cluster.nodes["n1"]
     handlers = node.app._handlers
     handlers["dirs", "GET"] = handlers["dirs", "GET"]._replace(run=forgetful)
-    answer = await ask(node.url, "GET", "/v1/dirs/theirs", ROOT)
-    assert (answer.status, answer.code) == (500, "internal")
-    assert b"secret" not in answer.body
+    response = await send(node.url, "GET", "/v1/dirs/theirs", ROOT)
+    assert (response.status, response.code) == (500, "internal")
+    assert b"secret" not in response.body
 
 
-async def test_the_audit_log(cluster: InProcessCluster, caplog: pytest.LogCaptureFixture) -> None:
+async def test_audit_log_records_changes_and_rejections(
+    cluster: InProcessCluster, caplog: pytest.LogCaptureFixture
+) -> None:
     """There is one line per change or rejection, and a caller cannot inject lines."""
     caplog.set_level(logging.INFO, logger="raftfs.audit")
     url = cluster.urls[1]
-    token = await let_in(url, "ci", "writer:/mine")
+    token = await new_token(url, "ci", "writer:/mine")
     caplog.clear()
-    await ask(url, "PUT", "/v1/files/mine/a%0Acaller=%22root%20token%22%1B[2J%E2%80%A8", token, b"x")
-    await ask(url, "GET", "/v1/files/mine/f", token)
-    await ask(url, "POST", "/v1/rename", token, {"from": "/mine/f", "to": "/theirs/g"})
-    await ask(url, "GET", "/v1/files/theirs/f", token)
-    await ask(url, "GET", "/v1/files/theirs/f", make_token())
+    await send(url, "PUT", "/v1/files/mine/a%0Acaller=%22root%20token%22%1B[2J%E2%80%A8", token, b"x")
+    await send(url, "GET", "/v1/files/mine/f", token)
+    await send(url, "POST", "/v1/rename", token, {"from": "/mine/f", "to": "/theirs/g"})
+    await send(url, "GET", "/v1/files/theirs/f", token)
+    await send(url, "GET", "/v1/files/theirs/f", make_token())
     lines = [record.getMessage() for record in caplog.records if record.name == "raftfs.audit"]
     print("\n".join(lines))
     assert [(line.isprintable(), line.isascii()) for line in lines] == [(True, True)] * 4
@@ -336,13 +340,13 @@ async def test_the_audit_log(cluster: InProcessCluster, caplog: pytest.LogCaptur
     assert ROOT not in caplog.text
 
 
-async def test_the_library_shows_tokens_to_servers_alone(cluster: InProcessCluster, tmp_path: Path) -> None:
+async def test_client_reloads_validates_and_does_not_leak_tokens(cluster: InProcessCluster, tmp_path: Path) -> None:
     url, file = cluster.urls[1], tmp_path / "token"
-    keep_token(file)
+    read_or_create_token(file)
     async with AsyncClient(url, token=ROOT) as root, AsyncClient(url, token=f"@{file}") as client:
         with pytest.raises(errors.Unauthorized):
             await client.whoami()
-        await root.token_create("kept", ["reader:/mine"], token=keep_token(file))
+        await root.token_create("kept", ["reader:/mine"], token=read_or_create_token(file))
         assert (await client.whoami()).name == "kept"
         file.write_text(await root.token_create("next", ["reader:/mine"]))
         assert (await client.whoami()).name == "next", "the file is read anew"

@@ -23,7 +23,7 @@ def sha256(token: str) -> str:
 AUTH = AuthConfig(root_tokens=[sha256(ROOT)])
 
 
-class Answer:
+class HttpResponse:
     def __init__(self, status: int, headers: dict[str, str], body: bytes) -> None:
         self.status, self.headers, self.body = status, headers, body
 
@@ -36,10 +36,10 @@ class Answer:
         return json.loads(self.body)
 
 
-async def ask(
+async def send(
     url: str, method: str, target: str, token: str | None = None, body: bytes | dict[str, Any] | None = None,
     **headers: str,
-) -> Answer:  # fmt: skip
+) -> HttpResponse:  # fmt: skip
     """Send one request. A dict body is sent as JSON."""
     sent = {name.replace("_", "-"): value for name, value in headers.items()}
     if token is not None:
@@ -48,16 +48,16 @@ async def ask(
         body, sent["Content-Type"] = json.dumps(body).encode(), "application/json"
     async with (
         aiohttp.ClientSession(auto_decompress=False) as session,
-        session.request(method, url + target, data=body, headers=sent, allow_redirects=False) as answer,
+        session.request(method, url + target, data=body, headers=sent, allow_redirects=False) as response,
     ):
-        return Answer(answer.status, dict(answer.headers), await answer.read())
+        return HttpResponse(response.status, dict(response.headers), await response.read())
 
 
-async def let_in(url: str, name: str, *grants: str, **options: Any) -> str:
+async def new_token(url: str, name: str, *grants: str, **options: Any) -> str:
     """Create a token with grants such as ``writer:/a``, and return its secret."""
     token = make_token()
-    asked = [dict(zip(("role", "prefix"), grant.split(":"), strict=True)) for grant in grants]
-    body = {"name": name, "grants": asked, "sha256": sha256(token), **options}
-    answer = await ask(url, "POST", "/v1/tokens", ROOT, body)
-    assert answer.status == 201, answer.body
+    parsed = [dict(zip(("role", "prefix"), grant.split(":"), strict=True)) for grant in grants]
+    body = {"name": name, "grants": parsed, "sha256": sha256(token), **options}
+    response = await send(url, "POST", "/v1/tokens", ROOT, body)
+    assert response.status == 201, response.body
     return token

@@ -9,19 +9,19 @@ from __future__ import annotations
 
 import pytest
 
-from raftfs.fault_injection.simulation.planted.catalog import PLANTS
+from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
 from raftfs.testing import Simulation, SimulationFailed
-from tests.support.stages import first
+from tests.support.stages import quick_first
 
 
-@pytest.mark.parametrize("name", first(1, sorted(PLANTS, key=lambda name: PLANTS[name].within)))
-def test_a_planted_fault_is_found(name: str) -> None:
-    planted = PLANTS[name]
-    for seed in range(planted.within):
+@pytest.mark.parametrize("name", quick_first(1, sorted(PLANTED_BUGS, key=lambda name: PLANTED_BUGS[name].max_seeds)))
+def test_planted_bug_is_found_within_its_seed_limit(name: str) -> None:
+    planted = PLANTED_BUGS[name]
+    for seed in range(planted.max_seeds):
         try:
-            Simulation(seed, plant=planted.plant).run()
+            Simulation(seed, plant=planted.spec).run()
         except SimulationFailed as failure:
             print(f"found by seed {seed}: {failure.rule}")
-            Simulation(seed, plant=planted.control).run()
+            Simulation(seed, plant=planted.without_bug).run()
             return
-    pytest.fail(f"{planted.within} seeds did not find it")
+    pytest.fail(f"{planted.max_seeds} seeds did not find it")

@@ -12,57 +12,57 @@ import sys
 import pytest
 
 from raftfs.fault_injection.simulate import main
-from raftfs.fault_injection.simulation.coverage import KINDS, total
-from raftfs.fault_injection.simulation.planted.catalog import PLANTS
-from raftfs.fault_injection.simulation.simulation import Plant
+from raftfs.fault_injection.simulation.coverage import EVENT_KINDS, sum_event_counts
+from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
+from raftfs.fault_injection.simulation.simulation import BugSpec
 from raftfs.testing import Simulation, SimulationFailed
 
-FIXED = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
+FIXED_SEEDS = (*range(80), 157, 205, 360, 300885, 401322, 167509855)
 """157, 205, 360: membership changes with a placement table; some of these request the removal of a drained member.
 300885: a machine is wiped and added again just after its old process was last heard. 401322: a node lags by hundreds of
 large entries when the faults end. 167509855: power is lost while page checksums are written."""
-HANDS_OVER = 10
+LEADERSHIP_TRANSFER_SEED = 10
 """A leader with a failing disk picks one of several equal successors, a choice that once depended on set order."""
-FRESH = 20
+RANDOM_SEED_COUNT = 20
 """These seeds differ in every test run. A failure is a real finding, and its message says how to reproduce it."""
-QUICK = range(8)
-WITH_LARGE_FILES = (24, 46)
+QUICK_SEEDS = range(8)
+LARGE_FILE_SEEDS = (24, 46)
 
 
-def test_a_few_seeds_keep_every_promise() -> None:
-    acknowledged = sum(Simulation(seed).run().acknowledged for seed in QUICK)
-    assert acknowledged > 10 * len(QUICK)
+def test_quick_seeds_violate_no_guarantee() -> None:
+    acknowledged = sum(Simulation(seed).run().acknowledged for seed in QUICK_SEEDS)
+    assert acknowledged > 10 * len(QUICK_SEEDS)
 
 
-def test_large_files_keep_their_bytes() -> None:
-    seen = total(Simulation(seed).run() for seed in WITH_LARGE_FILES)
+def test_large_files_are_read_back_correctly() -> None:
+    seen = sum_event_counts(Simulation(seed).run() for seed in LARGE_FILE_SEEDS)
     assert min(seen["large file: changed"], seen["large file: read"]) > 0
 
 
 @pytest.mark.parametrize("seed", [10, 11])
-def test_a_read_that_is_open_ends_when_all_other_members_are_removed(seed: int) -> None:
-    Simulation(seed, plant=Plant(uploads=True, nodes=5, changes=("remove",), harm=("fill_disk", "pause"))).run()
+def test_pending_read_completes_when_all_other_members_are_removed(seed: int) -> None:
+    Simulation(seed, plant=BugSpec(uploads=True, nodes=5, changes=("remove",), harm=("fill_disk", "pause"))).run()
 
 
 @pytest.mark.deep
-def test_fixed_seeds_keep_every_promise_and_meet_every_kind_of_fault() -> None:
-    reports = [Simulation(seed).run() for seed in FIXED]
-    assert sum(report.acknowledged for report in reports) > 10 * len(FIXED)  # progress despite faults
-    seen = total(reports)
-    assert set(seen) == set(KINDS), "each kind has its line in KINDS"
-    assert not [kind for kind in KINDS if not seen[kind]]
+def test_fixed_seeds_violate_no_guarantee_and_cover_every_kind_of_fault() -> None:
+    reports = [Simulation(seed).run() for seed in FIXED_SEEDS]
+    assert sum(report.acknowledged for report in reports) > 10 * len(FIXED_SEEDS)  # progress despite faults
+    seen = sum_event_counts(reports)
+    assert set(seen) == set(EVENT_KINDS), "each kind has its line in KINDS"
+    assert not [kind for kind in EVENT_KINDS if not seen[kind]]
 
 
 @pytest.mark.deep
-def test_fresh_seeds_keep_every_promise() -> None:
+def test_random_seeds_violate_no_guarantee() -> None:
     first = random.SystemRandom().randrange(2**32)
-    print(f"seeds {first} to {first + FRESH - 1}")
-    for seed in range(first, first + FRESH):
+    print(f"seeds {first} to {first + RANDOM_SEED_COUNT - 1}")
+    for seed in range(first, first + RANDOM_SEED_COUNT):
         Simulation(seed).run()
 
 
-def test_the_same_seed_is_the_same_run_in_any_process() -> None:
-    code = f"from raftfs.testing import Simulation; print(Simulation({HANDS_OVER}).run())"
+def test_same_seed_produces_the_same_run_in_any_process() -> None:
+    code = f"from raftfs.testing import Simulation; print(Simulation({LEADERSHIP_TRANSFER_SEED}).run())"
     runs = [
         subprocess.run(
             [sys.executable, "-c", code], env={"PYTHONHASHSEED": hash_seed, "PYTHONPATH": ":".join(sys.path)},
@@ -70,37 +70,37 @@ def test_the_same_seed_is_the_same_run_in_any_process() -> None:
         ).stdout
         for hash_seed in ("1", "2")
     ]  # fmt: skip
-    assert runs == [f"{Simulation(HANDS_OVER).run()}\n"] * 2
+    assert runs == [f"{Simulation(LEADERSHIP_TRANSFER_SEED).run()}\n"] * 2
 
 
-def test_another_seed_is_another_run() -> None:
+def test_different_seeds_produce_different_traces() -> None:
     assert Simulation(1).run().trace_hash != Simulation(2).run().trace_hash
 
 
 def _first_failure(name: str) -> SimulationFailed:
-    for seed in range(PLANTS[name].within):
+    for seed in range(PLANTED_BUGS[name].max_seeds):
         try:
-            Simulation(seed, plant=PLANTS[name].plant).run()
+            Simulation(seed, plant=PLANTED_BUGS[name].spec).run()
         except SimulationFailed as failure:
             return failure
     raise AssertionError(f"{name} was not found")
 
 
 @pytest.mark.deep
-def test_a_failure_says_how_to_see_it_again_and_is_the_same_again(capsys: pytest.CaptureFixture[str]) -> None:
+def test_failure_is_reproducible_with_the_printed_command(capsys: pytest.CaptureFixture[str]) -> None:
     name = "rule 5: no pre-vote"
     failure = _first_failure(name)
     assert main(["--seed", str(failure.seed), "--plant", name]) == 1
-    told = capsys.readouterr().out
-    assert failure.detail in told
-    assert f'again: python -m raftfs.fault_injection.simulate --seed {failure.seed} --trace --plant "{name}"' in told
+    output = capsys.readouterr().out
+    assert failure.detail in output
+    assert f'again: python -m raftfs.fault_injection.simulate --seed {failure.seed} --trace --plant "{name}"' in output
 
 
 @pytest.mark.deep
-def test_several_processes_give_what_one_gives(capsys: pytest.CaptureFixture[str]) -> None:
-    told = []
+def test_parallel_jobs_produce_the_same_output_as_one_job(capsys: pytest.CaptureFixture[str]) -> None:
+    outputs = []
     for jobs in ("1", "2"):
         assert main(["--seeds", "6", "--from", "3", "--coverage", "--jobs", jobs]) == 0
-        told.append(capsys.readouterr().out.rpartition(";")[0])
-    assert told[0] == told[1]
-    assert "6 seeds kept every promise" in told[0]
+        outputs.append(capsys.readouterr().out.rpartition(";")[0])
+    assert outputs[0] == outputs[1]
+    assert "6 seeds kept every promise" in outputs[0]

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from raftfs import LocalCluster
-from tests.docs.conftest import Examples, examples
+from tests.docs.conftest import ExampleRunner, examples
 from tests.support.repository import ROOT
 
 __all__ = ["examples"]  # a fixture
@@ -16,7 +16,7 @@ CLUSTER = ".raftfs-dev"
 LARGE = b"".join(b"%08d" % number for number in range(700_000))  # two chunks
 
 
-def test_main_job(examples: Callable[..., Examples]) -> None:
+def test_readme_tour_then_failover_and_restart(examples: Callable[..., ExampleRunner]) -> None:
     reader = examples()
     reader.run(README.read_text(encoding="utf-8"), "README.md")
 
@@ -29,8 +29,8 @@ def test_main_job(examples: Callable[..., Examples]) -> None:
         fs.write("/main/small", b"written while a leader was dead")
         fs.remove("/main/large")
         cluster.start(dead)
-        heard = fs.watch("/main", since=since)
-        changes = [change for _ in range(3) for change in next(heard).changes]
+        events = fs.watch("/main", since=since)
+        changes = [change for _ in range(3) for change in next(events).changes]
         assert [(change.change, change.path) for change in changes] == [
             ("created", "/main/large"), ("created", "/main/small"), ("removed", "/main/large"),
         ]  # fmt: skip

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from tests.mount.conftest import Place, mounts, place, store
+from tests.mount.conftest import SharedDirectory, mounts, place, store
 
 __all__ = ["mounts", "place", "store"]  # fixtures
 
 
-def test_what_one_closes_the_other_reads(place: Place) -> None:
+def test_closed_file_is_visible_through_another_mount(place: SharedDirectory) -> None:
     (place.here / "file").write_bytes(b"first")
     assert (place.there / "file").read_bytes() == b"first"
     with (place.there / "file").open("ab") as file:

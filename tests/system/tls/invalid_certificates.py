@@ -16,7 +16,7 @@ from raftfs.config import PeerTLS
 from raftfs.net import certificates
 
 
-def forge(ca: Path, into: Path, name: str, *, start_days: float, end_days: float) -> PeerTLS:
+def issue_with_validity(ca: Path, into: Path, name: str, *, start_days: float, end_days: float) -> PeerTLS:
     """Write a certificate for ``name`` and 127.0.0.1 to the directory ``into``, signed by the CA in the directory
     ``ca``. Its validity period is given in days from now."""
     crt, key_file = ca / "ca.crt", ca / "ca.key"
@@ -26,7 +26,7 @@ def forge(ca: Path, into: Path, name: str, *, start_days: float, end_days: float
     key = ec.generate_private_key(ec.SECP256R1())
     now = datetime.now(UTC)
     names = x509.SubjectAlternativeName([x509.DNSName(name), x509.IPAddress(ip_address("127.0.0.1"))])
-    made = (
+    certificate = (
         x509.CertificateBuilder()
         .subject_name(x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)]))
         .issuer_name(issuer.subject)
@@ -40,13 +40,13 @@ def forge(ca: Path, into: Path, name: str, *, start_days: float, end_days: float
     )
     into.mkdir(exist_ok=True)
     files = PeerTLS(cert=into / f"{name}.crt", key=into / f"{name}.key", ca=crt)
-    files.cert.write_bytes(made.public_bytes(serialization.Encoding.PEM))
+    files.cert.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
     pem = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     files.key.write_bytes(pem)
     return files
 
 
-def issued(ca: Path, name: str) -> PeerTLS:
+def valid_certificate(ca: Path, name: str) -> PeerTLS:
     """Return a valid certificate for ``name``, 127.0.0.1 and localhost, creating it and the CA if necessary."""
     if not (ca / "ca.crt").exists():
         certificates.make_ca(ca)
@@ -56,7 +56,7 @@ def issued(ca: Path, name: str) -> PeerTLS:
     return PeerTLS(cert=crt, key=crt.with_suffix(".key"), ca=ca / "ca.crt")
 
 
-def attacker(files: PeerTLS | None = None, *, version: ssl.TLSVersion | None = None) -> ssl.SSLContext:
+def unverified_context(files: PeerTLS | None = None, *, version: ssl.TLSVersion | None = None) -> ssl.SSLContext:
     """Return a client context that trusts any server and presents ``files``. ``version`` caps the TLS version."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = False

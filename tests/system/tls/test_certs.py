@@ -18,7 +18,7 @@ from raftfs_cli.main import run
 from raftfs_cli.terminal import exit_codes
 
 
-def test_a_key_is_its_owners_alone_and_nothing_is_overwritten(tmp_path: Path) -> None:
+def test_keys_are_private_and_existing_files_are_not_overwritten(tmp_path: Path) -> None:
     certificates.make_ca(tmp_path)
     certificates.issue(tmp_path, "n1")
     assert {path.name: stat.S_IMODE(path.stat().st_mode) for path in tmp_path.glob("*.key")} == {
@@ -38,7 +38,7 @@ def test_a_key_is_its_owners_alone_and_nothing_is_overwritten(tmp_path: Path) ->
     assert (tmp_path / "n1.key").read_bytes() != before["n1.key"]
 
 
-def test_what_it_says_is_what_was_asked_for(tmp_path: Path) -> None:
+def test_certificate_has_the_requested_names_and_validity(tmp_path: Path) -> None:
     certificates.make_ca(tmp_path, subject="our CA", days=100)
     crt = certificates.issue(tmp_path, "n1", hosts=["files.example", "10.0.0.1", "[::1]", "n1"], days=30)
     (found,) = certificates.read(crt)
@@ -56,7 +56,7 @@ def test_no_certificate_outlives_its_ca(tmp_path: Path) -> None:
     assert found.not_after_ms == certificates.read(tmp_path / "ca.crt")[0].not_after_ms
 
 
-def test_a_bundle_of_two_cas_still_issues(tmp_path: Path) -> None:
+def test_certificates_can_be_issued_from_a_bundle_of_two_cas(tmp_path: Path) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     for folder in (old, new):
         certificates.make_ca(folder, subject=folder.name)
@@ -66,7 +66,7 @@ def test_a_bundle_of_two_cas_still_issues(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["ca", "", "a b", "../n1", "-n1", "n1:7401", "ü", "n" * 64, "a..b"])
-def test_names_that_could_not_be_checked_are_refused(tmp_path: Path, name: str) -> None:
+def test_invalid_certificate_and_host_names_are_rejected(tmp_path: Path, name: str) -> None:
     certificates.make_ca(tmp_path)
     with pytest.raises(ConfigError):
         certificates.issue(tmp_path, name)
@@ -75,7 +75,7 @@ def test_names_that_could_not_be_checked_are_refused(tmp_path: Path, name: str) 
     assert {path.name for path in tmp_path.iterdir()} == {"ca.crt", "ca.key"}
 
 
-def test_a_ca_that_is_none(tmp_path: Path) -> None:
+def test_issuing_fails_for_a_missing_or_invalid_ca_or_an_invalid_validity(tmp_path: Path) -> None:
     with pytest.raises(ConfigError, match="there is no CA"):
         certificates.issue(tmp_path, "n1")
     one, other = tmp_path / "one", tmp_path / "other"
@@ -92,7 +92,7 @@ def test_a_ca_that_is_none(tmp_path: Path) -> None:
             certificates.issue(other, "n1", days=days)
 
 
-def test_the_strictest_checks_pass(tmp_path: Path) -> None:
+def test_certificates_pass_strict_openssl_verification(tmp_path: Path) -> None:
     certificates.make_ca(tmp_path)
     certificates.issue(tmp_path, "n1", hosts=["10.0.0.1"])
     context = ssl.create_default_context(cafile=str(tmp_path / "ca.crt"))
@@ -111,7 +111,7 @@ def test_the_strictest_checks_pass(tmp_path: Path) -> None:
     assert done.returncode != 0
 
 
-def test_the_command(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
+def test_certs_command_creates_and_shows_certificates(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
     folder = str(tmp_path / "pki")
     assert run(["certs", "ca", folder]) == 0
     assert run(["certs", "issue", folder, "n1", "--host", "10.0.0.1", "--days", "30"]) == 0

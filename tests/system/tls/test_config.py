@@ -14,14 +14,14 @@ AUTH = {"root_tokens": ["0" * 64]}
 LOCAL = {"peer_tls": FILES, "auth": None, "url": "http://localhost:7401"}
 
 
-def node(url: str = "https://10.0.0.1:7401", other: str = "https://10.0.0.2:7401", **values: Any) -> NodeConfig:
+def node_config(url: str = "https://10.0.0.1:7401", other: str = "https://10.0.0.2:7401", **values: Any) -> NodeConfig:
     members = [{"id": "n1", "peer": "10.0.0.1:7411", "url": url}, {"id": "n2", "peer": "10.0.0.2:7411", "url": other}]
     return NodeConfig(id="n1", cluster_id="c", data_dir="/d", **{"auth": AUTH, **values}, members=members)
 
 
-def test_a_node_beyond_loopback_has_certificates_for_both_ports() -> None:
-    assert node(peer_tls=FILES, client_tls=FILES).client_tls is not None
-    clear = node(insecure=True, url="http://10.0.0.1:7401", other="http://10.0.0.2:7401", auth=None)
+def test_non_loopback_node_is_valid_with_tls_on_both_ports_or_if_insecure() -> None:
+    assert node_config(peer_tls=FILES, client_tls=FILES).client_tls is not None
+    clear = node_config(insecure=True, url="http://10.0.0.1:7401", other="http://10.0.0.2:7401", auth=None)
     assert clear.client_tls is None
 
 
@@ -41,16 +41,16 @@ def test_a_node_beyond_loopback_has_certificates_for_both_ports() -> None:
         ({**LOCAL, "public_url": "https://files.example"}, r"public_url https://files.* add the line \[auth\]"),
     ],
 )
-def test_a_node_that_would_speak_in_the_clear_or_to_anybody_is_refused(values: dict[str, Any], says: str) -> None:
+def test_non_loopback_node_without_tls_or_authentication_is_rejected(values: dict[str, Any], says: str) -> None:
     with pytest.raises(ValueError, match=says):
-        node(**values)
+        node_config(**values)
 
 
-def test_a_proxy_may_speak_tls_for_a_node() -> None:
-    assert node(peer_tls=FILES, client_listen="127.0.0.1:7401").client_address == "127.0.0.1:7401"
+def test_proxy_may_terminate_tls_for_a_node() -> None:
+    assert node_config(peer_tls=FILES, client_listen="127.0.0.1:7401").client_address == "127.0.0.1:7401"
 
 
-def test_a_frontend_beyond_loopback_has_a_certificate() -> None:
+def test_non_loopback_frontend_is_valid_with_tls_or_if_insecure() -> None:
     frontend = FrontendConfig(listen="10.0.0.9:7400", nodes=["https://n1:7401"], tls=FILES, nodes_tls=NODES_TLS)
     assert frontend.tls is not None
     assert FrontendConfig(listen="10.0.0.9:7400", nodes=["http://n1:7401"], insecure=True).tls is None
@@ -66,16 +66,16 @@ def test_a_frontend_beyond_loopback_has_a_certificate() -> None:
         ({"nodes": ["https://n1"], "tls": FILES, "nodes_tls": {"ca": "a", "cert": "b"}}, "must be set together"),
     ],
 )
-def test_a_frontend_that_would_speak_in_the_clear_is_refused(values: dict[str, Any], says: str) -> None:
+def test_frontend_with_incomplete_tls_settings_is_rejected(values: dict[str, Any], says: str) -> None:
     with pytest.raises(ValueError, match=says):
         FrontendConfig(listen="10.0.0.9:7400", **values)
 
 
-def test_a_frontend_that_a_proxy_shows_is_reached_from_a_network() -> None:
+def test_frontend_with_a_non_loopback_public_url_requires_authentication() -> None:
     local = {"listen": "127.0.0.1:7400", "nodes": ["http://127.0.0.1:7401"]}
-    shown = [None, "http://localhost:8080/store", "https://files.example.org", "https://10.0.0.1/store/"]
-    assert [FrontendConfig(**local, public_url=url).guarded for url in shown] == [False, False, True, True]
-    assert not FrontendConfig(**local, public_url=shown[2], insecure=True).guarded
+    urls = [None, "http://localhost:8080/store", "https://files.example.org", "https://10.0.0.1/store/"]
+    assert [FrontendConfig(**local, public_url=url).guarded for url in urls] == [False, False, True, True]
+    assert not FrontendConfig(**local, public_url=urls[2], insecure=True).guarded
 
 
 @pytest.mark.parametrize(
@@ -92,6 +92,6 @@ def test_a_frontend_that_a_proxy_shows_is_reached_from_a_network() -> None:
         ({"trusted_proxies": ["10.0.0.1/8"]}, "10.0.0.1/8 has host bits set"),
     ],
 )
-def test_what_is_said_of_proxies_has_to_make_sense(values: dict[str, Any], says: str) -> None:
+def test_invalid_proxy_settings_are_rejected(values: dict[str, Any], says: str) -> None:
     with pytest.raises(ValueError, match=says):
         FrontendConfig(listen="127.0.0.1:7400", nodes=["http://127.0.0.1:7401"], **values)

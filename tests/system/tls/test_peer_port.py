@@ -19,19 +19,19 @@ import pytest
 from raftfs.config import PeerTLS
 from raftfs.net import certificates
 from raftfs.net.frames import Connection
-from raftfs.net.tls import Contexts, Made, peer_credentials, server_context
+from raftfs.net.tls import Contexts, LoadedContexts, peer_credentials, server_context
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.transport.peer_port import Callbacks, Hello
+from raftfs.server.consensus.transport.peer_port import PeerCallbacks, PeerHello
 from tests.support.ports import free_address
-from tests.system.tls.invalid_certificates import attacker, forge, issued
-from tests.system.tls.peer_handshake import greet, greeting
+from tests.system.tls.invalid_certificates import issue_with_validity, unverified_context, valid_certificate
+from tests.system.tls.peer_handshake import build_hello, try_handshake
 
 
-class Nameless(PeerTransport):
+class NoNameCheckTransport(PeerTransport):
     """A planted fault: the certificate is not compared with the member's name."""
 
-    def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
+    def _check_hello(self, hello: PeerHello, connection: Connection) -> str | None:
         tls, self._tls = self._tls, None
         try:
             return super()._check_hello(hello, connection)
@@ -40,7 +40,7 @@ class Nameless(PeerTransport):
 
 
 @asynccontextmanager
-async def member(
+async def running_member(
     name: str, tls: Contexts | None, others: dict[str, str], kind: type[PeerTransport] = PeerTransport
 ) -> AsyncIterator[tuple[PeerTransport, str]]:
     address = others.pop(name, free_address())
@@ -54,7 +54,7 @@ async def member(
         await transport.stop()
 
 
-def nobody() -> dict[str, str]:
+def offline_peers() -> dict[str, str]:
     """Return the address of member n2, which is configured but not running."""
     return {"n2": free_address()}
 
@@ -63,109 +63,118 @@ Attack = Callable[[Path, Path], ssl.SSLContext | None]
 
 ATTACKS: dict[str, tuple[Attack, str]] = {
     "plain TCP": (lambda ca, there: None, "closed"),
-    "no certificate": (lambda ca, there: attacker(), "handshake: TLSV13_ALERT_CERTIFICATE_REQUIRED"),
-    "another CA": (lambda ca, there: attacker(issued(there / "other", "n2")), "handshake: TLSV1_ALERT_UNKNOWN_CA"),
+    "no certificate": (lambda ca, there: unverified_context(), "handshake: TLSV13_ALERT_CERTIFICATE_REQUIRED"),
+    "another CA": (
+        lambda ca, there: unverified_context(valid_certificate(there / "other", "n2")),
+        "handshake: TLSV1_ALERT_UNKNOWN_CA",
+    ),
     "expired": (
-        lambda ca, there: attacker(forge(ca, there, "n2", start_days=-2, end_days=-1)),
+        lambda ca, there: unverified_context(issue_with_validity(ca, there, "n2", start_days=-2, end_days=-1)),
         "handshake: SSLV3_ALERT_CERTIFICATE_EXPIRED",
     ),
     "not yet valid": (
-        lambda ca, there: attacker(forge(ca, there, "n2", start_days=1, end_days=2)),
+        lambda ca, there: unverified_context(issue_with_validity(ca, there, "n2", start_days=1, end_days=2)),
         "handshake: SSLV3_ALERT_BAD_CERTIFICATE",
     ),
     "another member's": (
-        lambda ca, there: attacker(issued(ca, "n3")),
+        lambda ca, there: unverified_context(valid_certificate(ca, "n3")),
         "refused: the certificate is not issued for 'n2'",
     ),
     "a frontend's": (
-        lambda ca, there: attacker(issued(ca, "frontend")),
+        lambda ca, there: unverified_context(valid_certificate(ca, "frontend")),
         "refused: the certificate is not issued for 'n2'",
     ),
     "the name in other letters": (
-        lambda ca, there: attacker(issued(ca, "N2")),
+        lambda ca, there: unverified_context(valid_certificate(ca, "N2")),
         "refused: the certificate is not issued for 'n2'",
     ),
     "TLS 1.2": (
-        lambda ca, there: attacker(issued(ca, "n2"), version=ssl.TLSVersion.TLSv1_2),
+        lambda ca, there: unverified_context(valid_certificate(ca, "n2"), version=ssl.TLSVersion.TLSv1_2),
         "handshake: TLSV1_ALERT_PROTOCOL_VERSION",
     ),
 }
 
 
 @pytest.mark.parametrize("name", ATTACKS)
-async def test_an_attack_on_the_peer_port_is_not_heard(tmp_path: Path, name: str) -> None:
+async def test_peer_port_rejects_a_handshake_with_invalid_tls_credentials(tmp_path: Path, name: str) -> None:
     ca = tmp_path / "ca"
-    files = issued(ca, "n1")
+    files = valid_certificate(ca, "n1")
     attack, outcome = ATTACKS[name]
     context = attack(ca, tmp_path)
-    async with member("n1", peer_credentials(files), nobody()) as (_, address):
-        assert await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), context) == outcome
-        honest = attacker(issued(ca, "n2"))
-        assert await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), honest) == "welcome"
+    async with running_member("n1", peer_credentials(files), offline_peers()) as (_, address):
+        assert await asyncio.to_thread(try_handshake, address, build_hello("c", "n2", "n1"), context) == outcome
+        honest = unverified_context(valid_certificate(ca, "n2"))
+        assert await asyncio.to_thread(try_handshake, address, build_hello("c", "n2", "n1"), honest) == "welcome"
         assert (
-            await asyncio.to_thread(greet, address, greeting("c", "n9", "n1"), attacker(issued(ca, "n9")))
+            await asyncio.to_thread(
+                try_handshake, address, build_hello("c", "n9", "n1"), unverified_context(valid_certificate(ca, "n9"))
+            )
         ).startswith("refused: 'n9' is not a member")
 
 
 @asynccontextmanager
-async def recorder(address: str, sent: bytearray) -> AsyncIterator[str]:
+async def recording_proxy(address: str, sent: bytearray) -> AsyncIterator[str]:
     """Run a TCP proxy to ``address`` that appends all client bytes to ``sent``, and yield its address."""
 
-    async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, kept: bytearray) -> None:
+    async def pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, recorded: bytearray) -> None:
         while piece := await reader.read(65536):
-            kept += piece
+            recorded += piece
             writer.write(piece)
         writer.close()
 
-    async def meet(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def handle_connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         there, onward = await asyncio.open_connection(*address.split(":"))
         with suppress(ConnectionError):
             await asyncio.gather(pump(reader, onward, sent), pump(there, writer, bytearray()))
 
     own = free_address()
-    async with await asyncio.start_server(meet, *own.split(":")):
+    async with await asyncio.start_server(handle_connection, *own.split(":")):
         yield own
 
 
 @pytest.mark.parametrize("secure", [True, False])
-async def test_what_was_recorded_is_not_heard_again(tmp_path: Path, *, secure: bool) -> None:
+async def test_replayed_handshake_is_rejected_with_tls(tmp_path: Path, *, secure: bool) -> None:
     """Without TLS the replay succeeds, which proves that the recording is valid."""
-    heard = []
+    senders = []
 
-    class Hearing(PeerTransport):
-        def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
-            heard.append(hello.sender)
+    class RecordingTransport(PeerTransport):
+        def _check_hello(self, hello: PeerHello, connection: Connection) -> str | None:
+            senders.append(hello.sender)
             return super()._check_hello(hello, connection)
 
     ca, sent = tmp_path / "ca", bytearray()
-    tls, context = (peer_credentials(issued(ca, "n1")), attacker(issued(ca, "n2"))) if secure else (None, None)
-    async with member("n1", tls, nobody(), Hearing) as (_, address):
-        async with recorder(address, sent) as wire:
-            assert await asyncio.to_thread(greet, wire, greeting("c", "n2", "n1"), context) == "welcome"
-        assert heard == ["n2"]
+    tls, context = (
+        (peer_credentials(valid_certificate(ca, "n1")), unverified_context(valid_certificate(ca, "n2")))
+        if secure
+        else (None, None)
+    )
+    async with running_member("n1", tls, offline_peers(), RecordingTransport) as (_, address):
+        async with recording_proxy(address, sent) as wire:
+            assert await asyncio.to_thread(try_handshake, wire, build_hello("c", "n2", "n1"), context) == "welcome"
+        assert senders == ["n2"]
         reader, writer = await asyncio.open_connection(*address.split(":"))
         writer.write(sent)
         writer.write_eof()
         with suppress(ConnectionError):
             await reader.read()
         writer.close()
-    assert heard == (["n2"] if secure else ["n2", "n2"])
+    assert senders == (["n2"] if secure else ["n2", "n2"])
 
 
-async def test_a_port_that_does_not_compare_names_would_be_noticed(tmp_path: Path) -> None:
-    files = issued(tmp_path, "n1")
-    async with member("n1", peer_credentials(files), nobody(), Nameless) as (_, address):
+async def test_port_without_a_name_check_accepts_the_certificates_of_others(tmp_path: Path) -> None:
+    files = valid_certificate(tmp_path, "n1")
+    async with running_member("n1", peer_credentials(files), offline_peers(), NoNameCheckTransport) as (_, address):
         for whose in ("n3", "frontend"):
-            context = attacker(issued(tmp_path, whose))
-            assert await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), context) == "welcome"
+            context = unverified_context(valid_certificate(tmp_path, whose))
+            assert await asyncio.to_thread(try_handshake, address, build_hello("c", "n2", "n1"), context) == "welcome"
 
 
-async def test_a_port_that_does_not_verify_certificates_would_be_noticed(tmp_path: Path) -> None:
-    files, other = issued(tmp_path / "ca", "n1"), issued(tmp_path / "other", "n2")
-    credulous = Made(server_context(files.cert, files.key), peer_credentials(files).client, None)
-    async with member("n1", credulous, nobody(), Nameless) as (_, address):  # type: ignore[arg-type]
-        for context in (attacker(), attacker(other)):
-            assert await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), context) == "welcome"
+async def test_port_without_verification_accepts_missing_and_foreign_certificates(tmp_path: Path) -> None:
+    files, other = valid_certificate(tmp_path / "ca", "n1"), valid_certificate(tmp_path / "other", "n2")
+    unverified = LoadedContexts(server_context(files.cert, files.key), peer_credentials(files).client, None)
+    async with running_member("n1", unverified, offline_peers(), NoNameCheckTransport) as (_, address):  # type: ignore[arg-type]
+        for context in (unverified_context(), unverified_context(other)):
+            assert await asyncio.to_thread(try_handshake, address, build_hello("c", "n2", "n1"), context) == "welcome"
 
 
 @pytest.mark.parametrize(
@@ -177,75 +186,75 @@ async def test_a_port_that_does_not_verify_certificates_would_be_noticed(tmp_pat
         ("another CA", "certificate failed verification: unable to get local issuer certificate"),
     ],
 )
-async def test_a_dialer_does_not_trust_an_impostor(tmp_path: Path, presented: str, reason: str) -> None:
+async def test_member_does_not_send_its_handshake_to_an_impostor(tmp_path: Path, presented: str, reason: str) -> None:
     """The impostor listens at n2's address, and would accept any client."""
     ca = tmp_path / "ca"
-    mine = issued(ca, "n1")
+    mine = valid_certificate(ca, "n1")
     impostor: PeerTLS = {
-        "mallory": lambda: issued(ca, "mallory"),
-        "N2": lambda: issued(ca, "N2"),
-        "expired": lambda: forge(ca, tmp_path, "n2", start_days=-2, end_days=-1),
-        "another CA": lambda: issued(tmp_path / "other", "n2"),
+        "mallory": lambda: valid_certificate(ca, "mallory"),
+        "N2": lambda: valid_certificate(ca, "N2"),
+        "expired": lambda: issue_with_validity(ca, tmp_path, "n2", start_days=-2, end_days=-1),
+        "another CA": lambda: valid_certificate(tmp_path / "other", "n2"),
     }[presented]()
-    heard: list[bytes] = []
+    received: list[bytes] = []
 
     async def listen(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        heard.append(await reader.read(100))
+        received.append(await reader.read(100))
         writer.close()
 
     server = await asyncio.start_server(listen, "127.0.0.1", 0, ssl=server_context(impostor.cert, impostor.key))
     async with server:
         port = server.sockets[0].getsockname()[1]
-        async with member("n1", peer_credentials(mine), {"n2": f"127.0.0.1:{port}"}) as (transport, _):
+        async with running_member("n1", peer_credentials(mine), {"n2": f"127.0.0.1:{port}"}) as (transport, _):
             async with asyncio.timeout(60):
-                while transport.refusal("n2") is None:  # noqa: ASYNC110 - the transport sets no event
+                while transport.rejection_reason("n2") is None:  # noqa: ASYNC110 - the transport sets no event
                     await asyncio.sleep(0.01)
-            assert reason in str(transport.refusal("n2"))
+            assert reason in str(transport.rejection_reason("n2"))
             assert not transport.connected("n2")
-    assert not any(heard), "the greeting, which names the cluster, was told to an impostor"
+    assert not any(received), "the greeting, which names the cluster, was told to an impostor"
 
 
-async def test_a_wrong_certificate_of_ours_is_said_by_its_reason(tmp_path: Path) -> None:
+async def test_member_reports_why_its_own_certificate_was_rejected(tmp_path: Path) -> None:
     """The rejected node must learn the reason, although in TLS 1.3 its side of the handshake has already finished."""
     ca = tmp_path / "ca"
-    old = forge(ca, tmp_path, "n1", start_days=-2, end_days=-1) if issued(ca, "n2") else None
+    old = issue_with_validity(ca, tmp_path, "n1", start_days=-2, end_days=-1) if valid_certificate(ca, "n2") else None
     assert old is not None
     other = free_address()
     async with (
-        member("n2", peer_credentials(issued(ca, "n2")), {"n2": other, "n1": free_address()}),
-        member("n1", peer_credentials(old), {"n2": other}) as (transport, _),
+        running_member("n2", peer_credentials(valid_certificate(ca, "n2")), {"n2": other, "n1": free_address()}),
+        running_member("n1", peer_credentials(old), {"n2": other}) as (transport, _),
     ):
         async with asyncio.timeout(60):
-            while transport.refusal("n2") is None:  # noqa: ASYNC110 - the transport sets no event
+            while transport.rejection_reason("n2") is None:  # noqa: ASYNC110 - the transport sets no event
                 await asyncio.sleep(0.01)
-        assert "rejected our client certificate" in str(transport.refusal("n2"))
-        assert "certificate expired" in str(transport.refusal("n2"))
+        assert "rejected our client certificate" in str(transport.rejection_reason("n2"))
+        assert "certificate expired" in str(transport.rejection_reason("n2"))
 
 
-async def test_a_dropped_ca_is_not_accepted_and_what_stands_lives_on(tmp_path: Path) -> None:
+async def test_removed_ca_is_rejected_but_established_connections_stay_open(tmp_path: Path) -> None:
     old, new = tmp_path / "old", tmp_path / "new"
     live = tmp_path / "live"
     live.mkdir()
     files = PeerTLS(cert=live / "n1.crt", key=live / "n1.key", ca=live / "ca.crt")
 
     def install(source: Path, *cas: Path) -> None:
-        made = issued(source, "n1")
-        files.cert.write_bytes(made.cert.read_bytes())
-        files.key.write_bytes(made.key.read_bytes())
+        source_files = valid_certificate(source, "n1")
+        files.cert.write_bytes(source_files.cert.read_bytes())
+        files.key.write_bytes(source_files.key.read_bytes())
         files.ca.write_bytes(b"".join((ca / "ca.crt").read_bytes() for ca in cas))
 
     for folder in (old, new):
         certificates.make_ca(folder, subject=folder.name)
     install(old, old)
     credentials = peer_credentials(files)
-    async with member("n1", credentials, nobody()) as (_, address):
+    async with running_member("n1", credentials, offline_peers()) as (_, address):
 
         async def outcome(source: Path) -> str:
-            context = attacker(issued(source, "n2"))
-            return await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), context)
+            context = unverified_context(valid_certificate(source, "n2"))
+            return await asyncio.to_thread(try_handshake, address, build_hello("c", "n2", "n1"), context)
 
         reader, writer = await asyncio.open_connection(
-            *address.split(":"), ssl=attacker(issued(old, "n2")), server_hostname="n1"
+            *address.split(":"), ssl=unverified_context(valid_certificate(old, "n2")), server_hostname="n1"
         )
         assert (await outcome(old), await outcome(new)) == ("welcome", "handshake: TLSV1_ALERT_UNKNOWN_CA")
         install(old, old, new)
@@ -258,18 +267,20 @@ async def test_a_dropped_ca_is_not_accepted_and_what_stands_lives_on(tmp_path: P
         writer.close()
 
 
-async def test_what_stands_outlives_its_certificate_and_nobody_new_comes_in_with_it(tmp_path: Path) -> None:
+async def test_established_connection_outlives_its_certificate_but_new_ones_fail(tmp_path: Path) -> None:
     """A certificate that expires overnight must not stop a working cluster."""
     ca = tmp_path / "ca"
-    files = issued(ca, "n1")
-    heard: list[tuple[str, m.Message]] = []
-    async with member("n1", peer_credentials(files), nobody()) as (transport, address):
-        transport.on = Callbacks(message=lambda peer, message: heard.append((peer, message)))
+    files = valid_certificate(ca, "n1")
+    received: list[tuple[str, m.Message]] = []
+    async with running_member("n1", peer_credentials(files), offline_peers()) as (transport, address):
+        transport.on = PeerCallbacks(message=lambda peer, message: received.append((peer, message)))
         host, port = address.split(":")
-        hello = msgspec.msgpack.encode(msgspec.structs.replace(greeting("c", "n2", "n1"), channel="raft"))
+        hello = msgspec.msgpack.encode(msgspec.structs.replace(build_hello("c", "n2", "n1"), channel="raft"))
         for valid_s in (2, 8, 32):  # a slow machine may need longer than the first value for its handshake
             expires_s = time.time() + valid_s
-            expiring = attacker(forge(ca, tmp_path, "n2", start_days=-1, end_days=valid_s / 86_400))
+            expiring = unverified_context(
+                issue_with_validity(ca, tmp_path, "n2", start_days=-1, end_days=valid_s / 86_400)
+            )
             reader, writer = await asyncio.open_connection(host, port, ssl=expiring, server_hostname="n1")
             writer.write(struct.pack(">I", len(hello)) + hello)
             try:
@@ -280,12 +291,12 @@ async def test_what_stands_outlives_its_certificate_and_nobody_new_comes_in_with
         else:
             pytest.fail("no handshake in 32 s")
         await asyncio.sleep(max(0.0, expires_s + 1.5 - time.time()))  # validity is in whole seconds
-        said = await asyncio.to_thread(greet, address, greeting("c", "n2", "n1"), expiring)
-        assert said == "handshake: SSLV3_ALERT_CERTIFICATE_EXPIRED"
+        result = await asyncio.to_thread(try_handshake, address, build_hello("c", "n2", "n1"), expiring)
+        assert result == "handshake: SSLV3_ALERT_CERTIFICATE_EXPIRED"
         probe = m.encode(m.Probe(1, 1))
         writer.write(struct.pack(">I", len(probe)) + probe)
         async with asyncio.timeout(60):
-            while not heard:  # noqa: ASYNC110 - the transport sets no event
+            while not received:  # noqa: ASYNC110 - the transport sets no event
                 await asyncio.sleep(0.01)
-        assert heard == [("n2", m.Probe(1, 1))]
+        assert received == [("n2", m.Probe(1, 1))]
         writer.close()

@@ -13,7 +13,7 @@ from raftfs import AsyncClient
 from raftfs.config import FrontendTLS
 from raftfs.errors import ConfigError
 from raftfs.net.tls import frontend_credentials
-from tests.system.tls.invalid_certificates import issued
+from tests.system.tls.invalid_certificates import valid_certificate
 
 
 def openssl(*words: object) -> None:
@@ -73,17 +73,17 @@ MIXUPS: dict[str, tuple[Callable[[Path], object], str]] = {
 }  # fmt: skip
 
 
-async def test_a_client_without_the_file_of_its_key_is_told(tmp_path: Path) -> None:
-    files = issued(tmp_path, "s")
+async def test_client_reports_a_missing_private_key(tmp_path: Path) -> None:
+    files = valid_certificate(tmp_path, "s")
     async with AsyncClient("https://127.0.0.1:1", ca=files.ca, cert=files.cert) as client:
         with pytest.raises(ConfigError, match=r"s\.crt should contain a private key, but contains a certificate"):
             await client.stat("/")
 
 
 @pytest.mark.parametrize("name", MIXUPS)
-async def test_a_mixup_is_named_to_servers_and_clients(tmp_path: Path, name: str) -> None:
-    issued(tmp_path, "x")
-    files = issued(tmp_path, "s")
+async def test_servers_and_clients_explain_mixed_up_certificate_files(tmp_path: Path, name: str) -> None:
+    valid_certificate(tmp_path, "x")
+    files = valid_certificate(tmp_path, "s")
     mix, words = MIXUPS[name]
     mix(tmp_path)
     with pytest.raises(ConfigError, match=f"^tls: .*{words}"):

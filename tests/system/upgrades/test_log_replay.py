@@ -19,11 +19,11 @@ from raftfs.server.state import (
     MakeDirectory,
     Remove,
     Rename,
-    SwitchVersion,
+    SwitchFormat,
     encode,
 )
 from raftfs.testing.processes import raftfs_environment
-from tests.support.next_release import COPIED_MAX, NEXT, NEXT_FORMAT, Release, make_release
+from tests.support.next_release import NEXT_COPY_ENTRIES_MAX, NEXT_EDITS, NEXT_FORMAT, Release, build_release
 from tests.support.repository import ROOT
 
 REPLAY = ROOT / "tests/server/state/replay.py"
@@ -32,7 +32,7 @@ Entries = list[list[bytes]]
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    return make_release(tmp_path_factory.mktemp("release"), *NEXT)
+    return build_release(tmp_path_factory.mktemp("release"), *NEXT_EDITS)
 
 
 def apply(state: Path, entries: Entries, release: Release | None = None) -> subprocess.CompletedProcess[str]:
@@ -56,43 +56,43 @@ def state_hash(done: subprocess.CompletedProcess[str]) -> str:
     return last
 
 
-def plain_entries(seed: int, count: int) -> Entries:
+def common_entries(seed: int, count: int) -> Entries:
     """Return entries that both releases understand, including many rejected ones, whose messages differ by release."""
-    dice = random.Random(seed)
+    rng = random.Random(seed)
 
     def path() -> str:
-        return "".join(f"/{dice.choice('abc')}" for _ in range(dice.randint(1, 3)))
+        return "".join(f"/{rng.choice('abc')}" for _ in range(rng.randint(1, 3)))
 
     def command() -> Command:
-        data = dice.randbytes(dice.randint(0, 300))
-        return dice.choice(
+        data = rng.randbytes(rng.randint(0, 300))
+        return rng.choice(
             [
-                MakeDirectory(path(), parents=dice.random() < 0.5),
+                MakeDirectory(path(), parents=rng.random() < 0.5),
                 CommitFile(path(), len(data), data=data, parents=True),
                 Rename(path(), path(), replace=True),
                 Copy(path(), path()),
-                Remove(path(), recursive=dice.random() < 0.3),
+                Remove(path(), recursive=rng.random() < 0.3),
             ]
         )
 
     def envelope(number: int) -> bytes:
-        key = f"key-{dice.randint(1, 40)}" if dice.random() < 0.4 else None
+        key = f"key-{rng.randint(1, 40)}" if rng.random() < 0.4 else None
         return encode(Envelope(command(), 1_000 + number, key, b"f" if key else b""))
 
-    return [[envelope(number) for _ in range(dice.randint(0, 8))] for number in range(count)]
+    return [[envelope(number) for _ in range(rng.randint(0, 8))] for number in range(count)]
 
 
-def switch(present: int, version: int) -> bytes:
-    return encode(Envelope(SwitchVersion(present, version), 1, format=UNDECIDED))
+def switch_format(present: int, version: int) -> bytes:
+    return encode(Envelope(SwitchFormat(present, version), 1, format=UNDECIDED))
 
 
-def copies(number: int) -> list[bytes]:
+def copy_commands(number: int) -> list[bytes]:
     """Return commands that copy a directory twice: once at the next format's entry limit, and once above it."""
     top = f"/copies-{number}"
     return [
         encode(Envelope(command, 1))
         for command in (
-            *(MakeDirectory(f"{top}/{name}", parents=True) for name in range(COPIED_MAX)),
+            *(MakeDirectory(f"{top}/{name}", parents=True) for name in range(NEXT_COPY_ENTRIES_MAX)),
             Copy(top, f"{top}-few"),
             MakeDirectory(f"{top}/more"),
             Copy(top, f"{top}-many"),
@@ -100,7 +100,7 @@ def copies(number: int) -> list[bytes]:
     ]
 
 
-def of_the_next_format(time_ms: int) -> list[bytes]:
+def next_format_commands(time_ms: int) -> list[bytes]:
     """Return a command and a field that this release does not know, encoded as the next release would."""
     return [
         msgspec.msgpack.encode([command, time_ms, key, b"f", NEXT_FORMAT])
@@ -111,24 +111,29 @@ def of_the_next_format(time_ms: int) -> list[bytes]:
     ]
 
 
-def test_two_releases_come_to_the_same_state_before_and_after_the_switch(release: Release, tmp_path: Path) -> None:
+def test_two_releases_reach_the_same_state_before_and_after_the_format_switch(release: Release, tmp_path: Path) -> None:
     seed = random.SystemRandom().getrandbits(32)
     print(f"seed {seed}")
-    before = [[switch(UNDECIDED, FORMAT_VERSION)], *plain_entries(seed, 60), of_the_next_format(5_000), copies(1)]
-    before += plain_entries(seed + 1, 20)
+    before = [
+        [switch_format(UNDECIDED, FORMAT_VERSION)],
+        *common_entries(seed, 60),
+        next_format_commands(5_000),
+        copy_commands(1),
+    ]
+    before += common_entries(seed + 1, 20)
     ours, theirs = tmp_path / "ours", tmp_path / "theirs"
     assert state_hash(apply(ours, before)) == state_hash(apply(theirs, before, release))
     # The new format takes effect in the middle of an entry. Then the old release's state is upgraded in place.
-    early, late = of_the_next_format(6_000), of_the_next_format(7_000)
-    whole = [*before, [*early, *copies(2), switch(FORMAT_VERSION, NEXT_FORMAT), *late, *copies(3)]]
-    whole += plain_entries(seed + 2, 20)
+    early, late = next_format_commands(6_000), next_format_commands(7_000)
+    whole = [*before, [*early, *copy_commands(2), switch_format(FORMAT_VERSION, NEXT_FORMAT), *late, *copy_commands(3)]]
+    whole += common_entries(seed + 2, 20)
     after = state_hash(apply(theirs, whole, release))
     assert after == state_hash(apply(ours, whole, release)) == state_hash(apply(tmp_path / "new", whole, release))
 
 
-def test_code_that_does_not_understand_the_switch_stops_before_it(release: Release, tmp_path: Path) -> None:
-    before = [[switch(UNDECIDED, FORMAT_VERSION)], *plain_entries(3, 10)]
-    whole = [*before, [switch(FORMAT_VERSION, NEXT_FORMAT)], [], *plain_entries(4, 10)]
+def test_old_release_stops_before_a_switch_to_an_unsupported_format(release: Release, tmp_path: Path) -> None:
+    before = [[switch_format(UNDECIDED, FORMAT_VERSION)], *common_entries(3, 10)]
+    whole = [*before, [switch_format(FORMAT_VERSION, NEXT_FORMAT)], [], *common_entries(4, 10)]
     stopped = apply(tmp_path / "ours", whole)
     assert stopped.returncode != 0
     assert f"install a release that supports format {NEXT_FORMAT}" in stopped.stderr
@@ -136,41 +141,47 @@ def test_code_that_does_not_understand_the_switch_stops_before_it(release: Relea
     # The next release resumes as if it had never stopped. After that, the old release rejects the state.
     right = state_hash(apply(tmp_path / "new", whole, release))
     assert state_hash(apply(tmp_path / "ours", whole, release)) == right
-    refused = apply(tmp_path / "ours", whole)
-    assert refused.returncode != 0
-    assert f"has data format {NEXT_FORMAT}, but this release supports formats up to {FORMAT_VERSION}" in refused.stderr
+    rejected = apply(tmp_path / "ours", whole)
+    assert rejected.returncode != 0
+    assert f"has data format {NEXT_FORMAT}, but this release supports formats up to {FORMAT_VERSION}" in rejected.stderr
 
 
 @pytest.mark.deep
-def test_the_comparison_sees_a_release_that_acts_on_its_new_format_too_early(tmp_path: Path) -> None:
-    early = make_release(
-        tmp_path / "early", *NEXT, ("server/state/machine.py", "if needed > self._meta.version:", "if False:")
+def test_hash_comparison_detects_a_release_that_uses_its_new_format_too_early(tmp_path: Path) -> None:
+    early = build_release(
+        tmp_path / "early", *NEXT_EDITS, ("server/state/machine.py", "if needed > self._meta.version:", "if False:")
     )
-    entries = [[switch(UNDECIDED, FORMAT_VERSION)], of_the_next_format(5_000)[1:]]
+    entries = [[switch_format(UNDECIDED, FORMAT_VERSION)], next_format_commands(5_000)[1:]]
     assert state_hash(apply(tmp_path / "ours", entries)) != state_hash(apply(tmp_path / "theirs", entries, early))
 
 
-def test_rules_count_from_the_switch_on(release: Release, tmp_path: Path) -> None:
+def test_new_rules_apply_only_after_the_format_switch(release: Release, tmp_path: Path) -> None:
     """A next release with unchanged rules has the same state up to the switch, and a different one after it."""
-    same = make_release(tmp_path / "same", *NEXT, ("server/state/rules.py", f"copy_entries_max={COPIED_MAX}", ""))
-    entries = [[switch(UNDECIDED, FORMAT_VERSION)], copies(1), [*copies(2), switch(FORMAT_VERSION, NEXT_FORMAT)]]
+    same = build_release(
+        tmp_path / "same", *NEXT_EDITS, ("server/state/rules.py", f"copy_entries_max={NEXT_COPY_ENTRIES_MAX}", "")
+    )
+    entries = [
+        [switch_format(UNDECIDED, FORMAT_VERSION)],
+        copy_commands(1),
+        [*copy_commands(2), switch_format(FORMAT_VERSION, NEXT_FORMAT)],
+    ]
     assert state_hash(apply(tmp_path / "1", entries, release)) == state_hash(apply(tmp_path / "2", entries, same))
-    entries[-1] += copies(3)
+    entries[-1] += copy_commands(3)
     assert state_hash(apply(tmp_path / "3", entries, release)) != state_hash(apply(tmp_path / "4", entries, same))
 
 
 @pytest.mark.deep
-def test_the_comparison_sees_a_release_that_changes_a_limit_of_the_active_format(tmp_path: Path) -> None:
+def test_hash_comparison_detects_a_changed_limit_of_the_active_format(tmp_path: Path) -> None:
     line = "COPY_ENTRIES_MAX: Final = "
-    changed = make_release(tmp_path / "changed", ("limits.py", f"{line}100_000", f"{line}{COPIED_MAX}"))
-    entries = [[switch(UNDECIDED, FORMAT_VERSION)], copies(1)]
+    changed = build_release(tmp_path / "changed", ("limits.py", f"{line}100_000", f"{line}{NEXT_COPY_ENTRIES_MAX}"))
+    entries = [[switch_format(UNDECIDED, FORMAT_VERSION)], copy_commands(1)]
     assert state_hash(apply(tmp_path / "ours", entries)) != state_hash(apply(tmp_path / "theirs", entries, changed))
 
 
 @pytest.mark.deep
-def test_the_comparison_sees_results_whose_words_are_hashed(tmp_path: Path) -> None:
+def test_hashing_error_messages_would_make_releases_diverge(tmp_path: Path) -> None:
     """This is why the state hash omits ``detail``: two releases may word an error differently."""
     hashing = ("server/state/commands.py", "            result.replayed,\n", "            result.detail,\n")
-    old, new = make_release(tmp_path / "old", hashing), make_release(tmp_path / "next", *NEXT, hashing)
-    entries = [[switch(UNDECIDED, FORMAT_VERSION)], [encode(Envelope(Remove("/a"), 1))]]
+    old, new = build_release(tmp_path / "old", hashing), build_release(tmp_path / "next", *NEXT_EDITS, hashing)
+    entries = [[switch_format(UNDECIDED, FORMAT_VERSION)], [encode(Envelope(Remove("/a"), 1))]]
     assert state_hash(apply(tmp_path / "1", entries, old)) != state_hash(apply(tmp_path / "2", entries, new))

@@ -18,11 +18,11 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import NoSuchRoute, StorageFull, UpgradeUnfinished
 from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE
 from raftfs.testing import LocalCluster
-from tests.support.clusters import CALM, level, wait_until
+from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.next_release import Release
 from tests.support.repository import ROOT
-from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
+from tests.system.faults.test_put_on_a_full_disk_raises_and_leaves_no_file import DISK_BYTES, small_disk
 
 RELEASES = {
     1: "a2d680543e5af8de965ee0ca49ddf0979a1dcec1",
@@ -31,10 +31,10 @@ RELEASES = {
     4: "5e4957e3406281f49005d45f9c5a28b36c7179a9",
 }
 """Data format → a commit for which it is the newest format. The first commit is the first release."""
-SHORT = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
+SHORT_PERIODS = {"collect_period_s": 2, "backfill_period_s": 1, "chunk_grace_s": 5}
 
 
-def code_of(format: int, folder: Path) -> Release:
+def extract_release(format: int, folder: Path) -> Release:
     """Extract the release with this data format from the repository's history."""
     commit = RELEASES[format]
     archive = subprocess.run(
@@ -49,9 +49,9 @@ def code_of(format: int, folder: Path) -> Release:
 
 
 @pytest.mark.parametrize("format", RELEASES)
-def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -> None:
-    old = code_of(format, tmp_path / "old")
-    cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **CALM)
+def test_data_of_an_older_release_is_intact_after_a_rolling_upgrade(format: int, tmp_path: Path) -> None:
+    old = extract_release(format, tmp_path / "old")
+    cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **NO_ELECTIONS)
     large, grown = secrets.token_bytes(9_000_000), b"line\n" * 10_000
     try:
         for name in (*cluster.nodes, "frontend"):
@@ -95,12 +95,12 @@ def test_what_an_older_release_stored_opens_whole(format: int, tmp_path: Path) -
             assert fs.forget("/small", before).versions == [before]
             assert fs.read("/small") == b"old"
             fs.write("/small", b"new", metadata={"by": "the first release"})
-            made = fs.stat("/small")
-            assert fs.set_metadata("/small", {"by": "this release"}).contents_revision == made.revision
+            written = fs.stat("/small")
+            assert fs.set_metadata("/small", {"by": "this release"}).contents_revision == written.revision
             fs.undelete("/d/large")
             assert fs.read("/d/large") == large
             check_token(cluster, token)
-            level(cluster)
+            wait_caught_up(cluster)
             assert fs.cluster_place(copies=2).copies == 0  # so far, the upgrade has not changed the placement
             fs.cluster_wait(timeout=60)
             assert (fs.read("/d/large"), fs.read("/copied/large"), fs.read("/grown")) == (large, large, grown)
@@ -117,22 +117,22 @@ def check_token(cluster: LocalCluster, token: str) -> None:
         assert fs.read("/small") == b"new"
 
 
-def test_a_full_cluster_of_the_first_release_gets_room(tmp_path: Path) -> None:
+def test_full_cluster_of_the_first_release_gains_capacity_after_the_upgrade(tmp_path: Path) -> None:
     """After the upgrade, each large file needs only two of the three full disks."""
-    old, files = code_of(1, tmp_path / "old"), dict[str, bytes]()
+    old, files = extract_release(1, tmp_path / "old"), dict[str, bytes]()
     with ExitStack() as stack:
         for node in ("n1", "n2", "n3"):
             folder = tmp_path / "cluster" / node / "data"
             folder.mkdir(parents=True)
             stack.enter_context(small_disk(folder, DISK_BYTES))
-        cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **SHORT, **CALM)
+        cluster = LocalCluster(nodes=3, dir=tmp_path / "cluster", **SHORT_PERIODS, **NO_ELECTIONS)
         stack.callback(cluster.down)
         for name in (*cluster.nodes, "frontend"):
             cluster.start(name, wait=False, program=old.program)
         cluster.wait_ready()
         fs = stack.enter_context(cluster.client())
 
-        def is_written() -> bool:
+        def try_write_file() -> bool:
             path, data = f"/{len(files)}", secrets.token_bytes(4_000_000)
             with suppress(StorageFull):
                 fs.write(path, data)
@@ -140,7 +140,7 @@ def test_a_full_cluster_of_the_first_release_gets_room(tmp_path: Path) -> None:
             return path in files
 
         def fill() -> int:
-            while is_written():
+            while try_write_file():
                 assert len(files) < 100
             return len(files)
 

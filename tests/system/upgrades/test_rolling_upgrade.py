@@ -20,24 +20,24 @@ from raftfs.errors import Unavailable, UnknownOutcome
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
-from tests.support.clusters import CALM, level, running, wait_until
-from tests.support.http_requests import ask, sha256, status_of
-from tests.support.next_release import HASTY, NEXT, NEXT_FORMAT, Release, make_release
-from tests.support.write_ledger import PAUSE_S, Attempt, Ledger, Outcome, Writers, fetcher
+from tests.support.clusters import NO_ELECTIONS, run_cluster, wait_caught_up, wait_until
+from tests.support.http_requests import send, sha256, status_of
+from tests.support.next_release import EARLY_UPGRADE, NEXT_EDITS, NEXT_FORMAT, Release, build_release
+from tests.support.write_ledger import PAUSE_S, Outcome, WriteAttempt, WriteLedger, Writers, fetcher
 
 LOG_LINES = 400
 
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    return make_release(tmp_path_factory.mktemp("release"), *NEXT)
+    return build_release(tmp_path_factory.mktemp("release"), *NEXT_EDITS)
 
 
 class LibraryClients:
     """Writers that use the client library, in addition to the raw HTTP writers. Each file has a unique name and is
     created with ``if_absent``, so a retry that the cluster mistook for a new request would be rejected."""
 
-    def __init__(self, cluster: LocalCluster, ledger: Ledger, clients: int = 2) -> None:
+    def __init__(self, cluster: LocalCluster, ledger: WriteLedger, clients: int = 2) -> None:
         self._cluster, self._ledger = cluster, ledger
         self._stop = threading.Event()
         self._failed: list[BaseException] = []
@@ -56,7 +56,7 @@ class LibraryClients:
                         outcome, detail = "acknowledged", "library"
                     except (Unavailable, UnknownOutcome) as error:
                         outcome, detail = "refused" if error.outcome == "not_applied" else "unknown", repr(error)
-                    self._ledger.note(path, Attempt(sha256(data), len(data), outcome, detail))
+                    self._ledger.record(path, WriteAttempt(sha256(data), len(data), outcome, detail))
                     self._stop.wait(PAUSE_S)
         except BaseException as error:
             self._failed.append(error)
@@ -74,10 +74,10 @@ class LibraryClients:
 
 
 @contextmanager
-def traffic(cluster: LocalCluster, ledger: Ledger) -> Iterator[Callable[[], None]]:
+def traffic(cluster: LocalCluster, ledger: WriteLedger) -> Iterator[Callable[[], None]]:
     """Write continuously, and yield a function that waits for many more acknowledged writes."""
 
-    def more() -> None:
+    def wait_for_more_writes() -> None:
         goal = ledger.acknowledged + 60
         wait_until("more acknowledged writes", lambda: ledger.acknowledged >= goal)
 
@@ -85,13 +85,13 @@ def traffic(cluster: LocalCluster, ledger: Ledger) -> Iterator[Callable[[], None
     with Writers(ledger, cluster.url, seed=secrets.randbits(32), clients=3, large=False):
         library.start()
         try:
-            more()
-            yield more
+            wait_for_more_writes()
+            yield wait_for_more_writes
         finally:
             library.stop()
 
 
-def formats(cluster: LocalCluster) -> dict[str, int | None]:
+def active_formats(cluster: LocalCluster) -> dict[str, int | None]:
     """Return the active format of each node; None for a node that does not respond."""
     found: dict[str, int | None] = {}
     for node, url in cluster.node_urls.items():
@@ -108,17 +108,17 @@ def newest_formats(url: str) -> dict[str, int | None]:
     return {member["id"]: member["formats"] and member["formats"]["max"] for member in members}
 
 
-def everywhere(cluster: LocalCluster, number: int) -> dict[str, int | None]:
+def on_all_nodes(cluster: LocalCluster, number: int) -> dict[str, int | None]:
     return dict.fromkeys(cluster.nodes, number)
 
 
-def replace(cluster: LocalCluster, node: str, release: Release | None) -> None:
+def restart_with_release(cluster: LocalCluster, node: str, release: Release | None) -> None:
     """Stop a node gracefully, and start it with ``release``, or with this code if that is None."""
     cluster.stop(node)
     cluster.start(node, program=release and release.program)
 
 
-def run_old(cluster: LocalCluster, node: str) -> subprocess.CompletedProcess[str]:
+def run_old_release(cluster: LocalCluster, node: str) -> subprocess.CompletedProcess[str]:
     """Run a node with this code until it exits."""
     command = [*raftfs_command(), "node", "run", "--config", str(cluster.dir / node / "raftfs.toml")]
     return subprocess.run(
@@ -133,61 +133,63 @@ def run_old(cluster: LocalCluster, node: str) -> subprocess.CompletedProcess[str
 
 
 def make_directory(cluster: LocalCluster, path: str) -> Any:
-    return ask(cluster.url, "PUT", f"/v1/dirs{path}")
+    return send(cluster.url, "PUT", f"/v1/dirs{path}")
 
 
-def check(cluster: LocalCluster, ledger: Ledger) -> None:
-    level(cluster)
+def assert_no_lost_writes(cluster: LocalCluster, ledger: WriteLedger) -> None:
+    wait_caught_up(cluster)
     print(ledger)
     for name, url in {"frontend": cluster.url, **cluster.node_urls}.items():
         complaints = ledger.check(fetcher(url))
         assert not complaints, f"through {name}: {complaints}"
 
 
-def test_a_rolling_upgrade_under_traffic(release: Release) -> None:
-    ledger = Ledger()
-    with running(**CALM) as cluster:
-        assert formats(cluster) == everywhere(cluster, FORMAT_VERSION)
+def test_rolling_upgrade_under_load_loses_no_writes(release: Release) -> None:
+    ledger = WriteLedger()
+    with run_cluster(**NO_ELECTIONS) as cluster:
+        assert active_formats(cluster) == on_all_nodes(cluster, FORMAT_VERSION)
         leader = cluster.leader()
         first, second = (node for node in cluster.nodes if node != leader)
         with traffic(cluster, ledger) as more:
-            replace(cluster, first, release)
+            restart_with_release(cluster, first, release)
             more()
             known = {first: NEXT_FORMAT, second: FORMAT_VERSION, leader: FORMAT_VERSION}
             wait_until("the leader to have heard of all", lambda: newest_formats(cluster.node_urls[leader]) == known)
-            _check_that_the_new_leads_the_old(cluster, first, more)
+            _check_new_leader_with_old_members(cluster, first, more)
             more()
-            replace(cluster, first, None)  # rollback is still possible
+            restart_with_release(cluster, first, None)  # rollback is still possible
             more()
             leader = cluster.leader()
             first, second = (node for node in cluster.nodes if node != leader)
             for node in (first, second):
-                replace(cluster, node, release)
+                restart_with_release(cluster, node, release)
                 more()
-            assert formats(cluster) == everywhere(cluster, FORMAT_VERSION), "switched before the last one ran it"
+            assert active_formats(cluster) == on_all_nodes(cluster, FORMAT_VERSION), (
+                "switched before the last one ran it"
+            )
             cluster.stop(leader)
             more()
             # An upgraded node leads. The last node is down, and could return with either release.
-            assert formats(cluster) == {**everywhere(cluster, FORMAT_VERSION), leader: None}
+            assert active_formats(cluster) == {**on_all_nodes(cluster, FORMAT_VERSION), leader: None}
             early = make_directory(cluster, "/early-labelled")
             assert (early.status, early.code, early.outcome) == (409, "upgrade_unfinished", "not_applied"), str(early)
             cluster.start(leader, program=release.program)
-            wait_until("the switch", lambda: formats(cluster) == everywhere(cluster, NEXT_FORMAT))
+            wait_until("the switch", lambda: active_formats(cluster) == on_all_nodes(cluster, NEXT_FORMAT))
             more()
             for path in ("/late-labelled", "/late-stamped"):
-                made = make_directory(cluster, path)
-                assert made.status == 201, str(made)
+                created = make_directory(cluster, path)
+                assert created.status == 201, str(created)
             more()
-        assert not ledger.noticed()
-        check(cluster, ledger)
-        entries = [entry for entry in ask(cluster.url, "GET", "/v1/dirs/").json["entries"] if "label" in entry["path"]]
+        assert not ledger.visible_failures()
+        assert_no_lost_writes(cluster, ledger)
+        entries = [entry for entry in send(cluster.url, "GET", "/v1/dirs/").json["entries"] if "label" in entry["path"]]
         assert [(entry["path"], entry["metadata"]) for entry in entries] == [("/late-labelled", {"label": "new"})]
-        _check_the_way_back_is_closed(cluster, release)
+        _check_rollback_is_rejected(cluster, release)
 
 
-def _check_that_the_new_leads_the_old(cluster: LocalCluster, new: str, more: Callable[[], None]) -> None:
+def _check_new_leader_with_old_members(cluster: LocalCluster, new: str, more: Callable[[], None]) -> None:
     """The new leader writes only entries that the old members understand, and rejects all other commands."""
-    _hand_over_to(cluster, new)
+    _transfer_leadership(cluster, new)
     more()
     early = make_directory(cluster, "/early-labelled")
     assert (early.status, early.code, early.outcome) == (409, "upgrade_unfinished", "not_applied"), str(early)
@@ -197,23 +199,23 @@ def _check_that_the_new_leads_the_old(cluster: LocalCluster, new: str, more: Cal
     assert cluster.leader() == new
 
 
-def _check_the_way_back_is_closed(cluster: LocalCluster, release: Release) -> None:
+def _check_rollback_is_rejected(cluster: LocalCluster, release: Release) -> None:
     node = next(node for node in cluster.nodes if node != cluster.leader())
     cluster.stop(node)
-    refused = run_old(cluster, node)
-    print(refused.stderr[-600:])
-    assert refused.returncode == exit_codes.OTHER_VERSION
+    rejected = run_old_release(cluster, node)
+    print(rejected.stderr[-600:])
+    assert rejected.returncode == exit_codes.INCOMPATIBLE_FORMAT
     assert (
         f"has data format {NEXT_FORMAT}, but this release supports formats up to {FORMAT_VERSION}: install"
-        in refused.stderr
+        in rejected.stderr
     )
     cluster.start(node, program=release.program)
-    level(cluster)
+    wait_caught_up(cluster)
 
 
-def test_a_new_cluster_of_two_releases_begins_with_the_older_format(release: Release) -> None:
-    ledger = Ledger()
-    with running(**CALM) as cluster:
+def test_new_cluster_of_mixed_releases_starts_with_the_older_format(release: Release) -> None:
+    ledger = WriteLedger()
+    with run_cluster(**NO_ELECTIONS) as cluster:
         for node in cluster.nodes:
             cluster.stop(node)
         for node in cluster.nodes:
@@ -222,24 +224,24 @@ def test_a_new_cluster_of_two_releases_begins_with_the_older_format(release: Rel
             cluster.start(node, program=program, wait=False)
         cluster.wait_ready()
         with traffic(cluster, ledger):
-            assert formats(cluster) == everywhere(cluster, FORMAT_VERSION)
-        check(cluster, ledger)
+            assert active_formats(cluster) == on_all_nodes(cluster, FORMAT_VERSION)
+        assert_no_lost_writes(cluster, ledger)
 
 
 @pytest.mark.deep
-def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(release: Release, tmp_path: Path) -> None:
+def test_premature_format_switch_stops_old_members_and_loses_no_writes(release: Release, tmp_path: Path) -> None:
     """Injected bug: the new release's leader does not wait for the members that run the old release."""
-    hasty = make_release(tmp_path / "hasty", *NEXT, HASTY)
-    ledger = Ledger()
-    with running(**CALM) as cluster:
+    hasty = build_release(tmp_path / "hasty", *NEXT_EDITS, EARLY_UPGRADE)
+    ledger = WriteLedger()
+    with run_cluster(**NO_ELECTIONS) as cluster:
         upgraded = next(node for node in cluster.nodes if node != cluster.leader())
         old = [node for node in cluster.nodes if node != upgraded]
         with traffic(cluster, ledger):
-            replace(cluster, upgraded, hasty)
-            _hand_over_to(cluster, upgraded)
+            restart_with_release(cluster, upgraded, hasty)
+            _transfer_leadership(cluster, upgraded)
             # A node that has not yet learned that the switch is committed may be rejected before it stops.
             for node in old:
-                wait_until(f"{node} to say why it stops", lambda node=node: _stopped_or_refused(cluster, node))
+                wait_until(f"{node} to say why it stops", lambda node=node: _is_stopped_or_rejected(cluster, node))
         for node in old:
             if cluster.process(node) is None:
                 assert f"is switching to data format {NEXT_FORMAT}, but this release supports" in _log(cluster, node)
@@ -248,39 +250,39 @@ def test_a_leader_that_switches_too_early_stops_the_others_and_loses_nothing(rel
             # On every restart it stops again or is rejected; it never continues as if nothing had happened.
             cluster.start(node, wait=False)
         for node in old:
-            wait_until(f"{node} to say why it does not go on", lambda node=node: _stopped_or_refused(cluster, node))
+            wait_until(f"{node} to say why it does not go on", lambda node=node: _is_stopped_or_rejected(cluster, node))
         for node in old:
             if cluster.process(node) is not None:
                 cluster.stop(node)
             cluster.start(node, program=release.program, wait=False)
-        wait_until("all to follow", lambda: formats(cluster) == everywhere(cluster, NEXT_FORMAT))
-        check(cluster, ledger)
+        wait_until("all to follow", lambda: active_formats(cluster) == on_all_nodes(cluster, NEXT_FORMAT))
+        assert_no_lost_writes(cluster, ledger)
 
 
-def _hand_over_to(cluster: LocalCluster, wanted: str) -> None:
+def _transfer_leadership(cluster: LocalCluster, target: str) -> None:
     """Transfer leadership, retrying because a lagging member may not take over in time."""
     with cluster.client() as client:
 
-        def leads() -> bool:
+        def try_transfer() -> bool:
             try:
-                client.cluster_transfer(wanted)
+                client.cluster_transfer(target)
             except (Unavailable, UnknownOutcome):
                 return False
             return True
 
-        wait_until(f"{wanted} to lead", leads)
+        wait_until(f"{target} to lead", try_transfer)
 
 
 def _log(cluster: LocalCluster, node: str) -> str:
     return cluster.log_tail(node, LOG_LINES)
 
 
-def _stopped_or_refused(cluster: LocalCluster, node: str) -> bool:
+def _is_stopped_or_rejected(cluster: LocalCluster, node: str) -> bool:
     if cluster.process(node) is None:
         return True
     try:
-        refusals = [member["refused"] or "" for member in status_of(cluster.node_urls[node])["members"]]
+        rejections = [member["refused"] or "" for member in status_of(cluster.node_urls[node])["members"]]
     except (OSError, http.client.HTTPException):
         return False
     switched = f"the cluster has switched to data format {NEXT_FORMAT}, but the release on {node} supports"
-    return any(switched in refusal for refusal in refusals)
+    return any(switched in rejection for rejection in rejections)

@@ -17,56 +17,56 @@ from blake3 import blake3
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.local import symlinks
-from raftfs.client.local.filters import Excluded
+from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.synchronization.local_sync import parents_of
-from raftfs.client.synchronization.two_way.record import Known, Volume
+from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity
 
-_TICK_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
+_TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps
 
 
-class Folder:
+class LocalSyncTree:
     """The state of the local directory during one run. Names are relative to ``path``; the root is ``""``."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self.sizes: dict[str, int] = {}  # of all files
-        self.identities: dict[str, tuple[int, ...]] = {}  # of the files, at the time of the comparison
-        self.contents: dict[str, str] = {}  # see ``hash_content``
+        self.fingerprints: dict[str, tuple[int, ...]] = {}  # of the files, at the time of the comparison
+        self.content_ids: dict[str, str] = {}  # see ``hash_content``
         self.directories: set[str] = set()
         self.unreadable: set[str] = set()  # paths for which only the name is known
         self.vanished: set[str] = set()  # files that were listed, but could not be opened
         self.links: dict[str, str] = {}  # maps directories at or below a symbolic link to the first such link
-        self.volumes: dict[str, Volume] = {}
+        self.volumes: dict[str, VolumeIdentity] = {}
 
-    async def read(
-        self, top: str, excluded: Excluded, known: Mapping[str, Known], concurrency: int,
-        refuse: Callable[[Path, Exception], None],
+    async def scan(
+        self, top: str, excluded: ExcludeRules, known: Mapping[str, SyncedFile], concurrency: int,
+        on_error: Callable[[Path, Exception], None],
     ) -> None:  # fmt: skip
         """List the directory tree, and hash the files that may differ from their ``known`` state."""
         if not self.path.exists():
             return
-        tree = await asyncio.to_thread(transfer.scan, self.path, top, excluded)
-        for path, error in tree.refused:
-            refuse(path, error)
+        tree = await asyncio.to_thread(transfer.scan_local_tree, self.path, top, excluded)
+        for path, error in tree.rejected:
+            on_error(path, error)
             self.unreadable.add(path.relative_to(self.path).as_posix())
-        self.sizes = {paths.below(name, top): size for _, name, size in tree.files}
-        empty = [paths.below(name, top) for name in tree.empty]
+        self.sizes = {paths.relative_to(name, top): size for _, name, size in tree.files}
+        empty = [paths.relative_to(name, top) for name in tree.empty_directories]
         self.directories = {above for name in (*self.sizes, *self.unreadable, *empty) for above in parents_of(name)}
         self.directories.update(empty)
         await asyncio.to_thread(self._find_volumes)
 
         async def digest(name: str) -> None:
-            identity, before = identity_of(self.path / name), known.get(name)
-            self.identities[name] = identity
-            if before is not None and before.content and before.identity == identity != ():
-                self.contents[name] = before.content
+            fingerprint, before = file_fingerprint(self.path / name), known.get(name)
+            self.fingerprints[name] = fingerprint
+            if before is not None and before.content_id and before.fingerprint == fingerprint != ():
+                self.content_ids[name] = before.content_id
                 return
             try:
-                self.contents[name] = await asyncio.to_thread(content_of, self.path / name)
+                self.content_ids[name] = await asyncio.to_thread(hash_content, self.path / name)
             except OSError:
                 self.vanished.add(name)
 
-        await transfer.each(self.sizes, digest, concurrency)
+        await transfer.for_each(self.sizes, digest, concurrency)
         self.unreadable |= self.vanished
 
     def _find_volumes(self) -> None:
@@ -74,7 +74,7 @@ class Folder:
         bound = _mount_points()
         for name in ("", *self.directories):
             with suppress(OSError):
-                volume = volume_at(self.path / name, bound)
+                volume = identify_volume(self.path / name, bound)
                 if not name or volume.is_mount or self.links.get(name) == name:
                     self.volumes[name] = volume
 
@@ -85,13 +85,13 @@ class Folder:
         """Return True if a file has not changed since the comparison, or is still missing."""
         if name not in self.sizes:
             return not os.path.lexists(self.path / name)
-        return identity_of(self.path / name) == self.identities[name]
+        return file_fingerprint(self.path / name) == self.fingerprints[name]
 
-    def link_above(self, name: str) -> str | None:
+    def link_ancestor(self, name: str) -> str | None:
         """Return the first symbolic link among the ancestors of a path, or None."""
         return self.links.get(name.rpartition("/")[0])
 
-    def file_systems(self) -> list[str]:
+    def file_system_roots(self) -> list[str]:
         """Return the sync root and the mount points below it. A file can be renamed only within one of these."""
         return ["", *(name for name in self.volumes if name and name not in self.links)]
 
@@ -99,18 +99,18 @@ class Folder:
         """Return the innermost of ``file_system_roots`` that contains ``name``, which must not be below a link."""
         return next((above for above in parents_of(name) if above in self.volumes), "")
 
-    def renamed(self, name: str, new: str) -> None:
-        self.sizes[new], self.contents[new] = self.sizes.pop(name), self.contents.pop(name)
-        self.identities[new] = identity_of(self.path / new)
+    def record_rename(self, name: str, new: str) -> None:
+        self.sizes[new], self.content_ids[new] = self.sizes.pop(name), self.content_ids.pop(name)
+        self.fingerprints[new] = file_fingerprint(self.path / new)
 
 
-def volume_at(path: Path, mount_points: frozenset[str] = frozenset()) -> Volume:
+def identify_volume(path: Path, mount_points: frozenset[str] = frozenset()) -> VolumeIdentity:
     """Return the identity of a directory. ``mount_points`` reveals bind mounts, which share their parent's device."""
     found, above = os.stat(path), os.stat(path / "..")
     is_mount = found.st_dev != above.st_dev
     if not is_mount and os.path.basename(os.path.abspath(path)) in mount_points:
         is_mount = os.path.realpath(path) in mount_points
-    return Volume(found.st_ino, is_mount)
+    return VolumeIdentity(found.st_ino, is_mount)
 
 
 def _mount_points() -> frozenset[str]:
@@ -124,7 +124,7 @@ def _mount_points() -> frozenset[str]:
     return frozenset(found)
 
 
-def identity_of(path: Path) -> tuple[int, ...]:
+def file_fingerprint(path: Path) -> tuple[int, ...]:
     """Return the ``stat`` fields that reveal a change to a file, or an empty tuple if the file is missing."""
     try:
         found = path.stat()
@@ -133,12 +133,12 @@ def identity_of(path: Path) -> tuple[int, ...]:
     return found.st_ino, found.st_size, found.st_mode, found.st_mtime_ns, found.st_ctime_ns
 
 
-def settled(identity: tuple[int, ...]) -> tuple[int, ...]:
+def fingerprint_if_stable(fingerprint: tuple[int, ...]) -> tuple[int, ...]:
     """Return the fingerprint, or an empty tuple if the file is so recent that another change might not alter it."""
-    return identity if identity and time.time_ns() - max(identity[-2:]) > _TICK_NS else ()
+    return fingerprint if fingerprint and time.time_ns() - max(fingerprint[-2:]) > _TIMESTAMP_RESOLUTION_NS else ()
 
 
-def content_of(path: Path) -> str:
+def hash_content(path: Path) -> str:
     """Return a file's content ID: its digest, followed by ``x`` if it is executable. Raises OSError."""
     hashed = blake3()
     with path.open("rb", buffering=0) as file:

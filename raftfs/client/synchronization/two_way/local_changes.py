@@ -17,12 +17,17 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks
-from raftfs.client.local.files import keep_rights
+from raftfs.client.local.files import copy_permissions
 from raftfs.client.local.temporary_files import STAGED
-from raftfs.client.synchronization.two_way.folder import content_of, identity_of, settled, volume_at
-from raftfs.client.synchronization.two_way.plan import Plan
-from raftfs.client.synchronization.two_way.record import Known
-from raftfs.client.synchronization.two_way.trash import Trash
+from raftfs.client.synchronization.two_way.folder import (
+    file_fingerprint,
+    fingerprint_if_stable,
+    hash_content,
+    identify_volume,
+)
+from raftfs.client.synchronization.two_way.plan import TwoWayPlan
+from raftfs.client.synchronization.two_way.record import SyncedFile
+from raftfs.client.synchronization.two_way.trash import LocalTrash
 from raftfs.disk.file_attributes import is_executable
 from raftfs.limits import SYNC_STAGING_STALE_S
 
@@ -30,59 +35,59 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 
-DISK_FULL: Final = (errno.ENOSPC, errno.EDQUOT)
-_CHANGED_SINCE: Final = (FileNotFoundError, FileExistsError, NotADirectoryError, IsADirectoryError)
-_PAIR_CHARACTERS: Final = 16
+DISK_FULL_ERRNOS: Final = (errno.ENOSPC, errno.EDQUOT)
+_FILE_CHANGED_ERRORS: Final = (FileNotFoundError, FileExistsError, NotADirectoryError, IsADirectoryError)
+_PAIR_ID_LENGTH: Final = 16
 
 
-class LocalChanges:
+class LocalApplier:
     """Applies the local steps of a plan. ``pair`` is the ID of this pair of local and remote directories."""
 
-    def __init__(self, plan: Plan, trash: Trash, pair: str, refuse: Callable[[Path, Exception], None]) -> None:
-        self._plan, self._folder, self._trash, self._refuse = plan, plan.folder, trash, refuse
-        self._staging = STAGED + pair[:_PAIR_CHARACTERS]
+    def __init__(
+        self, plan: TwoWayPlan, trash: LocalTrash, pair: str, on_error: Callable[[Path, Exception], None]
+    ) -> None:
+        self._plan, self._tree, self._trash, self._on_error = plan, plan.local, trash, on_error
+        self._staging_name = STAGED + pair[:_PAIR_ID_LENGTH]
 
-    def _attempt(self, name: str, change: Callable[[], object]) -> bool:
+    def _apply_if_unchanged(self, name: str, change: Callable[[], object]) -> bool:
         """Apply ``change`` to a file. Return False if it failed or must be deferred to the next run."""
         try:
-            if self._folder.is_unchanged(name) and not symlinks.is_behind_link(self._folder.path, name):
+            if self._tree.is_unchanged(name) and not symlinks.has_link_ancestor(self._tree.path, name):
                 change()
                 return True
-        except _CHANGED_SINCE:
+        except _FILE_CHANGED_ERRORS:
             pass
         except OSError as error:
-            if error.errno in DISK_FULL:
+            if error.errno in DISK_FULL_ERRNOS:
                 error.strerror = f"{error.strerror}; --trash-days 0 empties the trash and deletes without it"
-            self._refuse(self._folder.path / name, error)
+            self._on_error(self._tree.path / name, error)
             return False
-        self._plan.late.add(name)
+        self._plan.deferred.add(name)
         return False
 
-    def remove(self) -> None:
-        plan, folder = self._plan, self._folder
+    def apply_removals(self) -> None:
+        plan, tree = self._plan, self._tree
         unlinked = set()
-        for name in sorted(plan.remove_here, reverse=True):  # entries before their directory
-            if name in folder.sizes and self._attempt(name, partial(self._trash.remove, name)):
-                del folder.sizes[name]
-            elif name in folder.directories and self._remove_directory(name):
-                folder.directories.remove(name)
-                unlinked |= folder.links.keys() & {name}
+        for name in sorted(plan.remove_local, reverse=True):  # entries before their directory
+            if name in tree.sizes and self._apply_if_unchanged(name, partial(self._trash.remove, name)):
+                del tree.sizes[name]
+            elif name in tree.directories and self._remove_directory(name):
+                tree.directories.remove(name)
+                unlinked |= tree.links.keys() & {name}
             else:
-                plan.remove_here.remove(name)
+                plan.remove_local.remove(name)
         if unlinked:
-            folder.sizes = {
-                name: size for name, size in folder.sizes.items() if folder.link_above(name) not in unlinked
-            }
-            folder.directories -= {name for name, link in folder.links.items() if link in unlinked}
-            folder.links = {name: link for name, link in folder.links.items() if link not in unlinked}
+            tree.sizes = {name: size for name, size in tree.sizes.items() if tree.link_ancestor(name) not in unlinked}
+            tree.directories -= {name for name, link in tree.links.items() if link in unlinked}
+            tree.links = {name: link for name, link in tree.links.items() if link not in unlinked}
 
     def _remove_directory(self, name: str) -> bool:
         """Remove an empty directory or a link to a directory. A directory that contains excluded files is preserved."""
-        if symlinks.is_behind_link(self._folder.path, name):
+        if symlinks.has_link_ancestor(self._tree.path, name):
             return False
-        path = self._folder.path / name
+        path = self._tree.path / name
         try:
-            if name in self._folder.links and symlinks.is_link(path):
+            if name in self._tree.links and symlinks.is_link(path):
                 self._trash.remove(name)
             else:
                 path.rmdir()
@@ -91,75 +96,79 @@ class LocalChanges:
         return True
 
     def rename_conflicts(self) -> None:
-        plan, folder = self._plan, self._folder
-        for name, new in [*plan.rename_here.items()]:
-            plan.send.remove(name)
-            if self._attempt(name, partial(_rename_to_free_name, folder.path / name, folder.path / new)):
-                folder.renamed(name, new)
-                plan.send.add(new)
+        plan, tree = self._plan, self._tree
+        for name, new in [*plan.rename_local.items()]:
+            plan.uploads.remove(name)
+            if self._apply_if_unchanged(name, partial(_rename_no_replace, tree.path / name, tree.path / new)):
+                tree.record_rename(name, new)
+                plan.uploads.add(new)
             else:
-                del plan.rename_here[name]
-                plan.fetch.discard(name)
+                del plan.rename_local[name]
+                plan.downloads.discard(name)
 
     def make_directories(self, names: Iterable[str]) -> None:
-        folder = self._folder
-        if "" not in folder.volumes:
-            folder.path.mkdir(parents=True, exist_ok=True)
-            folder.volumes[""] = volume_at(folder.path)
+        tree = self._tree
+        if "" not in tree.volumes:
+            tree.path.mkdir(parents=True, exist_ok=True)
+            tree.volumes[""] = identify_volume(tree.path)
         for name in sorted(names):
-            path = local_names.local_path(folder.path, name)
-            if not symlinks.is_behind_link(folder.path, name) and not symlinks.is_link(path):
-                with suppress(*_CHANGED_SINCE):
+            path = local_names.local_path(tree.path, name)
+            if not symlinks.has_link_ancestor(tree.path, name) and not symlinks.is_link(path):
+                with suppress(*_FILE_CHANGED_ERRORS):
                     path.mkdir(exist_ok=True)
-                    folder.directories.add(name)
+                    tree.directories.add(name)
 
-    def staging_for(self, name: str) -> Path:
+    def staging_dir_for(self, name: str) -> Path:
         """Return the directory to download a file into, which is on the same file system as the file's final path."""
-        return self._folder.path / self._folder.file_system_of(name) / self._staging
+        return self._tree.path / self._tree.file_system_of(name) / self._staging_name
 
     def remove_staging(self) -> None:
         """Remove the staging directories of this run, of killed runs and of earlier releases. A staging directory that
         may belong to a concurrent sync with a different remote directory is preserved for a day."""
-        for place in self._folder.file_systems():
+        for root in self._tree.file_system_roots():
             with suppress(OSError):
-                for path in (self._folder.path / place).glob(f"{STAGED}*"):
+                for path in (self._tree.path / root).glob(f"{STAGED}*"):
                     pair = path.name.removeprefix(STAGED)
-                    is_foreign = path.name != self._staging and re.fullmatch(f"[0-9a-f]{{{_PAIR_CHARACTERS}}}", pair)
+                    is_foreign = path.name != self._staging_name and re.fullmatch(
+                        f"[0-9a-f]{{{_PAIR_ID_LENGTH}}}", pair
+                    )
                     if not is_foreign or time.time() - path.lstat().st_mtime > SYNC_STAGING_STALE_S:
                         shutil.rmtree(path, ignore_errors=True)
 
-    def install(self, name: str, entry: TreeEntry, fetched: Path) -> None:
+    def install_download(self, name: str, entry: TreeEntry, fetched: Path) -> None:
         """Move a downloaded file into place. A symbolic link at that path is replaced, not followed."""
-        folder, target = self._folder, local_names.local_path(self._folder.path, name)
+        tree, target = self._tree, local_names.local_path(self._tree.path, name)
         content = ""
 
         def move() -> None:
             nonlocal content
-            if name in folder.sizes:  # preserve the replaced file's permissions, except the executable bit
+            if name in tree.sizes:  # preserve the replaced file's permissions, except the executable bit
                 with fetched.open("rb") as new:
-                    keep_rights(new.fileno(), target, target.stat())
-                fetched.chmod(_with_execution(fetched.stat().st_mode, is_executable(entry.metadata)))
-            content = content_of(fetched)
-            if not folder.is_unchanged(name):  # hashing a large file takes time
+                    copy_permissions(new.fileno(), target, target.stat())
+                fetched.chmod(_with_executable_bits(fetched.stat().st_mode, is_executable(entry.metadata)))
+            content = hash_content(fetched)
+            if not tree.is_unchanged(name):  # hashing a large file takes time
                 raise FileExistsError(name)
-            if name in folder.sizes:
+            if name in tree.sizes:
                 self._trash.replace(name, fetched)
             else:
                 os.replace(fetched, target)
 
-        if self._attempt(name, move):
-            folder.sizes[name] = entry.size
-            self._plan.record.remember(name, Known(entry.revision, content, settled(identity_of(target))))
+        if self._apply_if_unchanged(name, move):
+            tree.sizes[name] = entry.size
+            self._plan.record.set_synced(
+                name, SyncedFile(entry.revision, content, fingerprint_if_stable(file_fingerprint(target)))
+            )
         else:
-            self._plan.fetch.remove(name)
+            self._plan.downloads.remove(name)
 
 
-def _rename_to_free_name(source: Path, target: Path) -> None:
+def _rename_no_replace(source: Path, target: Path) -> None:
     if os.path.lexists(target):
         raise FileExistsError(target)
     os.rename(source, target)
 
 
-def _with_execution(mode: int, executable: bool) -> int:
+def _with_executable_bits(mode: int, executable: bool) -> int:
     mode = stat.S_IMODE(mode)
     return mode | (mode & 0o444) >> 2 if executable else mode & ~0o111

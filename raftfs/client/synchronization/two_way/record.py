@@ -14,22 +14,22 @@ from raftfs.models import Bookmark
 if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
-_OF_NO_BYTES: Final = blake3().hexdigest()
+_EMPTY_FILE_DIGEST: Final = blake3().hexdigest()
 
 
-class Known(msgspec.Struct, array_like=True, frozen=True):
+class SyncedFile(msgspec.Struct, array_like=True, frozen=True):
     """The state of a file when it was last identical on both sides."""
 
     revision: int
-    content: str  # see ``folder.hash_content``; empty if the file changed during its upload
-    identity: tuple[int, ...]  # detects local changes without reading the file
+    content_id: str  # see ``folder.hash_content``; empty if the file changed during its upload
+    fingerprint: tuple[int, ...]  # detects local changes without reading the file
 
     @property
     def digest(self) -> str:
-        return self.content.removesuffix("x")
+        return self.content_id.removesuffix("x")
 
 
-class Volume(msgspec.Struct, array_like=True, frozen=True):
+class VolumeIdentity(msgspec.Struct, array_like=True, frozen=True):
     """Identifies the sync root, a mount point below it, or the target directory of a symbolic link. Device numbers are
     unsuitable because they can change on reboot."""
 
@@ -37,19 +37,19 @@ class Volume(msgspec.Struct, array_like=True, frozen=True):
     is_mount: bool
 
 
-class Record(msgspec.Struct):
+class SyncRecord(msgspec.Struct):
     """The state of both sides after the last run. Names are relative to the sync roots."""
 
-    files: dict[str, Known] = {}
+    files: dict[str, SyncedFile] = {}
     folders: set[str] = set()
     revision: int = 0  # with ``timeline``: the store has confirmed all files up to this revision
     timeline: str | None = None
-    volumes: dict[str, Volume] = {}
+    volumes: dict[str, VolumeIdentity] = {}
     pending: set[str] = set()  # uploads and deletions that a run started, but may not have recorded as done
     is_merging: bool = False  # the store has diverged, and no run has finished since
 
     @classmethod
-    def load(cls, path: Path) -> Record:
+    def load(cls, path: Path) -> SyncRecord:
         with suppress(FileNotFoundError, msgspec.DecodeError):  # a power cut can leave the file empty
             return msgspec.msgpack.decode(path.read_bytes(), type=cls)
         return cls()
@@ -73,18 +73,18 @@ class Record(msgspec.Struct):
     def advance(self, bookmark: Bookmark) -> None:
         self.revision, self.timeline = bookmark.revision, bookmark.timeline
 
-    def remember(self, name: str, known: Known) -> None:
+    def set_synced(self, name: str, known: SyncedFile) -> None:
         self.files[name] = known
         self.pending.discard(name)
 
-    def forget(self, *, has_diverged: bool) -> None:
+    def reset(self, *, has_diverged: bool) -> None:
         """Forget all files, so that the next comparison deletes and overwrites nothing."""
         self.files, self.folders, self.pending = {}, set(), set()
         self.revision, self.timeline, self.is_merging = 0, None, has_diverged
 
 
-def digest_of(entry: TreeEntry) -> str | None:
+def whole_file_digest(entry: TreeEntry) -> str | None:
     """Return the digest of a stored file's content, or None if the file has more than one chunk."""
     if not entry.size:
-        return _OF_NO_BYTES
+        return _EMPTY_FILE_DIGEST
     return entry.chunks[0][0] if len(entry.chunks) == 1 else None

@@ -16,9 +16,9 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
-from raftfs.client.synchronization.local_sync import Stored, has_chunks, list_stored
-from raftfs.client.synchronization.two_way.folder import identity_of
-from raftfs.client.synchronization.two_way.record import Known, Record, digest_of
+from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote
+from raftfs.client.synchronization.two_way.folder import file_fingerprint
+from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
 from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
 from raftfs.models import Bookmark
 
@@ -27,29 +27,29 @@ if TYPE_CHECKING:
     from raftfs.client.export_pages import TreeEntry
 
 
-class History:
+class RecordValidator:
     """Validates the sync record of ``local`` against the history of the remote directory ``top``."""
 
     def __init__(self, client: AsyncClient, local: Path, top: str, concurrency: int) -> None:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
 
-    async def list_confirmed(self, record: Record) -> Stored:
+    async def list_and_validate(self, record: SyncRecord) -> RemoteEntries:
         """List the remote directory, and advance the record to that listing. Files that the store's history does not
         confirm are removed from the record. Raises Diverged if the store is rolled back during this call."""
         try:
             now = await self._client.bookmark(record.bookmark)
         except Diverged:
-            record.forget(has_diverged=True)
+            record.reset(has_diverged=True)
             now = await self._client.bookmark()
-        stored, _ = await list_stored(self._client, self._top, may_lack=True, revision=now.revision)
+        stored, _ = await list_remote(self._client, self._top, missing_ok=True, revision=now.revision)
         confirmed = 0 if record.timeline is None else record.revision
-        doubtful = {name: known for name, known in record.files.items() if known.revision > confirmed}
-        await self._verify(record, doubtful, stored, now)
+        unconfirmed = {name: known for name, known in record.files.items() if known.revision > confirmed}
+        await self._drop_unconfirmed(record, unconfirmed, stored, now)
         await self._client.bookmark(now)  # proves that all responses came from the history that leads to ``now``
         record.advance(now)
         return stored
 
-    async def confirm_run(self, record: Record, made: set[str]) -> None:
+    async def confirm_run(self, record: SyncRecord, created: set[str]) -> None:
         """Advance the record past a run's changes, and add the remote directories that the run ``created``. Raises
         Diverged if the store has lost any of these changes or the state that the run was based on."""
         before = record.bookmark
@@ -57,33 +57,37 @@ class History:
         sent = [known.revision for known in record.files.values() if known.revision > before.revision]
         if now.timeline is not None and now.timeline == before.timeline and now.revision >= max(sent, default=0):
             record.advance(now)
-        elif sent or made or now.timeline is not None:
+        elif sent or created or now.timeline is not None:
             was_merging, record.is_merging = record.is_merging, False
-            made = made & (await self.list_confirmed(record)).keys()
+            created = created & (await self.list_and_validate(record)).keys()
             if record.is_merging:
                 raise Diverged.at(max(sent, default=before.revision), now.revision)
             record.is_merging = was_merging
-        record.folders |= made
+        record.folders |= created
 
-    async def _verify(self, record: Record, doubtful: dict[str, Known], stored: Stored, now: Bookmark) -> None:
+    async def _drop_unconfirmed(
+        self, record: SyncRecord, unconfirmed: dict[str, SyncedFile], stored: RemoteEntries, now: Bookmark
+    ) -> None:
         """Remove the file versions that the store never had from the record. If a file's history is pruned, a confirmed
         later revision of another file counts as confirmation."""
         verdicts: dict[str, bool | None] = {}
 
         async def look_up(name: str) -> None:
-            verdicts[name] = await self._had(name, doubtful[name], stored.get(name), now)
+            verdicts[name] = await self._store_had_version(name, unconfirmed[name], stored.get(name), now)
 
-        await transfer.each(doubtful, look_up, self._concurrency)
-        latest = max((doubtful[name].revision for name, verdict in verdicts.items() if verdict), default=0)
+        await transfer.for_each(unconfirmed, look_up, self._concurrency)
+        latest = max((unconfirmed[name].revision for name, verdict in verdicts.items() if verdict), default=0)
         for name, verdict in verdicts.items():
-            is_vouched_for = doubtful[name].revision <= latest
+            is_vouched_for = unconfirmed[name].revision <= latest
             if verdict is False and not is_vouched_for:
-                record.forget(has_diverged=True)
+                record.reset(has_diverged=True)
                 return
             if verdict is False or not is_vouched_for:
                 del record.files[name]
 
-    async def _had(self, name: str, known: Known, entry: TreeEntry | None, now: Bookmark) -> bool | None:
+    async def _store_had_version(
+        self, name: str, known: SyncedFile, entry: TreeEntry | None, now: Bookmark
+    ) -> bool | None:
         """Return whether the store ever had this version of a file, or None if unknown. ``entry`` is its state now."""
         if known.revision > now.revision:
             return False
@@ -91,16 +95,16 @@ class History:
         try:
             if entry is None or entry.revision != known.revision:
                 revision = known.revision
-                entry = await self._entry_at(name, revision)
+                entry = await self._entry_at_revision(name, revision)
             if entry is None or entry.type != "file" or entry.revision != known.revision:
                 return False
-            if not known.content:
+            if not known.content_id:
                 return None
-            return await self._has_content(name, known, entry, revision)
+            return await self._content_matches(name, known, entry, revision)
         except Pruned:
             return None
 
-    async def _entry_at(self, name: str, revision: int) -> TreeEntry | None:
+    async def _entry_at_revision(self, name: str, revision: int) -> TreeEntry | None:
         """Return the entry of a path at a revision, or None. A very long chunk list is cut off after its first page."""
         with suppress(NotFound, NotADirectory):
             async with aclosing(self._client.export_pages(paths.join(self._top, name), revision=revision)) as pages:
@@ -108,12 +112,14 @@ class History:
                     return next(iter(page.entries), None)
         return None
 
-    async def _has_content(self, name: str, known: Known, entry: TreeEntry, revision: int) -> bool:
-        if not entry.more and (digest := digest_of(entry)) is not None:
+    async def _content_matches(self, name: str, known: SyncedFile, entry: TreeEntry, revision: int) -> bool:
+        if not entry.more and (digest := whole_file_digest(entry)) is not None:
             return digest == known.digest
         path = self._local / name
         with suppress(OSError):  # reading the local file saves a download
-            if identity_of(path) == known.identity != () and await asyncio.to_thread(has_chunks, path, entry.chunks):
+            if file_fingerprint(path) == known.fingerprint != () and await asyncio.to_thread(
+                file_matches_chunks, path, entry.chunks
+            ):
                 return True
         hashed = blake3()
         for start in range(0, entry.size, limits.CHUNK_BYTES):

@@ -18,87 +18,90 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.client.local import symlinks
-from raftfs.client.local.temporary_files import TRASH
-from raftfs.client.synchronization.two_way.folder import Folder
+from raftfs.client.local.temporary_files import TRASH_DIR
+from raftfs.client.synchronization.two_way.folder import LocalSyncTree
 from raftfs.disk import portability
 
-_TIME: Final = "%Y-%m-%dT%H.%M.%SZ"
+_RUN_TIME_FORMAT: Final = "%Y-%m-%dT%H.%M.%SZ"
 _DAY_S: Final = 86_400
 
 
-class Trash:
+class LocalTrash:
     """The trash of one local directory during one run. If ``days`` is 0, files are deleted immediately."""
 
-    def __init__(self, folder: Folder, days: float) -> None:
-        self._folder, self._days = folder, days
-        real = Path(os.path.realpath(folder.path))
+    def __init__(self, tree: LocalSyncTree, days: float) -> None:
+        self._tree, self._days = tree, days
+        real = Path(os.path.realpath(tree.path))
         label = f"{real.name[:40]}-{hashlib.sha256(os.fsencode(real)).hexdigest()[:8]}"
-        self._home = portability.state_folder() / "raftfs" / "trash" / label
-        self._is_home_near = True  # until a rename shows that it is on another file system
-        self._run = f"{datetime.now(UTC).strftime(_TIME)}-{secrets.token_hex(3)}"
-        self.used: set[Path] = set()  # the trash directories that this run has added files to
+        self._home_trash = portability.state_directory() / "raftfs" / "trash" / label
+        self._can_use_home = True  # until a rename shows that it is on another file system
+        self._run_name = f"{datetime.now(UTC).strftime(_RUN_TIME_FORMAT)}-{secrets.token_hex(3)}"
+        self.used_dirs: set[Path] = set()  # the trash directories that this run has added files to
 
     def expire(self) -> None:
         """Delete the trash directories of runs that are older than the retention period."""
         now = datetime.now(UTC)
-        for root in (self._home, *(self._folder.path / name / TRASH for name in self._folder.file_systems())):
+        for root in (
+            self._home_trash,
+            *(self._tree.path / name / TRASH_DIR for name in self._tree.file_system_roots()),
+        ):
             if symlinks.is_link(root):
                 continue
             with suppress(OSError):
                 for run in root.iterdir():
                     with suppress(ValueError):  # not the directory of a run
-                        began = datetime.strptime(run.name.rpartition("-")[0], _TIME).replace(tzinfo=UTC)
-                        if not self._days or (now - began).total_seconds() > self._days * _DAY_S:
+                        started = datetime.strptime(run.name.rpartition("-")[0], _RUN_TIME_FORMAT).replace(tzinfo=UTC)
+                        if not self._days or (now - started).total_seconds() > self._days * _DAY_S:
                             shutil.rmtree(run, ignore_errors=True)
                 root.rmdir()  # if it is empty
 
     def remove(self, name: str) -> None:
         """Move a file or link to the trash. On OSError, the file stays in place."""
         if self._days:
-            self._add(name, stays=False)
+            self._add_to_trash(name, keep_original=False)
         else:
-            (self._folder.path / name).unlink()
+            (self._tree.path / name).unlink()
 
     def replace(self, name: str, new: Path) -> None:
         """Replace a file with ``new``, and retain the old version in the trash. On OSError, the file stays in place."""
         if self._days:
-            self._add(name, stays=True)
-        os.replace(new, self._folder.path / name)
+            self._add_to_trash(name, keep_original=True)
+        os.replace(new, self._tree.path / name)
 
-    def _add(self, name: str, *, stays: bool) -> None:
-        file_system = self._folder.file_system_of(name)
-        if not file_system and self._is_home_near:
+    def _add_to_trash(self, name: str, *, keep_original: bool) -> None:
+        file_system = self._tree.file_system_of(name)
+        if not file_system and self._can_use_home:
             try:
-                self._put(self._home, name, stays=stays)
+                self._move_or_link(self._home_trash, name, keep_original=keep_original)
             except OSError as error:
                 if error.errno != errno.EXDEV:
                     raise
-                self._is_home_near = False
+                self._can_use_home = False
             else:
                 return
-        self._put(self._folder.path / file_system / TRASH, name, stays=stays)
+        self._move_or_link(self._tree.path / file_system / TRASH_DIR, name, keep_original=keep_original)
 
-    def _put(self, root: Path, name: str, *, stays: bool) -> None:
+    def _move_or_link(self, root: Path, name: str, *, keep_original: bool) -> None:
         """Move a file into the trash at ``root``. With ``keep_original``, create a hard link instead if possible, so
         that readers never find the file missing."""
-        source, target = self._folder.path / name, root / self._run / name
+        source, target = self._tree.path / name, root / self._run_name / name
         if symlinks.is_link(root):
             raise NotADirectoryError(errno.ENOTDIR, "the trash must not be a symbolic link", str(root))
         try:
             root.mkdir(mode=0o700, parents=True, exist_ok=True)
             target.parent.mkdir(parents=True, exist_ok=True)
-            if not (stays and not symlinks.is_link(source) and _hard_link(source, target)):
+            if not (keep_original and not symlinks.is_link(source) and _try_hard_link(source, target)):
                 os.rename(source, target)
         except OSError:
             with suppress(OSError):
-                for made in target.parents[: name.count("/") + 2]:
+                for created in target.parents[: name.count("/") + 2]:
                     with suppress(FileNotFoundError):
-                        made.rmdir()
+                        created.rmdir()
             raise
-        self.used.add(root / self._run)
+        self.used_dirs.add(root / self._run_name)
 
 
-def _hard_link(source: Path, target: Path) -> bool:
+def _try_hard_link(source: Path, target: Path) -> bool:
     try:
         os.link(source, target)
     except OSError:

@@ -19,8 +19,8 @@ from typing import TYPE_CHECKING
 from raftfs.fault_injection.checkers.history import Operation
 from raftfs.fault_injection.checkers.invariants import Checker, Violation
 from raftfs.fault_injection.checkers.linearizability import check, revision_faults
-from raftfs.fault_injection.simulation.checks.cluster_time import Walls
-from raftfs.fault_injection.simulation.checks.large_files import ChunkWatch, LargeContents
+from raftfs.fault_injection.simulation.checks.cluster_time import ClusterTimeChecker
+from raftfs.fault_injection.simulation.checks.large_files import ChunkDurabilityChecker, LargeFileModel
 from raftfs.server.consensus.core.raft import SafetyViolation
 from raftfs.server.state import StateMachine
 from raftfs.server.state.commands import (
@@ -35,78 +35,78 @@ from raftfs.server.state.commands import (
 )
 
 if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation.environment.node import Node
+    from raftfs.fault_injection.simulation.environment.node import SimNode
     from raftfs.server.consensus.core.raft import Raft
 
-_FULL_LOOK_EVERY = 64
-_CALL_S_MAX = 3.0  # twice the clients' timeout
-_DONE = (Code.OK, Code.CREATED, Code.REPLACED)
-COMPOSED_KEY = "composed"
+_FULL_LOG_CHECK_INTERVAL = 64
+_CALL_DURATION_S_MAX = 3.0  # twice the clients' timeout
+_SUCCESS_CODES = (Code.OK, Code.CREATED, Code.REPLACED)
+COMPOSED_METADATA_KEY = "composed"
 """The metadata key that marks a composed file. Its value is unique, and is also the suffix of the file's content."""
 
 
 @dataclass
-class Seen:
+class ObservedRead:
     """The result of a read: at ``revision``, ``path`` had the content ``value`` (None: no file)."""
 
     path: str
     revision: int
     value: bytes | None
-    who: str
+    client: str
 
 
 @dataclass
-class Written:
+class ObservedWrite:
     """The outcome of a change. ``key`` is the written value, or the idempotency key of a deletion. ``expected_times``
     says how often the change must have been applied: "once", "never" or "perhaps"."""
 
     key: str
-    times: str
-    who: str
+    expected_times: str
+    label: str
 
 
 @dataclass
-class Judge:
+class Oracle:
     """The simulator's test oracle: checks the guarantees on all ``nodes``, and calls ``fail`` with any
     ``Violation``."""
 
     fail: Callable[[BaseException], None]
-    nodes: Mapping[str, Node]
-    checker: Checker = field(default_factory=Checker)
+    nodes: Mapping[str, SimNode]
+    invariants: Checker = field(default_factory=Checker)
     history: list[Operation] = field(default_factory=list)
-    seen: list[Seen] = field(default_factory=list)
-    written: list[Written] = field(default_factory=list)
-    hashes: dict[int, bytes] = field(default_factory=dict)  # by applied index; must match on all nodes
-    applications: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
+    reads: list[ObservedRead] = field(default_factory=list)
+    writes: list[ObservedWrite] = field(default_factory=list)
+    state_hashes: dict[int, bytes] = field(default_factory=dict)  # by applied index; must match on all nodes
+    applied_at: dict[str, list[int]] = field(default_factory=lambda: defaultdict(list))
     """Maps the key of each ``ObservedWrite`` to the indexes of the log entries that applied it."""
     versions: dict[str, dict[int, bytes | None]] = field(default_factory=lambda: defaultdict(dict))
     """Maps path and revision to content, for all versions that have not been deleted from history."""
     timeline: dict[str, list[tuple[int, bytes | None]]] = field(default_factory=lambda: defaultdict(list))
     """Maps each path to its (revision, content) after each change, in order. A content of None means no file."""
-    walls: Walls = field(init=False)
-    large: LargeContents = field(default_factory=LargeContents)
-    chunks: ChunkWatch = field(init=False)
-    _last: dict[str, tuple[int, bool, int, int]] = field(default_factory=dict)
+    cluster_time: ClusterTimeChecker = field(init=False)
+    large_files: LargeFileModel = field(default_factory=LargeFileModel)
+    chunks: ChunkDurabilityChecker = field(init=False)
+    _last_observed: dict[str, tuple[int, bool, int, int]] = field(default_factory=dict)
     """Maps each node to (term, is leader, last log index, last log term) at its previous check."""
-    _committed: dict[str, int] = field(default_factory=dict)  # highest checked commit index, by leader
-    _looks: int = 0
+    _checked_commits: dict[str, int] = field(default_factory=dict)  # highest checked commit index, by leader
+    _log_check_count: int = 0
 
     def __post_init__(self) -> None:
-        self.walls = Walls(self.nodes)
-        self.chunks = ChunkWatch(self.fail, self.nodes)
+        self.cluster_time = ClusterTimeChecker(self.nodes)
+        self.chunks = ChunkDurabilityChecker(self.fail, self.nodes)
 
-    def restarted(self, name: str, state: StateMachine) -> None:
-        self._last.pop(name, None)
-        self._committed.pop(name, None)
-        self.checker.restarted(name, state.applied_index)
+    def record_restart(self, name: str, state: StateMachine) -> None:
+        self._last_observed.pop(name, None)
+        self._checked_commits.pop(name, None)
+        self.invariants.record_restart(name, state.applied_index)
 
-    def forget(self) -> None:
+    def reset_raft_history(self) -> None:
         """Start over with a new cluster. The previous cluster must never have applied an entry."""
-        self.checker = Checker()
-        self._last.clear()
-        self._committed.clear()
+        self.invariants = Checker()
+        self._last_observed.clear()
+        self._checked_commits.clear()
 
-    def node_failed(self, name: str, error: BaseException) -> None:
+    def report_node_failure(self, name: str, error: BaseException) -> None:
         """Report a node that stopped itself, which is always a bug: the simulator never corrupts the log or state."""
         if isinstance(error, Violation):
             self.fail(error)
@@ -115,159 +115,167 @@ class Judge:
         else:
             self.fail(Violation("a node goes on", f"{name}: {type(error).__name__}: {error}"))
 
-    def look(self, node: Node) -> None:
+    def check_node(self, node: SimNode) -> None:
         self._check_rejoin(node)
-        has_withdrawn = node.consensus._raft.rejoin.withdrawn is not None
-        if (has_withdrawn and not node.service.snapshots._eviction.has_evicted) or node.service.divergence.doubt:
+        has_withdrawn = node.consensus._raft.rejoin.invalid_state_reason is not None
+        if (
+            has_withdrawn and not node.service.snapshot_fetcher._eviction.has_evicted
+        ) or node.service.divergence.disputed_with:
             self.fail(Violation("one state", f"{node.label} finds that its state differs from the others'"))
         raft, journal = node.consensus._raft, node.consensus._journal
-        last = self._last.get(node.label)
-        leads = raft.state.is_leader
-        if leads and raft.safe_index > self._committed.get(node.label, 0):
-            self._check_commit(node.label, raft)
-        if last is not None and leads == last[1] and not node.changed():
+        last = self._last_observed.get(node.label)
+        is_leader = raft.state.is_leader
+        if is_leader and raft.safe_apply_index > self._checked_commits.get(node.label, 0):
+            self._check_commit_durability(node.label, raft)
+        if last is not None and is_leader == last[1] and not node.take_journal_dirty_flag():
             return
-        now = raft.state.term, leads, journal.last_index, journal.last_term
+        now = raft.state.term, is_leader, journal.last_index, journal.last_term
         if now == last:
             return
-        self._last[node.label] = now
+        self._last_observed[node.label] = now
         term, _, last_index, _ = now
-        self._looks += 1
+        self._log_check_count += 1
         first = journal.first_index
         if first > 1:
             first += 1  # after a state snapshot, the log starts with a placeholder for the snapshot's last entry
-        began_to_lead = leads and (last is None or not last[1] or last[0] != term)
-        if last is not None and not began_to_lead and self._looks % _FULL_LOOK_EVERY:
+        became_leader = is_leader and (last is None or not last[1] or last[0] != term)
+        if last is not None and not became_leader and self._log_check_count % _FULL_LOG_CHECK_INTERVAL:
             # If the previously observed last entry is unchanged, all earlier entries are unchanged too.
             known = min(last[2], last_index)
             if known >= first and (known < last[2] or journal.term(known) == last[3]):
                 first = known
         log = [(index, journal.term(index), journal.data(index)) for index in range(first, last_index + 1)]
         try:
-            self.checker.observe(node.label, term=term, leads=leads, log=log)
+            self.invariants.observe(node.label, term=term, leads=is_leader, log=log)
         except Violation as violation:
             self.fail(violation)
 
-    def _check_rejoin(self, node: Node) -> None:
+    def _check_rejoin(self, node: SimNode) -> None:
         """Check that a node rejoins at most once per rollback, and never without a rollback."""
         if node.consensus._raft.rejoin.stage is None:
-            if node.rolled_back == "rejoining":
-                node.rolled_back = None
-        elif node.rolled_back is None:
+            if node.rollback_status == "rejoining":
+                node.rollback_status = None
+        elif node.rollback_status is None:
             self.fail(Violation("no false alarm", f"{node.label} rejoins although it was not rolled back"))
         else:
-            node.rolled_back = "rejoining"
+            node.rollback_status = "rejoining"
 
-    def _check_commit(self, label: str, raft: Raft) -> None:
+    def _check_commit_durability(self, label: str, raft: Raft) -> None:
         """Check that the entry at a leader's commit index is durable on a majority (Raft paper, section 5.3). Nodes
         that are down, or have since lost their data, count as having the entry."""
-        index = self._committed[label] = raft.safe_index
+        index = self._checked_commits[label] = raft.safe_apply_index
         term = raft.journal.term(index)
         if term != raft.state.term or raft.configuration_index > index:
             return  # committed by an earlier leader, or under a different membership
         voters = raft.configuration.voters
-        holders = [name for name in voters if not self._lacks(name, raft, index, term)]
+        holders = [name for name in voters if not self._lacks_entry(name, raft, index, term)]
         if 2 * len(holders) <= len(voters):
             self.fail(
                 Violation("commitment", f"{label} calls {index} committed, and only {sorted(holders)} may have it")
             )
 
-    def _lacks(self, name: str, raft: Raft, index: int, term: int) -> bool:
+    def _lacks_entry(self, name: str, raft: Raft, index: int, term: int) -> bool:
         node, record = self.nodes.get(name), raft.configuration.get(name)
-        if node is None or record is None or not node.up or node.rolled_back or record.uuid not in ("", node.uuid):
+        if node is None or record is None or not node.up or node.rollback_status or record.uuid not in ("", node.uuid):
             return False
         journal = node.consensus._journal
         if index < journal.first_index:
             return False
         return index > journal.durable_index or journal.term(index) != term
 
-    def applied(
-        self, node: Node, index: int, term: int, commands: Sequence[bytes], results: Sequence[Result], state_hash: bytes
+    def check_applied_entry(
+        self,
+        node: SimNode,
+        index: int,
+        term: int,
+        commands: Sequence[bytes],
+        results: Sequence[Result],
+        state_hash: bytes,
     ) -> None:
         consensus = node.consensus
         try:
-            self.checker.apply(
+            self.invariants.apply(
                 node.label, node_term=consensus.term, index=index, term=term, data=consensus._journal.data(index)
             )
         except Violation as violation:
             self.fail(violation)
             return
-        known = self.hashes.get(index)
+        known = self.state_hashes.get(index)
         if known is None:
-            self.hashes[index] = state_hash
+            self.state_hashes[index] = state_hash
             for command, result in zip(commands, results, strict=True):
                 envelope = decode_envelope(command)
-                self._note(index, envelope, result)
+                self._record_command(index, envelope, result)
                 try:
-                    self.walls.check_command(envelope.time_ms, node.machine.loop.now_s)
+                    self.cluster_time.check_command_time(envelope.time_ms, node.machine.loop.now_s)
                 except Violation as violation:
                     self.fail(violation)
         elif known != state_hash:
             self.fail(Violation("equal states", f"{node.name} has another state at index {index} than others"))
 
-    def _note(self, index: int, envelope: Envelope, result: Result) -> None:
-        if result.replayed or result.code not in _DONE:
+    def _record_command(self, index: int, envelope: Envelope, result: Result) -> None:
+        if result.replayed or result.code not in _SUCCESS_CODES:
             return
         command = envelope.command
-        if (changed := self.large.follow(command, envelope.key or "")) is not None:
+        if (changed := self.large_files.apply_command(command, envelope.key or "")) is not None:
             path, content = changed
-            self.applications[envelope.key or ""].append(index)
+            self.applied_at[envelope.key or ""].append(index)
             self.timeline[path].append((result.revision, content))
             return
         for one in command.operations if isinstance(command, Transaction) else [command]:
             if isinstance(one, CommitFile):
-                value = one.metadata.get(COMPOSED_KEY)
+                value = one.metadata.get(COMPOSED_METADATA_KEY)
                 if value is not None:
                     self._check_composed(one, value)
-                self.applications[value or (one.data or b"").decode()].append(index)
+                self.applied_at[value or (one.data or b"").decode()].append(index)
                 self.timeline[one.path].append((result.revision, one.data))
                 self.versions[one.path][result.revision] = one.data
             elif isinstance(one, Remove):
                 if one is command:  # a transaction is keyed by the value that it writes
-                    self.applications[envelope.key or ""].append(index)
+                    self.applied_at[envelope.key or ""].append(index)
                 self.timeline[one.path].append((result.revision, None))
                 self.versions[one.path][result.revision] = None
             elif isinstance(one, Forget):
-                self.applications[envelope.key or ""].append(index)
-                left = self.versions[one.path]
+                self.applied_at[envelope.key or ""].append(index)
+                remaining = self.versions[one.path]
                 for revision in one.revisions:
-                    left.pop(revision, None)
-                self.timeline[one.path].append((result.revision, left[max(left)] if left else None))
+                    remaining.pop(revision, None)
+                self.timeline[one.path].append((result.revision, remaining[max(remaining)] if remaining else None))
 
-    def _check_composed(self, made: CommitFile, value: str) -> None:
+    def _check_composed(self, composed: CommitFile, value: str) -> None:
         """Check that a composed file contains the content that its source had at the same revision."""
-        (source,) = made.sources
+        (source,) = composed.sources
         changes = self.timeline[source.path]
-        present = changes[-1][1] if changes else None
-        if present is None or made.data != present + value.encode():
-            detail = f"{source.path} held {present!r}, and {made.data!r} was made of it"
+        current = changes[-1][1] if changes else None
+        if current is None or composed.data != current + value.encode():
+            detail = f"{source.path} held {current!r}, and {composed.data!r} was made of it"
             self.fail(Violation("composed of what is there", detail))
 
-    def ended(self, name: str, oldest_call_s: float | None, now_s: float) -> None:
+    def check_no_stuck_calls(self, name: str, oldest_call_s: float | None, now_s: float) -> None:
         """Check that every call ends by its deadline, whether it is applied, rejected or of unknown outcome."""
-        if oldest_call_s is not None and now_s - oldest_call_s > _CALL_S_MAX:
+        if oldest_call_s is not None and now_s - oldest_call_s > _CALL_DURATION_S_MAX:
             raise Violation("every call ends", f"{name} has not answered for {now_s - oldest_call_s:.1f} s")
 
-    def finish(self) -> None:
-        for write in self.written:
-            times = len(self.applications.get(write.key, ()))
+    def check_client_results(self) -> None:
+        for write in self.writes:
+            times = len(self.applied_at.get(write.key, ()))
             if times > 1:
-                raise Violation("exactly once", f"{write.who} was done {times} times")
-            if write.times == "once" and times == 0:
-                raise Violation("durability", f"{write.who} was acknowledged and is not there")
-            if write.times == "never" and times:
-                raise Violation("exactly once", f"{write.who} was done, and its client was told that it was not")
-        for read in self.seen:
+                raise Violation("exactly once", f"{write.label} was done {times} times")
+            if write.expected_times == "once" and times == 0:
+                raise Violation("durability", f"{write.label} was acknowledged and is not there")
+            if write.expected_times == "never" and times:
+                raise Violation("exactly once", f"{write.label} was done, and its client was told that it was not")
+        for read in self.reads:
             changes = self.timeline[read.path]
             at = bisect_right(changes, read.revision, key=lambda change: change[0])
             value = changes[at - 1][1] if at else None
             if value != read.value:
                 raise Violation(
                     "reads are of their revision",
-                    f"{read.who}: {read.path} at revision {read.revision} gave {read.value!r}, not {value!r}",
+                    f"{read.client}: {read.path} at revision {read.revision} gave {read.value!r}, not {value!r}",
                 )
-        for complaint in revision_faults(self.history):
-            raise Violation("revisions follow real time", complaint)
+        for problem in revision_faults(self.history):
+            raise Violation("revisions follow real time", problem)
         verdict = check(self.history)
         if not verdict.linearizable:
             raise Violation("linearizability", str(next(iter(verdict.violations), "the search for an order gave up")))

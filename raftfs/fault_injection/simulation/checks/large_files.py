@@ -15,25 +15,25 @@ from functools import lru_cache, partial
 from typing import TYPE_CHECKING, Final
 
 from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.checks.replica_counts import Promises
+from raftfs.fault_injection.simulation.checks.replica_counts import ReplicaCountChecker
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state.commands import Append, Command, CommitFile, Copy, PatchFile, Placement, Remove
 
 if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation.environment.node import Node
+    from raftfs.fault_injection.simulation.environment.node import SimNode
     from raftfs.server.service.service import Service
 
-_PREFIX: Final = "/large"
+_PATH_PREFIX: Final = "/large"
 _CHUNKS_MAX: Final = 10_000
-OVERWRITES: Final = "-over"
+OVERWRITE_SUFFIX: Final = "-over"
 """A block whose name has this suffix is not appended, but overwrites the bytes at ``OVERWRITE_OFFSET``."""
-OVERWRITTEN_AT: Final = 1000
-Blocks = tuple[str, ...]
+OVERWRITE_OFFSET: Final = 1000
+BlockNames = tuple[str, ...]
 
 
-def large_path(number: int) -> str:
-    return f"{_PREFIX}{number}"
+def large_file_path(number: int) -> str:
+    return f"{_PATH_PREFIX}{number}"
 
 
 @lru_cache(64)
@@ -44,115 +44,124 @@ def block(name: str) -> bytes:
 
 
 @lru_cache(1024)
-def fingerprint(blocks: Blocks) -> bytes:
+def fingerprint(blocks: BlockNames) -> bytes:
     data = bytearray()
     for name in blocks:
-        at = OVERWRITTEN_AT if name.endswith(OVERWRITES) else len(data)
-        data[at : at + len(block(name))] = block(name)
+        offset = OVERWRITE_OFFSET if name.endswith(OVERWRITE_SUFFIX) else len(data)
+        data[offset : offset + len(block(name))] = block(name)
     return hash_chunk(bytes(data))
 
 
-class LargeContents:
+class LargeFileModel:
     """The expected contents of all large files, derived from the commands in the log."""
 
     def __init__(self) -> None:
-        self._blocks: dict[str, Blocks] = {}
+        self._blocks: dict[str, BlockNames] = {}
 
-    def follow(self, command: Command, key: str) -> tuple[str, bytes | None] | None:
+    def apply_command(self, command: Command, key: str) -> tuple[str, bytes | None] | None:
         """Update the model with an applied command. Return the changed path and the fingerprint of its new content
         (None: no file), or return None if the command changes no large file."""
         match command.file if isinstance(command, PatchFile) else command:
-            case CommitFile(path=path, sources=sources) if path.startswith(_PREFIX):
-                made = [*(name for source in sources for name in self._blocks[source.path]), _new_block(key)]
-            case Append(path=path) if path.startswith(_PREFIX):
-                made = [*self._blocks.get(path, ()), _new_block(key)]
-            case Copy(source=source, target=path) if path.startswith(_PREFIX):
-                made = [*self._blocks[source]]
-            case Remove(path=path) if path.startswith(_PREFIX):
+            case CommitFile(path=path, sources=sources) if path.startswith(_PATH_PREFIX):
+                blocks = [
+                    *(name for source in sources for name in self._blocks[source.path]),
+                    _block_name_from_key(key),
+                ]
+            case Append(path=path) if path.startswith(_PATH_PREFIX):
+                blocks = [*self._blocks.get(path, ()), _block_name_from_key(key)]
+            case Copy(source=source, target=path) if path.startswith(_PATH_PREFIX):
+                blocks = [*self._blocks[source]]
+            case Remove(path=path) if path.startswith(_PATH_PREFIX):
                 del self._blocks[path]
                 return path, None
             case _:
                 return None
-        self._blocks[path] = tuple(made)
+        self._blocks[path] = tuple(blocks)
         return path, fingerprint(self._blocks[path])
 
-    def present(self) -> dict[str, bytes]:
+    def fingerprints_by_path(self) -> dict[str, bytes]:
         return {path: fingerprint(blocks) for path, blocks in self._blocks.items()}
 
 
-def _new_block(key: str) -> str:
+def _block_name_from_key(key: str) -> str:
     return key.rpartition("/")[2]
 
 
-class ChunkWatch:
+class ChunkDurabilityChecker:
     """Checks the chunks on the disks of all ``nodes``, and calls ``fail`` with any ``Violation``."""
 
-    def __init__(self, fail: Callable[[BaseException], None], nodes: Mapping[str, Node]) -> None:
+    def __init__(self, fail: Callable[[BaseException], None], nodes: Mapping[str, SimNode]) -> None:
         self._fail, self._nodes = fail, nodes
-        self.members_change = False
-        self.promises = Promises(nodes)
-        self._taken: set[tuple[bytes, str]] = set()
+        self.membership_changes = False
+        self.replica_counts = ReplicaCountChecker(nodes)
+        self._destroyed: set[tuple[bytes, str]] = set()
         """(digest, node) of each replica that the simulator destroyed, until the node has the chunk again."""
 
-    def take(self, node: Node, digests: Iterable[bytes]) -> None:
+    def record_replica_loss(self, node: SimNode, digests: Iterable[bytes]) -> None:
         """Record that the simulator is about to destroy these replicas."""
-        lost = {digest for digest in digests if node.machine.disk.chunks.holds(digest)}
-        self._taken |= {(digest, node.name) for digest in lost}
-        self.promises.take(node.name, lost)
+        lost = {digest for digest in digests if node.machine.disk.chunks.is_durable(digest)}
+        self._destroyed |= {(digest, node.name) for digest in lost}
+        self.replica_counts.record_replica_loss(node.name, lost)
 
-    def look(self, newest_index: int) -> None:
+    def check_referenced_chunks(self, newest_index: int) -> None:
         """Check the chunks of all files and old versions at ``newest_index``, if a running node has applied it. Older
         states and aborted uploads may refer to chunks that were correctly deleted."""
         newest = next((n for n in self._nodes.values() if n.up and n.consensus.applied_index >= newest_index), None)
         if newest is None:
             return
         if (table := newest.service.reader.placement()).slots:
-            self._look_by_table(newest, table)
+            self._check_replica_counts(newest, table)
             return
-        for ref in newest.service.reader.chunks(b"", _CHUNKS_MAX):
-            holders = {name for name, node in self._nodes.items() if node.machine.disk.chunks.holds(ref.digest)}
-            self._taken -= {(ref.digest, name) for name in holders}
-            expected, need = due(newest, ref.digest, members_change=self.members_change)
-            taken = {name for name in expected if (ref.digest, name) in self._taken}
-            if len(expected & (holders | taken)) >= need and holders:
+        for ref in newest.service.reader.chunks_by_digest(b"", _CHUNKS_MAX):
+            owners = {name for name, node in self._nodes.items() if node.machine.disk.chunks.is_durable(ref.digest)}
+            self._destroyed -= {(ref.digest, name) for name in owners}
+            expected, required = replica_requirement(newest, ref.digest, membership_changes=self.membership_changes)
+            destroyed = {name for name in expected if (ref.digest, name) in self._destroyed}
+            if len(expected & (owners | destroyed)) >= required and owners:
                 continue
             if uses := [use for use in newest.service.reader.chunk_uses({ref.digest}) if use.kind != "upload"]:
-                what = f"a chunk of {uses[0].path} is whole on {sorted(holders)}, and was taken from {sorted(taken)}"
-                self._fail(Violation("chunks are on a majority", f"{what}; {need} of {sorted(expected)} must have it"))
+                what = f"a chunk of {uses[0].path} is whole on {sorted(owners)}, and was taken from {sorted(destroyed)}"
+                self._fail(
+                    Violation("chunks are on a majority", f"{what}; {required} of {sorted(expected)} must have it")
+                )
 
-    def _look_by_table(self, newest: Node, table: Placement) -> None:
+    def _check_replica_counts(self, newest: SimNode, table: Placement) -> None:
         """Check that each chunk has its guaranteed number of replicas, on any members."""
         reader, members = newest.service.reader, newest.consensus.configuration.ids
-        self._taken = {
-            (digest, name) for digest, name in self._taken if not self._nodes[name].machine.disk.chunks.holds(digest)
+        self._destroyed = {
+            (digest, name)
+            for digest, name in self._destroyed
+            if not self._nodes[name].machine.disk.chunks.is_durable(digest)
         }
-        taken = Counter(digest for digest, _ in self._taken)
-        referenced = {ref.digest for ref in reader.chunks(b"", _CHUNKS_MAX)}
-        for digest, (whole, promised) in self.promises.check(table, members, taken, referenced).items():
+        destroyed = Counter(digest for digest, _ in self._destroyed)
+        referenced = {ref.digest for ref in reader.chunks_by_digest(b"", _CHUNKS_MAX)}
+        for digest, (intact, required) in self.replica_counts.find_shortfalls(
+            table, members, destroyed, referenced
+        ).items():
             if uses := [use for use in reader.chunk_uses({digest}) if use.kind != "upload"]:
-                what = f"a chunk of {uses[0].path} is whole on {sorted(whole)}; {promised} members must have it"
+                what = f"a chunk of {uses[0].path} is whole on {sorted(intact)}; {required} members must have it"
                 self._fail(Violation("chunks keep their copies", f"{what}, by the table {table.slots[digest[0]]}"))
 
-    def astray(self, members: Sequence[Node]) -> str | None:
+    def describe_misplaced_chunks(self, members: Sequence[SimNode]) -> str | None:
         """Describe the first member that is down or does not store exactly the referenced chunks assigned to it. Return
         None if there is no such member. The cluster must be quiescent."""
         for node in members:
             files = node.machine.disk.chunks
-            wanted = _due_chunks(node) if node.up else set()
-            lacks = [digest.hex()[:8] for digest in sorted(wanted) if not files.holds(digest)]
-            more = [digest.hex()[:8] for digest in sorted(files.digests() - wanted)]
-            if lacks or more or not node.up:
-                return f"{node.name} lacks the chunks {lacks}, and has {more}, which nothing needs"
+            assigned = _assigned_chunks(node) if node.up else set()
+            missing = [digest.hex()[:8] for digest in sorted(assigned) if not files.is_durable(digest)]
+            surplus = [digest.hex()[:8] for digest in sorted(files.digests() - assigned)]
+            if missing or surplus or not node.up:
+                return f"{node.name} lacks the chunks {missing}, and has {surplus}, which nothing needs"
         return None
 
 
-def _due_chunks(node: Node) -> set[bytes]:
+def _assigned_chunks(node: SimNode) -> set[bytes]:
     """Return the digests of the chunks that a node should store according to its newest placement table."""
-    table, chunks = node.service.reader.placement(), node.service.reader.chunks(b"", _CHUNKS_MAX)
-    return {ref.digest for ref in chunks if table.is_due(node.name, ref.digest[0])}
+    table, chunks = node.service.reader.placement(), node.service.reader.chunks_by_digest(b"", _CHUNKS_MAX)
+    return {ref.digest for ref in chunks if table.owns_slot(node.name, ref.digest[0])}
 
 
-async def read_back(contents: LargeContents, nodes: Sequence[Node]) -> None:
+async def verify_large_files(contents: LargeFileModel, nodes: Sequence[SimNode]) -> None:
     """Raise ``Violation`` unless every node returns the expected bytes for every large file."""
 
     async def read(path: str, service: Service) -> bytes:
@@ -160,15 +169,15 @@ async def read_back(contents: LargeContents, nodes: Sequence[Node]) -> None:
         return hash_chunk(b"".join([piece async for piece in file.read(0, file.stat.size)]))
 
     for node in nodes:
-        for path, expected in contents.present().items():
+        for path, expected in contents.fingerprints_by_path().items():
             if await node.call(partial(read, path)) != expected:
                 raise Violation("every member has every file", f"{path} has other bytes at {node.name}")
 
 
-def due(node: Node, _digest: bytes, *, members_change: bool) -> tuple[frozenset[str], int]:
+def replica_requirement(node: SimNode, _digest: bytes, *, membership_changes: bool) -> tuple[frozenset[str], int]:
     """Return the members that should store a chunk according to ``node``'s configuration, and how many of them must
     have it at all times: a majority. Just after a new member becomes a voter, the chunk may be one replica short of a
     majority, but it is still on more members than the largest minority."""
     voters = node.consensus.configuration.voters
     largest_minority = (len(voters) - 1) // 2
-    return voters, largest_minority + 1 if members_change else len(voters) // 2 + 1
+    return voters, largest_minority + 1 if membership_changes else len(voters) // 2 + 1

@@ -19,146 +19,148 @@ from typing import Any, NoReturn
 
 from raftfs.disk.fsync import Kernel
 from raftfs.disk.space import Space, Volume
-from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK, ChunkFiles
-from raftfs.fault_injection.simulation.environment.durable_names import ForgetsNames, Names
+from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX, SimChunkFiles
+from raftfs.fault_injection.simulation.environment.durable_names import DurabilityTracker, SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import current_process
-from raftfs.server.consensus.log.journal import Flush, Journal
+from raftfs.server.consensus.log.journal import GroupCommit, Journal
 
 SECTOR_BYTES = 64  # the unit of a torn write; smaller than on real disks, like the simulated log entries
-_DATABASE = "state.db"
-_SUMS = "state.db-sums"
-_PACKS = "state.db-packs"
-_DISK_BYTES = 2**40
-_COPIES = "snapshot-out"  # state snapshots for other members; deleted at every start
-SCALE = 64  # nodes see a limited disk this much larger, because their free-space thresholds are in MiB
+_DATABASE_FILE = "state.db"
+_CHECKSUM_FILE = "state.db-sums"
+_PACKS_DIR = "state.db-packs"
+_UNLIMITED_DISK_BYTES = 2**40
+_OUTGOING_SNAPSHOT_DIR = "snapshot-out"  # state snapshots for other members; deleted at every start
+DISK_SIZE_SCALE = 64  # nodes see a limited disk this much larger, because their free-space thresholds are in MiB
 
 
-class Disk:
+class SimDisk:
     """The disk of one machine. ``root`` is the directory that holds the current files."""
 
     def __init__(self, root: Path, rng: random.Random) -> None:
         self._home, self._rng = root, rng
-        self._life = 0
+        self._generation = 0
         self.root = root / "0"
         self.root.mkdir(parents=True)
         self.full = False
-        self.capacity: int | None = None
+        self.capacity_bytes: int | None = None
         """The space available to the state, the log and the reserve; None means unlimited."""
         self.reserve_bytes = self.reserved_bytes = 0  # the reserve's configured size and its current size
-        self.fails = False
-        self.ends_in: int | None = None
+        self.fail_next_sync = False
+        self.syncs_until_crash: int | None = None
         """The process dies during a later sync; 0 means the next sync, and None means never."""
-        self.forgets: str | None = None
+        self.unsynced_suffix: str | None = None
         """A planted bug: syncing a file with this suffix does nothing. ``CHUNK_PSEUDO_SUFFIX`` selects all chunks."""
-        self.forgets_names: ForgetsNames = lambda _path: False
+        self.skips_name: SkipNamePredicate = lambda _path: False
         """A planted bug: a directory sync skips the names for which this function returns True."""
-        self.syncs = 0
-        self.torn = 0
-        self._names = Names(
-            self.root, root / "attic", lambda name: name.startswith(_DATABASE) and name not in (_SUMS, _PACKS)
+        self.sync_count = 0
+        self.torn_file_count = 0
+        self._names = DurabilityTracker(
+            self.root,
+            root / "attic",
+            lambda name: name.startswith(_DATABASE_FILE) and name not in (_CHECKSUM_FILE, _PACKS_DIR),
         )
-        self._log_synced_bytes = 0
-        self.chunks = ChunkFiles(root.parent, rng)
+        self._wal_synced_bytes = 0
+        self.chunks = SimChunkFiles(root.parent, rng)
 
     def used_bytes(self) -> int:
-        folders = (self.root, self.root / _PACKS, self.root / "journal")
-        files = [file for folder in folders if folder.exists() for file in os.scandir(folder) if file.is_file()]
+        directories = (self.root, self.root / _PACKS_DIR, self.root / "journal")
+        files = [file for folder in directories if folder.exists() for file in os.scandir(folder) if file.is_file()]
         return self.reserved_bytes + sum(file.stat().st_size for file in files)
 
     def free_bytes(self) -> int:
         """Return the free space. SQLite writes are checked only before they start, so they may exceed the capacity."""
         if self.full:
             return 0
-        return _DISK_BYTES if self.capacity is None else max(self.capacity - self.used_bytes(), 0)
+        return _UNLIMITED_DISK_BYTES if self.capacity_bytes is None else max(self.capacity_bytes - self.used_bytes(), 0)
 
     def sync_data(self, path: Path) -> None:
         if path.is_relative_to(self.chunks.root):
-            self._sync()
-            if self.forgets != CHUNK:
+            self._inject_sync_faults()
+            if self.unsynced_suffix != CHUNK_PSEUDO_SUFFIX:
                 self.chunks.sync_data(path)
         if not path.is_relative_to(self.root):
             return
-        log = self.root / f"{_DATABASE}-wal"
-        if path.name == _SUMS and log.exists():
-            self._log_synced_bytes = log.stat().st_size  # SQLite synced the WAL before this checkpoint
-        self._sync()
-        if self.forgets is None or not path.name.endswith(self.forgets):
+        wal = self.root / f"{_DATABASE_FILE}-wal"
+        if path.name == _CHECKSUM_FILE and wal.exists():
+            self._wal_synced_bytes = wal.stat().st_size  # SQLite synced the WAL before this checkpoint
+        self._inject_sync_faults()
+        if self.unsynced_suffix is None or not path.name.endswith(self.unsynced_suffix):
             self._names.sync_data(path)
-        if path == log:
-            self._log_synced_bytes = path.stat().st_size
+        if path == wal:
+            self._wal_synced_bytes = path.stat().st_size
 
     def sync_directory(self, path: Path) -> None:
         if path.is_relative_to(self.chunks.root):
-            self._sync()
-            self.chunks.sync_directory(path, self.forgets_names)
+            self._inject_sync_faults()
+            self.chunks.sync_directory(path, self.skips_name)
         if not path.is_relative_to(self.root):
             return
-        self._sync()
-        self._names.sync_directory(path, self.forgets_names)
+        self._inject_sync_faults()
+        self._names.sync_directory(path, self.skips_name)
 
-    def _sync(self) -> None:
-        self.syncs += 1
-        if self.fails:
-            self.fails = False
-            current_process().loop.seen["disk: failed"] += 1
+    def _inject_sync_faults(self) -> None:
+        self.sync_count += 1
+        if self.fail_next_sync:
+            self.fail_next_sync = False
+            current_process().loop.event_counts["disk: failed"] += 1
             raise OSError(errno.EIO, "the disk failed")
-        if self.ends_in is not None:
-            self.ends_in -= 1
-            if self.ends_in < 0:
-                self.ends_in = None
-                current_process().loop.seen["process: ended within a sync"] += 1
-                current_process().end()
+        if self.syncs_until_crash is not None:
+            self.syncs_until_crash -= 1
+            if self.syncs_until_crash < 0:
+                self.syncs_until_crash = None
+                current_process().loop.event_counts["process: ended within a sync"] += 1
+                current_process().die_and_unwind()
 
-    def survive(self, *, power: bool) -> None:
+    def prepare_restart(self, *, power: bool) -> None:
         """Prepare the files for a restart after the process died, or after a power loss if ``power`` is set. The files
         are copied to a new directory, so that the old process's open files cannot change them."""
-        old, self._life = self.root, self._life + 1
-        new = self._home / str(self._life)
-        shutil.copytree(old, new, ignore=shutil.ignore_patterns("*-shm", _COPIES))
+        old, self._generation = self.root, self._generation + 1
+        new = self._home / str(self._generation)
+        shutil.copytree(old, new, ignore=shutil.ignore_patterns("*-shm", _OUTGOING_SNAPSHOT_DIR))
         self.root = new
-        self._names.move(new, self._life)
-        self.ends_in = None
+        self._names.switch_to_copy(new, self._generation)
+        self.syncs_until_crash = None
         if power:
-            self._names.lose_power(self._rng, self._tear)
-            self._tear_database()
+            self._names.lose_power(self._rng, self._tear_content)
+            self._tear_wal()
             self.chunks.lose_power()
 
     def wipe(self) -> None:
-        self._life += 1
-        self.root = self._home / str(self._life)
+        self._generation += 1
+        self.root = self._home / str(self._generation)
         self.root.mkdir()
-        self._names.wipe(self.root, self._life)
+        self._names.wipe(self.root, self._generation)
         self.chunks.wipe()
-        self._log_synced_bytes = 0
-        self.clean()
+        self._wal_synced_bytes = 0
+        self.remove_old_generations()
 
     def take_image(self) -> Path:
         """Copy the current files, except chunks, like a volume snapshot. The image replaces any earlier one."""
         image = self._home.parent / "image"
         shutil.rmtree(image, ignore_errors=True)
-        shutil.copytree(self.root, image, ignore=shutil.ignore_patterns("*-shm", _COPIES))
+        shutil.copytree(self.root, image, ignore=shutil.ignore_patterns("*-shm", _OUTGOING_SNAPSHOT_DIR))
         return image
 
-    def restore(self, image: Path) -> None:
+    def restore_image(self, image: Path) -> None:
         """Replace the files with those of an image, and mark them all as durable."""
-        self._life += 1
-        self.root = image.rename(self._home / str(self._life))
-        self._names.wipe(self.root, self._life)
-        self._names.make_durable()
-        log = self.root / f"{_DATABASE}-wal"
-        self._log_synced_bytes = log.stat().st_size if log.exists() else 0
-        self.clean()
+        self._generation += 1
+        self.root = image.rename(self._home / str(self._generation))
+        self._names.wipe(self.root, self._generation)
+        self._names.mark_all_durable()
+        wal = self.root / f"{_DATABASE_FILE}-wal"
+        self._wal_synced_bytes = wal.stat().st_size if wal.exists() else 0
+        self.remove_old_generations()
 
-    def clean(self) -> None:
-        for folder in self._home.iterdir():
-            if folder.name != "attic" and folder != self.root:
-                shutil.rmtree(folder)
+    def remove_old_generations(self) -> None:
+        for directory in self._home.iterdir():
+            if directory.name != "attic" and directory != self.root:
+                shutil.rmtree(directory)
 
-    def _tear(self, durable: bytes, written: bytes) -> bytes:
+    def _tear_content(self, durable: bytes, written: bytes) -> bytes:
         if durable == written:
             return written
         rng = self._rng
-        self.torn += 1
+        self.torn_file_count += 1
         size = (
             max(len(durable), len(written))
             if len(written) >= len(durable)
@@ -174,95 +176,95 @@ class Disk:
             torn[start : start + len(part)] = part
         return bytes(torn)
 
-    def _tear_database(self) -> None:
-        log = self.root / f"{_DATABASE}-wal"
-        if log.exists():
-            size = log.stat().st_size
-            lost_from = self._rng.choice((size, self._rng.randint(min(self._log_synced_bytes, size), size)))
-            os.truncate(log, lost_from)
+    def _tear_wal(self) -> None:
+        wal = self.root / f"{_DATABASE_FILE}-wal"
+        if wal.exists():
+            size = wal.stat().st_size
+            lost_from = self._rng.choice((size, self._rng.randint(min(self._wal_synced_bytes, size), size)))
+            os.truncate(wal, lost_from)
 
 
-class SimulatedKernel(Kernel):
+class SimKernel(Kernel):
     """Routes each sync to the simulated disk of the calling process."""
 
     def sync_data(self, fd: int, path: Path) -> None:
-        _disk().sync_data(path)
+        _current_disk().sync_data(path)
 
     def sync_directory(self, fd: int, path: Path) -> None:
-        _disk().sync_directory(path)
+        _current_disk().sync_directory(path)
 
-    def end_process(self, message: str) -> NoReturn:
-        current_process().end()
+    def exit_process(self, message: str) -> NoReturn:
+        current_process().die_and_unwind()
 
 
-class SimulatedVolume(Volume):
+class SimVolume(Volume):
     """Reports the free space of a simulated disk. Only a disk with a limited capacity has a reserve."""
 
-    def __init__(self, disk: Disk) -> None:
+    def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
 
-    def measure(self, folder: Path) -> tuple[int, int]:
+    def free_and_total_bytes(self, folder: Path) -> tuple[int, int]:
         disk = self._disk
-        if disk.capacity is None:
-            return disk.free_bytes(), _DISK_BYTES
-        return disk.free_bytes() * SCALE, disk.capacity * SCALE
+        if disk.capacity_bytes is None:
+            return disk.free_bytes(), _UNLIMITED_DISK_BYTES
+        return disk.free_bytes() * DISK_SIZE_SCALE, disk.capacity_bytes * DISK_SIZE_SCALE
 
-    def files(self, folder: Path) -> tuple[int, int] | None:
+    def free_and_total_inodes(self, folder: Path) -> tuple[int, int] | None:
         return None
 
-    def accepts(self, path: Path, size: int) -> bool:
+    def can_write(self, path: Path, size: int) -> bool:
         return not self._disk.full
 
-    def reserved(self, path: Path) -> int:
-        return self._disk.reserved_bytes * SCALE
+    def allocated_bytes(self, path: Path) -> int:
+        return self._disk.reserved_bytes * DISK_SIZE_SCALE
 
-    def reserve(self, path: Path, size: int) -> None:
+    def set_allocation(self, path: Path, size: int) -> None:
         disk = self._disk
-        if disk.capacity is None:
+        if disk.capacity_bytes is None:
             raise OSError(errno.ENOTSUP, "there is no reserve on this simulated disk")
-        if size // SCALE - disk.reserved_bytes > disk.free_bytes():
+        if size // DISK_SIZE_SCALE - disk.reserved_bytes > disk.free_bytes():
             raise OSError(errno.ENOSPC, "no space left on the simulated disk")
-        disk.reserved_bytes = size // SCALE
+        disk.reserved_bytes = size // DISK_SIZE_SCALE
 
 
 class UnscaledSpace:
     """Wraps a ``Space`` and undoes ``DISK_SIZE_SCALE``, for code that compares free space with real file sizes."""
 
-    def __init__(self, space: Space, disk: Disk) -> None:
+    def __init__(self, space: Space, disk: SimDisk) -> None:
         self._space, self._disk = space, disk
 
     def __getattr__(self, name: str) -> Any:
         value = getattr(self._space, name)
-        is_scaled = name in ("free_bytes", "reserve_bytes") and self._disk.capacity is not None
-        return value // SCALE if is_scaled else value
+        is_scaled = name in ("free_bytes", "reserve_bytes") and self._disk.capacity_bytes is not None
+        return value // DISK_SIZE_SCALE if is_scaled else value
 
 
-class SimulatedJournal(Journal):
+class SimJournal(Journal):
     """The real journal on a disk that may be full. ``dirty`` is set whenever the log or the term may have changed."""
 
-    touched = True
+    dirty = True
 
     def add(self, command: bytes, idx: int, term: int) -> None:
-        self.touched = True
+        self.dirty = True
         super().add(command, idx, term)
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        self.touched = True
+        self.dirty = True
         super().deleteEntriesFrom(entryFrom)
 
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
-        self.touched = True
+        self.dirty = True
         super().setCurrentTerm(term, votedForNodeId)
 
-    def write(self, flush: Flush) -> None:
-        disk = _disk()
+    def write(self, flush: GroupCommit) -> None:
+        disk = _current_disk()
         if disk.free_bytes() < sum(len(data) for _, _, buffers in flush.parts for data in buffers):
-            current_process().loop.seen["disk: full for the log"] += 1
+            current_process().loop.event_counts["disk: full for the log"] += 1
             raise OSError(errno.ENOSPC, "no space left on the simulated disk")
         super().write(flush)
 
 
-def _disk() -> Disk:
+def _current_disk() -> SimDisk:
     disk = current_process().disk
-    assert isinstance(disk, Disk)
+    assert isinstance(disk, SimDisk)
     return disk

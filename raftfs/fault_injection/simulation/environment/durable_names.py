@@ -14,133 +14,135 @@ import shutil
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-Id = tuple[int, int]
+FileId = tuple[int, int]
 """(disk generation, inode). The generation increases at every restart."""
 
-ForgetsNames = Callable[[Path], bool]
+SkipNamePredicate = Callable[[Path], bool]
 """Returns True for a path, relative to the data directory, that directory syncs should skip."""
 
-Tear = Callable[[bytes, bytes], bytes]
+TearFunction = Callable[[bytes, bytes], bytes]
 """Maps (durable content, written content) to the content after a power loss."""
 
 
-class Names:
+class DurabilityTracker:
     """Tracks the names and files under ``root``, which is a new directory after every restart. SQLite's syncs are not
     visible here, so files for which ``is_sqlite_file`` returns True can appear and disappear but are never torn."""
 
-    def __init__(self, root: Path, attic: Path, unseen: Callable[[str], bool]) -> None:
-        self._root, self._attic, self._unseen = root, attic, unseen
-        attic.mkdir()
-        self._life = 0
-        self._bytes: dict[Id, bytes] = {}
-        self._synced: dict[Id, dict[str, Id]] = {}
+    def __init__(self, root: Path, hard_link_dir: Path, is_sqlite_file: Callable[[str], bool]) -> None:
+        self._root, self._hard_link_dir, self._is_sqlite = root, hard_link_dir, is_sqlite_file
+        hard_link_dir.mkdir()
+        self._generation = 0
+        self._contents: dict[FileId, bytes] = {}
+        self._durable_names: dict[FileId, dict[str, FileId]] = {}
 
-    def _id(self, path: Path) -> Id:
-        return self._life, path.lstat().st_ino
+    def _file_id(self, path: Path) -> FileId:
+        return self._generation, path.lstat().st_ino
 
-    def _link(self, known: Id) -> Path:
-        return self._attic / f"{known[0]}-{known[1]}"
+    def _hard_link_path(self, file_id: FileId) -> Path:
+        return self._hard_link_dir / f"{file_id[0]}-{file_id[1]}"
 
-    def _list_names(self, directory: Path) -> dict[str, Id]:
+    def _list_names(self, directory: Path) -> dict[str, FileId]:
         with os.scandir(directory) as entries:
-            return {entry.name: (self._life, entry.inode()) for entry in entries}
+            return {entry.name: (self._generation, entry.inode()) for entry in entries}
 
     def _directories(self) -> Iterator[Path]:
         yield self._root
         yield from (path for path in sorted(self._root.iterdir()) if path.is_dir())
 
     def sync_data(self, path: Path) -> None:
-        self._bytes[self._link_file(path)] = path.read_bytes()
+        self._contents[self._ensure_hard_link(path)] = path.read_bytes()
 
-    def _link_file(self, path: Path) -> Id:
-        found = self._id(path)
-        if not (link := self._link(found)).exists():
+    def _ensure_hard_link(self, path: Path) -> FileId:
+        found = self._file_id(path)
+        if not (link := self._hard_link_path(found)).exists():
             os.link(path, link)
         return found
 
-    def sync_directory(self, path: Path, forgets: ForgetsNames) -> None:
-        own, place = self._id(path), path.relative_to(self._root)
-        before, present = self._synced.get(own, {}), self._list_names(path)
-        now = {name: found for name, found in present.items() if not forgets(place / name)}
-        now |= {name: found for name, found in before.items() if forgets(place / name)}
-        self._synced[own] = now
+    def sync_directory(self, path: Path, skips_name: SkipNamePredicate) -> None:
+        own, relative = self._file_id(path), path.relative_to(self._root)
+        before, present = self._durable_names.get(own, {}), self._list_names(path)
+        now = {name: found for name, found in present.items() if not skips_name(relative / name)}
+        now |= {name: found for name, found in before.items() if skips_name(relative / name)}
+        self._durable_names[own] = now
         for name, found in now.items():
             if before.get(name) == found:
                 continue
             if (path / name).is_dir():
-                self._synced.setdefault(found, {})
+                self._durable_names.setdefault(found, {})
             else:
-                self._link_file(path / name)
+                self._ensure_hard_link(path / name)
         if gone := set(before.values()) - set(now.values()):
             self._sync_new_names(gone)
 
-    def _sync_new_names(self, gone: set[Id]) -> None:
+    def _sync_new_names(self, gone: set[FileId]) -> None:
         """Make the new names of renamed files durable, because their old names are durably gone."""
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
                 if found in gone:
-                    self._synced.setdefault(self._id(directory), {})[name] = found
+                    self._durable_names.setdefault(self._file_id(directory), {})[name] = found
 
-    def move(self, root: Path, life: int) -> None:
+    def switch_to_copy(self, root: Path, generation: int) -> None:
         """Switch to ``root``, a copy of the current files that is made for a restart."""
-        new: dict[Id, Id] = {self._id(self._root): (life, root.lstat().st_ino)}
+        new: dict[FileId, FileId] = {self._file_id(self._root): (generation, root.lstat().st_ino)}
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
                 copy = root / directory.relative_to(self._root) / name
                 if copy.exists():
-                    new[found] = life, copy.lstat().st_ino
-        self._root, self._life = root, life
-        self._bytes = {new.get(known, known): content for known, content in self._bytes.items()}
-        self._synced = {
+                    new[found] = generation, copy.lstat().st_ino
+        self._root, self._generation = root, generation
+        self._contents = {new.get(known, known): content for known, content in self._contents.items()}
+        self._durable_names = {
             new.get(directory, directory): {name: new.get(known, known) for name, known in names.items()}
-            for directory, names in self._synced.items()
+            for directory, names in self._durable_names.items()
         }
-        wanted = {known for names in self._synced.values() for known in names.values()}
-        for link in list(self._attic.iterdir()):
+        referenced = {known for names in self._durable_names.values() for known in names.values()}
+        for link in list(self._hard_link_dir.iterdir()):
             number, _, inode = link.name.partition("-")
             known = int(number), int(inode)
-            if known in new or known not in wanted:
+            if known in new or known not in referenced:
                 link.unlink()
         for directory in self._directories():
             for name in self._list_names(directory):
-                if self._unseen(name):
-                    self._link_file(directory / name)
+                if self._is_sqlite(name):
+                    self._ensure_hard_link(directory / name)
 
-    def wipe(self, root: Path, life: int) -> None:
-        self._root, self._life = root, life
-        self._bytes, self._synced = {}, {}
-        for link in list(self._attic.iterdir()):
+    def wipe(self, root: Path, generation: int) -> None:
+        self._root, self._generation = root, generation
+        self._contents, self._durable_names = {}, {}
+        for link in list(self._hard_link_dir.iterdir()):
             link.unlink()
 
-    def lose_power(self, rng: random.Random, tear: Tear) -> None:
+    def lose_power(self, rng: random.Random, tear: TearFunction) -> None:
         """Leave the files as a power loss would. Whatever remains is durable."""
-        places = {
+        paths = {
             found: folder / name for folder in self._directories() for name, found in self._list_names(folder).items()
         }
         renamed = {
-            known: places[known].read_bytes()
-            for names in self._synced.values()
+            known: paths[known].read_bytes()
+            for names in self._durable_names.values()
             for name, known in names.items()
-            if known in places and places[known].name != name and places[known].is_file()
+            if known in paths and paths[known].name != name and paths[known].is_file()
         }
-        self._bytes |= renamed
+        self._contents |= renamed
         self._restore_directory(self._root, rng, tear, {})
-        self.make_durable()
+        self.mark_all_durable()
 
-    def make_durable(self) -> None:
-        self._bytes, self._synced = {}, {}
+    def mark_all_durable(self) -> None:
+        self._contents, self._durable_names = {}, {}
         for directory in self._directories():
-            self._synced[self._id(directory)] = self._list_names(directory)
+            self._durable_names[self._file_id(directory)] = self._list_names(directory)
             for path in directory.iterdir():
                 if path.is_file():
-                    known = self._link_file(path)
-                    if not self._unseen(path.name):
-                        self._bytes[known] = path.read_bytes()
+                    known = self._ensure_hard_link(path)
+                    if not self._is_sqlite(path.name):
+                        self._contents[known] = path.read_bytes()
 
-    def _restore_directory(self, directory: Path, rng: random.Random, tear: Tear, undone: dict[Id, bool]) -> None:
+    def _restore_directory(
+        self, directory: Path, rng: random.Random, tear: TearFunction, undone: dict[FileId, bool]
+    ) -> None:
         """Restore a directory after a power loss. ``undone`` records for each file whether its name change is reverted,
         so that the old and the new name of a renamed file are treated consistently."""
-        synced, present = self._synced.get(self._id(directory), {}), self._list_names(directory)
+        synced, present = self._durable_names.get(self._file_id(directory), {}), self._list_names(directory)
         for name in sorted(synced.keys() | present.keys()):
             path, old, new = directory / name, synced.get(name), present.get(name)
             changed = new or old
@@ -149,19 +151,21 @@ class Names:
                 self._restore_name(path, old)
             elif path.is_dir():
                 self._restore_directory(path, rng, tear, undone)
-            elif new is not None and not self._unseen(name):
-                path.write_bytes(tear(self._bytes.get(new, b""), path.read_bytes()))
+            elif new is not None and not self._is_sqlite(name):
+                path.write_bytes(tear(self._contents.get(new, b""), path.read_bytes()))
 
-    def _restore_name(self, path: Path, old: Id | None) -> None:
+    def _restore_name(self, path: Path, old: FileId | None) -> None:
         if path.is_dir():
             shutil.rmtree(path)
         path.unlink(missing_ok=True)
         if old is None:
             return
-        if old in self._synced:
+        if old in self._durable_names:
             path.mkdir()
-            for name, known in self._synced[old].items():
+            for name, known in self._durable_names[old].items():
                 self._restore_name(path / name, known)
             return
-        link = self._link(old)
-        path.write_bytes(link.read_bytes() if self._unseen(path.name) and link.exists() else self._bytes.get(old, b""))
+        link = self._hard_link_path(old)
+        path.write_bytes(
+            link.read_bytes() if self._is_sqlite(path.name) and link.exists() else self._contents.get(old, b"")
+        )

@@ -15,22 +15,22 @@ from raftfs.server.consensus.core.raft import Raft
 _TICK_S = 0.02
 
 
-class _NoElections(Elections):
+class _StockElections(Elections):
     """Leaves elections to PySyncObj's own timer, and only ensures that the timer is checked often enough."""
 
     def tick(self) -> None:
         pass
 
     @property
-    def due_s(self) -> float:
+    def next_deadline_s(self) -> float:
         return self._clock() + _TICK_S
 
 
-class PlainRaft(Raft):
+class StockPySyncObjRaft(Raft):
     """PySyncObj used as its documentation describes, but with raftfs's journal."""
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(**options, elections=_NoElections)
+        super().__init__(**options, elections=_StockElections)
         times, clock, raft = options["times"], options["clock"], self._engine._raft
         timeout_s = options["rng"].uniform(times.election_timeout_ms_min, times.election_timeout_ms_max) / 1000
         raft._SyncObj__conf.raftMinTimeout = raft._SyncObj__conf.raftMaxTimeout = timeout_s
@@ -38,14 +38,14 @@ class PlainRaft(Raft):
         raft._SyncObj__conf.appendEntriesPeriod = times.heartbeat_ms / 1000
 
     @property
-    def safe_index(self) -> int:
+    def safe_apply_index(self) -> int:
         return self.state.commit_index
 
     def tick(self, applied_index: int) -> None:
         self._engine.tick()
         self.reads.tick()
 
-    def _send(self, peer: str, message: dict[str, Any]) -> None:
+    def _send_engine_message(self, peer: str, message: dict[str, Any]) -> None:
         kind, term = message["type"], message.get("term", 0)
         if kind == "append_entries" and message.get("prevLogIdx") is not None and message["prevLogTerm"] is not None:
             entries = [m.WireEntry(entry_term, bytes(data)) for data, _, entry_term in message["entries"]]
@@ -62,7 +62,7 @@ class PlainRaft(Raft):
             self._emit(peer, m.TimeoutNow(term))
 
     def step(self, peer: str, message: m.Message) -> None:
-        if isinstance(message, m.READS):
+        if isinstance(message, m.READ_INDEX_MESSAGES):
             self.reads.step(peer, message)
         elif isinstance(message, m.Append):
             self.state.leader_heard_s = self._clock()

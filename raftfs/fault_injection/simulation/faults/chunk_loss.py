@@ -9,41 +9,46 @@ import asyncio
 import random
 from collections.abc import Callable, Mapping
 
-from raftfs.fault_injection.simulation.checks.guarantees import Judge
-from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
-from raftfs.fault_injection.simulation.environment.node import Node
+from raftfs.fault_injection.simulation.checks.guarantees import Oracle
+from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.state import Placement
 
 
-class Thief:
+class ChunkLossInjector:
     def __init__(
-        self, loop: VirtualLoop, nodes: Mapping[str, Node], judge: Judge, rng: random.Random, trace: Callable[..., None]
+        self,
+        loop: SimLoop,
+        nodes: Mapping[str, SimNode],
+        oracle: Oracle,
+        rng: random.Random,
+        trace: Callable[..., None],
     ) -> None:
-        self._loop, self._nodes, self._judge, self._rng, self._trace = loop, nodes, judge, rng, trace
+        self._loop, self._nodes, self._oracle, self._rng, self._trace = loop, nodes, oracle, rng, trace
         self._period_s = rng.choice((0.3, 3.0, 30.0))  # mostly rare, because tolerated losses can mask bugs
 
     async def run(self) -> None:
         while True:
             await asyncio.sleep(self._rng.expovariate(1 / self._period_s))
-            self._take_one()
+            self._destroy_random_replica()
 
-    def _take_one(self) -> None:
+    def _destroy_random_replica(self) -> None:
         disks = {name: node.machine.disk.chunks for name, node in self._nodes.items()}
         tables = [node.service.reader.placement() for node in self._nodes.values() if node.up]
         table = max(tables, key=lambda table: table.number, default=Placement())
-        whole = []
+        candidates = []
         for digest in sorted(set[bytes]().union(*(disk.digests() for disk in disks.values()))):
-            holders = sorted(table.holders(digest) or disks)
-            if all(disks[name].holds(digest) for name in holders) and not self._judge.chunks.promises.is_asked_for(
-                digest
-            ):
-                whole.append((digest, holders))
-        if not whole:
+            owners = sorted(table.replica_owners(digest) or disks)
+            if all(
+                disks[name].is_durable(digest) for name in owners
+            ) and not self._oracle.chunks.replica_counts.is_eviction_pending(digest):
+                candidates.append((digest, owners))
+        if not candidates:
             return
-        digest, holders = self._rng.choice(whole)
-        node = self._nodes[self._rng.choice(holders)]
+        digest, owners = self._rng.choice(candidates)
+        node = self._nodes[self._rng.choice(owners)]
         disappears = self._rng.random() < 0.5
-        self._loop.seen["chunk: gone" if disappears else "chunk: damaged"] += 1
+        self._loop.event_counts["chunk: gone" if disappears else "chunk: damaged"] += 1
         self._trace("chunk taken", node.name, digest.hex()[:8])
-        self._judge.chunks.take(node, [digest])
-        node.machine.disk.chunks.lose(digest, whole=disappears)
+        self._oracle.chunks.record_replica_loss(node, [digest])
+        node.machine.disk.chunks.destroy_chunk(digest, delete=disappears)

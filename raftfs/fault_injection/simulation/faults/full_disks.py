@@ -13,34 +13,34 @@ from typing import Any, Final, TypeVar
 
 from raftfs.errors import RaftfsError, StorageFull
 from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
-from raftfs.fault_injection.simulation.environment.network import Network
-from raftfs.fault_injection.simulation.environment.node import Node
+from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
+from raftfs.fault_injection.simulation.environment.network import SimNetwork
+from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.service import Service
 from raftfs.server.state import CommitFile, SetSettings, StateMachine
 from raftfs.server.state.storage.pack_writer import PackSizes
 
 T = TypeVar("T")
 
-_RULE: Final = "freeing space needs no space"
-_FILE_BYTES: Final = (16_000, 32_000)
+_GUARANTEE_NAME: Final = "freeing space needs no space"
+_FILE_SIZE_RANGE_BYTES: Final = (16_000, 32_000)
 _FREE_BYTES: Final = 2 * 1024 * 1024
 _SMALLEST_FREE_BYTES: Final = 1536 * 1024
 _RESERVE_BYTES: Final = 256 * 1024
-_PACKS: Final = PackSizes(least=1, most=2 * _FREE_BYTES)
+_PACK_SIZES: Final = PackSizes(content_bytes_min=1, pack_bytes_max=2 * _FREE_BYTES)
 _NEARLY_FULL_BYTES: Final = 256 * 1024
-_PAUSE_S: Final = 0.6  # once the disks are nearly full: the leader learns of full disks only once a second
-_ATTEMPT_S: Final = 2.0
-_LIVE_S_MAX: Final = 60.0
+_WRITE_INTERVAL_S: Final = 0.6  # once the disks are nearly full: the leader learns of full disks only once a second
+_ATTEMPT_TIMEOUT_S: Final = 2.0
+_LIVENESS_TIMEOUT_S: Final = 60.0
 
 
-class FullDisks:
+class FullDiskScenario:
     """Runs the scenario on an otherwise fault-free cluster. ``run`` raises ``Violation`` on failure."""
 
     def __init__(
-        self, loop: VirtualLoop, nodes: dict[str, Node], network: Network, rng: random.Random,
+        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random,
         trace: Callable[..., None],
     ) -> None:  # fmt: skip
         self._loop, self._nodes, self._network = loop, [*nodes.values()], network
@@ -48,20 +48,20 @@ class FullDisks:
         self._files: dict[str, bytes] = {}
 
     async def run(self) -> None:
-        if any(node.service.cluster.time_ahead_ms or not node.consensus.clocks.is_proved for node in self._nodes):
+        if any(node.service.cluster.time_ahead_ms or not node.consensus.clocks.is_trusted for node in self._nodes):
             return  # after clock errors, history is deliberately retained for a while
-        self._network.settle()
+        self._network.notify_broken_connections()
         self._network.in_flight_bytes_max = 2**30
         spared = self._rng.choice([None, *self._nodes]) if len(self._nodes) > 2 else None  # becomes the leader
         small = [node for node in self._nodes if node is not spared]
         # A member with an even smaller disk exhausts its reserve while the others continue.
         smallest = self._rng.choice(small) if spared is None and len(small) > 2 and self._rng.random() < 0.5 else None
         for node in small:
-            node.limit_disk(_SMALLEST_FREE_BYTES if node is smallest else _FREE_BYTES, _RESERVE_BYTES, _PACKS)
-        await self._fill([node for node in small if node is not smallest])
-        self._loop.seen["disks fill up"] += 1
+            node.limit_disk(_SMALLEST_FREE_BYTES if node is smallest else _FREE_BYTES, _RESERVE_BYTES, _PACK_SIZES)
+        await self._fill_disks([node for node in small if node is not smallest])
+        self._loop.event_counts["disks fill up"] += 1
         self._trace("disks are full", len(self._files))
-        await self._read_everywhere(next(iter(self._files)))
+        await self._verify_on_all_nodes(next(iter(self._files)))
         for number, path in enumerate([*self._files]):
             if number % 3:
                 await self._remove(path)
@@ -73,39 +73,43 @@ class FullDisks:
         await self._write("/after", accepts_full=False)
         await self._remove(next(iter(self._files)))
         for path in self._files:
-            await self._read_everywhere(path)
+            await self._verify_on_all_nodes(path)
 
-    async def _fill(self, small: list[Node]) -> None:
+    async def _fill_disks(self, small: list[SimNode]) -> None:
         while await self._write(f"/small{len(self._files)}", accepts_full=True):
             if min(node.machine.disk.free_bytes() for node in small) < _NEARLY_FULL_BYTES:
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.sleep(_WRITE_INTERVAL_S)
 
-    async def _cut_power(self, node: Node) -> None:
+    async def _cut_power(self, node: SimNode) -> None:
         await asyncio.sleep(self._rng.uniform(0.0, 2.0))
-        self._loop.seen["disks fill up: power lost meanwhile"] += 1
-        node.machine.disk.ends_in = self._rng.randrange(40)
+        self._loop.event_counts["disks fill up: power lost meanwhile"] += 1
+        node.machine.disk.syncs_until_crash = self._rng.randrange(40)
         await asyncio.sleep(2.0)
-        node.machine.disk.ends_in = None
-        node.start_again()
+        node.machine.disk.syncs_until_crash = None
+        node.ensure_started()
 
-    async def _wait_for_space(self, small: list[Node]) -> None:
-        ends_s = self._loop.now_s + _LIVE_S_MAX
+    async def _wait_for_space(self, small: list[SimNode]) -> None:
+        deadline_s = self._loop.now_s + _LIVENESS_TIMEOUT_S
         while full := [node.name for node in small if not node.up or node.service.context.space.full]:
-            if self._loop.now_s > ends_s:
-                raise Violation(_RULE, f"the disks of {full} are still full after two thirds of the files were deleted")
-            await self._on_leader("a read", lambda service: _read(service, next(iter(self._files))))
+            if self._loop.now_s > deadline_s:
+                raise Violation(
+                    _GUARANTEE_NAME, f"the disks of {full} are still full after two thirds of the files were deleted"
+                )
+            await self._on_leader("a read", lambda service: _read_file(service, next(iter(self._files))))
             await asyncio.sleep(0.5)
 
     def _options(self, key: str) -> WriteOptions:
-        return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_S)
+        return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_TIMEOUT_S)
 
     async def _write(self, path: str, *, accepts_full: bool) -> bool:
         """Write a file. Return False if ``accepts_full`` and it is rejected for lack of space."""
-        data = self._rng.randbytes(self._rng.randint(*_FILE_BYTES) // 2).hex().encode()
+        data = self._rng.randbytes(self._rng.randint(*_FILE_SIZE_RANGE_BYTES) // 2).hex().encode()
 
         async def put(service: Service) -> bool:
             try:
-                await service.uploads.put(CommitFile(path, 0), Body(data, len(data)), self._options(f"put {path}"))
+                await service.uploads.put(
+                    CommitFile(path, 0), UploadBody(data, len(data)), self._options(f"put {path}")
+                )
             except StorageFull:
                 if not accepts_full:
                     raise
@@ -123,28 +127,31 @@ class FullDisks:
         )
         del self._files[path]
 
-    async def _read_everywhere(self, path: str) -> None:
+    async def _verify_on_all_nodes(self, path: str) -> None:
         """Read and verify a file on every member. For a member that is down or full, read on the leader instead: a
         member that needs a state snapshot cannot catch up until the leader has free space."""
         for node in self._nodes:
             if node.up and not node.service.context.space.full:
-                found = await self._repeat(f"a read on {node.name}", lambda node=node: node, lambda s: _read(s, path))  # type: ignore[misc]
+                pick = lambda node=node: node  # noqa: E731
+                found = await self._retry(f"a read on {node.name}", pick, lambda s: _read_file(s, path))
             else:
-                found = await self._on_leader("a read", lambda service: _read(service, path))
+                found = await self._on_leader("a read", lambda service: _read_file(service, path))
             if found != self._files[path]:
                 raise Violation("durability", f"{path} has other bytes after the disks were full")
 
     async def _on_leader(self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
-        return await self._repeat(
+        return await self._retry(
             what, lambda: next((node for node in self._nodes if node.up and node.consensus.is_leader), None), work
         )
 
-    async def _repeat(self, what: str, choose: Callable[[], Node | None], work: Callable[[Service], Awaitable[T]]) -> T:
+    async def _retry(
+        self, what: str, choose: Callable[[], SimNode | None], work: Callable[[Service], Awaitable[T]]
+    ) -> T:
         async def attempt(service: Service) -> T:
             return await work(service)
 
-        ends_s, reason = self._loop.now_s + _LIVE_S_MAX, "there is no leader"
-        while self._loop.now_s < ends_s:
+        deadline_s, reason = self._loop.now_s + _LIVENESS_TIMEOUT_S, "there is no leader"
+        while self._loop.now_s < deadline_s:
             if (node := choose()) is not None:
                 try:
                     result: T = await node.call(attempt)
@@ -152,11 +159,11 @@ class FullDisks:
                 except (RaftfsError, ConnectionError) as error:
                     reason = f"{node.name}: {error}"
             await asyncio.sleep(0.2)
-        raise Violation(_RULE, f"{what} failed for {_LIVE_S_MAX:g} s: {reason}")
+        raise Violation(_GUARANTEE_NAME, f"{what} failed for {_LIVENESS_TIMEOUT_S:g} s: {reason}")
 
 
-async def _read(service: Service, path: str) -> bytes:
-    file = await service.files.open(path, ReadOptions(timeout_s=_ATTEMPT_S))
+async def _read_file(service: Service, path: str) -> bytes:
+    file = await service.files.open(path, ReadOptions(timeout_s=_ATTEMPT_TIMEOUT_S))
     return b"".join([piece async for piece in file.read(0, file.stat.size)])
 
 
@@ -169,10 +176,10 @@ def copy_before_freeing(machine: StateMachine) -> None:
 def reclaim_only_as_leader(service: Service) -> None:
     """Planted bug: a follower does not reclaim space when its own disk is full."""
     reclaimer: Any = service.reclaimer
-    reclaim = reclaimer.round
+    reclaim = reclaimer.run_round
 
     async def as_leader() -> None:
         if service.cluster.is_leader:
             await reclaim()
 
-    reclaimer.round = as_leader
+    reclaimer.run_round = as_leader

@@ -14,25 +14,25 @@ from typing import Any, Final
 from msgspec import structs
 
 from raftfs.errors import RaftfsError, Unavailable, UnknownOutcome
-from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK
-from raftfs.fault_injection.simulation.environment.plain_pysyncobj import PlainRaft
+from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX
+from raftfs.fault_injection.simulation.environment.plain_pysyncobj import StockPySyncObjRaft
 from raftfs.fault_injection.simulation.faults import full_disks
 from raftfs.fault_injection.simulation.planted import chunk_faults, eviction_faults
-from raftfs.fault_injection.simulation.simulation import Plant
+from raftfs.fault_injection.simulation.simulation import BugSpec
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.cluster_time import Bounds, Clocks
+from raftfs.server.consensus.cluster_time import ClusterClock, TimeBounds
 from raftfs.server.consensus.core.elections import Elections
-from raftfs.server.consensus.core.progress import Progress
-from raftfs.server.consensus.core.proposals import Proposals
+from raftfs.server.consensus.core.progress import FollowerProgress
+from raftfs.server.consensus.core.proposals import ProposalQueue
 from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.core.read_index import ReadIndex
-from raftfs.server.consensus.interfaces import Components
+from raftfs.server.consensus.interfaces import MemberComponents
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.service.service import Service
 from raftfs.server.state import Code, Forget, Result, StateMachine, Transaction
-from raftfs.server.state.commands import GiveBack, LockSet
+from raftfs.server.state.commands import LockSet, ReturnDelegation
 
 
 class AcksBeforeDurable(Raft):
@@ -45,34 +45,36 @@ class AcksBeforeDurable(Raft):
 class IgnoresRollbacks(RollbackDetector):
     """Planted bug: a member that runs on an older copy of its data directory votes as if it had lost nothing."""
 
-    def check(self, position: m.Position) -> bool:
+    def check_position(self, position: m.LogPosition) -> bool:
         return False
 
 
-class SendsAgain(Raft):
+class ResendsOldEntries(Raft):
     """A Raft variant that resends old entries after new ones, as PySyncObj often does. This alone is not a bug."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
-        self._before: dict[str, m.Append] = {}
+        self._last_sent: dict[str, m.Append] = {}
 
-    def _emit_append(self, peer: str, progress: Progress, prev: int, commit: int, taken: list[m.WireEntry]) -> None:
+    def _emit_append(
+        self, peer: str, progress: FollowerProgress, prev: int, commit: int, taken: list[m.WireEntry]
+    ) -> None:
         super()._emit_append(peer, progress, prev, commit, taken)
-        again = self._before.get(peer)
-        if again is not None and again.term == progress.term:
-            self._emit(peer, again)
+        previous = self._last_sent.get(peer)
+        if previous is not None and previous.term == progress.term:
+            self._emit(peer, previous)
         if taken:
-            self._before[peer] = m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken)
+            self._last_sent[peer] = m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken)
 
 
-class CutsWhatMatches(SendsAgain):
+class TruncatesMatchingEntries(ResendsOldEntries):
     """Planted bug (rule 2): PySyncObj is given entries that the log already has, and truncates the log there."""
 
-    def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
+    def _skip_known_entries(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
         return prev, entries
 
 
-class CountsEveryAck(Raft):
+class CountsStaleAcks(Raft):
     """Planted bug (rule 3): acknowledgements from earlier terms are counted."""
 
     def step(self, peer: str, message: m.Message) -> None:
@@ -83,23 +85,23 @@ class CountsEveryAck(Raft):
             super().step(peer, message)
 
 
-class CommitsUnverified(Raft):
+class CommitsUnverifiedEntries(Raft):
     """Planted bug (rule 4): PySyncObj adopts the leader's commit index without checking that the entries match."""
 
     def _verified_commit(self, append: m.Append, verified: int) -> int:
         return append.commit_index
 
 
-class SendsAllAtOnce(Raft):
+class IgnoresFlowControl(Raft):
     """Planted bug (rule 8): the bytes in flight to a follower are unlimited."""
 
-    def _begin_replication(self, peer: str) -> None:
-        super()._begin_replication(peer)
+    def _start_replication(self, peer: str) -> None:
+        super()._start_replication(peer)
         if peer in self._progress:
             self._progress[peer].bytes_max = 2**62
 
 
-class BelievesMembers(Raft):
+class SkipsMessageValidation(Raft):
     """Planted bug (rule 9): any well-formed message is accepted, even one that no correct member would send."""
 
     def _check_entries(self, message: m.Append) -> None:
@@ -113,25 +115,25 @@ class BelievesMembers(Raft):
             super()._receive_ack(peer, message)
 
 
-class Disloyal(Elections):
+class VotesDespiteLiveLeader(Elections):
     """Planted bug (rule 5): pre-votes and votes are granted even while there is a live leader."""
 
-    def _follows_live_leader(self) -> bool:
+    def _has_live_leader(self) -> bool:
         return self._state.is_leader
 
 
-class AsksForVotesAtOnce(Elections):
+class SkipsPreVote(Elections):
     """Planted bug (rule 5): a node that hears no leader starts a new term and requests votes without a pre-vote."""
 
-    def _ask(self, now_s: float) -> None:
-        self._quiet_since_s, self._timeout_s = now_s, self._draw_timeout()
-        self._begin()
+    def _request_pre_votes(self, now_s: float) -> None:
+        self._timer_reset_s, self._timeout_s = now_s, self._random_timeout_s()
+        self._start_election()
 
 
-class WaitsForTheTimeout(Elections):
+class SkipsFastFailover(Elections):
     """Planted bug (rule 6): losing the connection to the leader does not start an election."""
 
-    def lost(self, peer: str) -> None:
+    def on_connection_lost(self, peer: str) -> None:
         pass
 
 
@@ -141,11 +143,11 @@ class LeadsWithoutQuorum(Raft):
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
         self._tick_engine = self._engine.tick
-        self._engine.tick = self._tick_as_if_all_answered  # type: ignore[method-assign]
+        self._engine.tick = self._tick_as_if_all_responded  # type: ignore[method-assign]
 
-    def _tick_as_if_all_answered(self) -> None:
+    def _tick_as_if_all_responded(self) -> None:
         for peer in self.state.peers:
-            self._engine.heard(peer)
+            self._engine.mark_responsive(peer)
         self._tick_engine()
 
 
@@ -153,51 +155,51 @@ class AppliesBeforeDurable(Raft):
     """Planted bug: entries are applied as soon as they are committed, even if they are not yet durable locally."""
 
     @property
-    def safe_index(self) -> int:
+    def safe_apply_index(self) -> int:
         return self.state.commit_index
 
 
-class ReadsUnconfirmed(ReadIndex):
+class SkipsReadConfirmation(ReadIndex):
     """Planted bug: a leader serves reads without confirming that it is still the leader."""
 
-    def _begin_round(self) -> None:
+    def _start_round(self) -> None:
         callbacks, self._waiting = self._waiting, []
         for callback in callbacks:
             callback(self._state.commit_index)
 
 
-class ReadsAtOnce(ReadIndex):
+class ReadsBeforeFirstCommit(ReadIndex):
     """Planted bug: a new leader serves reads with a stale commit index, before it commits an entry of its own term."""
 
     def tick(self) -> None:
         if self._state.is_leader and self._round is None and self._waiting:
-            self._begin_round()
+            self._start_round()
         super().tick()
 
 
-class AnswersForOthers(Proposals):
+class IgnoresProposalTerm(ProposalQueue):
     """Planted bug: an entry's results are returned to every proposal at its index, even those from another term."""
 
-    def applied(self, index: int, term: int, results: Sequence[Any]) -> None:
-        self._open[index] = [(term, batch) for _, batch in self._open.pop(index, ()) if len(batch) == len(results)]
-        super().applied(index, term, results)
+    def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:
+        self._in_log[index] = [(term, batch) for _, batch in self._in_log.pop(index, ()) if len(batch) == len(results)]
+        super().on_applied(index, term, results)
 
 
-class WaitsForEver(Proposals):
+class NeverExpiresProposals(ProposalQueue):
     """Planted bug (rule 7): as in PySyncObj, proposals never time out, nor fail when their entry is overwritten."""
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
         return await super().submit(command, wake, timeout_s=3e8)
 
-    def applied(self, index: int, term: int, results: Sequence[Any]) -> None:
-        self._open[index] = [(mine, batch) for mine, batch in self._open.pop(index, ()) if mine == term]
-        super().applied(index, term, results)
+    def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:
+        self._in_log[index] = [(mine, batch) for mine, batch in self._in_log.pop(index, ()) if mine == term]
+        super().on_applied(index, term, results)
 
-    def give_up(self, why: str) -> None:
+    def abandon_in_flight(self, why: str) -> None:
         pass
 
 
-class SaysNotApplied(Proposals):
+class ReportsUnknownAsNotApplied(ProposalQueue):
     """Planted bug: a proposal that times out is reported as not applied, although its outcome is unknown."""
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
@@ -208,7 +210,7 @@ class SaysNotApplied(Proposals):
             raise wrong from error
 
 
-class LetsAnybodyIn(Roster):
+class AdmitsNonMembers(Roster):
     """Planted bug (rule 9): connections from non-members are accepted."""
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
@@ -216,257 +218,276 @@ class LetsAnybodyIn(Roster):
         return None
 
 
-class TrustsNames(Roster):
+class IgnoresDirectoryUuid(Roster):
     """Planted bug: a node that uses a member's name is admitted with any data directory."""
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
-        refused = super().admit(name, uuid, fresh)
-        return refused if self.other_members.get(name) is None else None
+        rejection = super().admit(name, uuid, fresh)
+        return rejection if self.other_members.get(name) is None else None
 
     @property
     def may_vote(self) -> bool:
         return True
 
 
-class ListenersCount(Raft):
+class CountsLearnersInQuorum(Raft):
     def _apply_configuration(self) -> None:
         self._change_peers(self.configuration.ids - {self.state.me}, frozenset())
 
 
-class ChangesAtOnce(Raft):
+class OverlapsMembershipChanges(Raft):
     """Planted bug: a membership change does not wait for the previous change to be committed."""
 
-    def check_change(self, new: Configuration) -> None:
+    def check_configuration_change(self, new: Configuration) -> None:
         if not self.state.leads_with_committed_term or self.state.me not in new.voters:
             raise ValueError("not now")
 
 
-class LeavesAtOnce(Roster):
+class RejectsRemovedMemberEarly(Roster):
     """Planted bug: a removed member is rejected immediately, although its removal may never be committed."""
 
-    def follow(self, index: int, configuration: Configuration) -> None:
-        super().follow(index, configuration)
-        if self._leaving:
-            self._leaving.clear()
+    def set_configuration(self, index: int, configuration: Configuration) -> None:
+        super().set_configuration(index, configuration)
+        if self._pending_removals:
+            self._pending_removals.clear()
             self.on_change()
 
 
-class GoesByItsOwnClock(Clocks):
+class TrustsLeaderClock(ClusterClock):
     """Planted bug: the leader derives the cluster time from its own clock alone."""
 
-    def bounds(self) -> Bounds:
-        return Bounds(self._wall_ms(), self._wall_ms())
+    def bounds(self) -> TimeBounds:
+        return TimeBounds(self._wall_ms(), self._wall_ms())
 
 
-def undo_nothing(machine: StateMachine) -> None:
+def skip_transaction_rollback(machine: StateMachine) -> None:
     """Planted bug: a rejected transaction keeps the changes that it made before the error."""
-    machine._handlers[Transaction].__self__._undo = lambda before: None  # type: ignore[attr-defined]
+    machine._handlers[Transaction].__self__._roll_back = lambda before: None  # type: ignore[attr-defined]
 
 
-def forget_the_past_alone(machine: StateMachine) -> None:
+def keep_forgotten_current_version(machine: StateMachine) -> None:
     """Planted bug: deleting the current version of a file from history leaves that version in place."""
     forgetting = machine._handlers[Forget].__self__  # type: ignore[attr-defined]
     forgetting._restore_previous = lambda _path, _place, _wanted, _past: Result(Code.OK, machine._meta.revision)
 
 
-def lock_what_is_delegated(service: Service) -> None:
+def skip_delegation_recall(service: Service) -> None:
     """Planted bug: a lock is granted without recalling the file's delegation."""
 
     async def no_recall(_path: str, _inode: int | None, _timeout_s: float) -> None:
         return
 
-    service.locking._recall = no_recall  # type: ignore[method-assign, assignment]
+    service.locking._recall_delegation = no_recall  # type: ignore[method-assign, assignment]
 
 
 def ignore_delegations(machine: StateMachine) -> None:
     """Planted bug: the state machine grants locks on a file whose locks are delegated."""
-    machine._handlers[LockSet].__self__._refuse_delegated = lambda _command: None  # type: ignore[attr-defined]
+    machine._handlers[LockSet].__self__._reject_if_delegated = lambda _command: None  # type: ignore[attr-defined]
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:
     """Planted bug: locks that were granted under a delegation are lost when the delegation is returned."""
-    give_back = machine._handlers[GiveBack]
-    machine._handlers[GiveBack] = lambda command: give_back(GiveBack(command.path, command.lease, command.number, []))
+    give_back = machine._handlers[ReturnDelegation]
+    machine._handlers[ReturnDelegation] = lambda command: give_back(
+        ReturnDelegation(command.path, command.lease, command.number, [])
+    )
 
 
 def ignore_leases(machine: StateMachine) -> None:
     """Planted bug: a mount can still write after its lease has expired."""
-    apply = machine._apply_one
-    machine._apply_one = lambda envelope: apply(envelope and structs.replace(envelope, lease=None))  # type: ignore[method-assign]
+    apply = machine._apply_envelope
+    machine._apply_envelope = lambda envelope: apply(envelope and structs.replace(envelope, lease=None))  # type: ignore[method-assign]
 
 
-def remember_other_hashes(machine: StateMachine) -> None:
+def report_divergent_hashes(machine: StateMachine) -> None:
     """Planted bug: each node reports a different state hash for the first entry."""
-    machine._hashes = ((1, bytes(machine._path)),)
+    machine._hash_history = ((1, bytes(machine._path)),)
 
 
-def compose_of_what_was(machine: StateMachine) -> None:
+def compose_from_stale_source(machine: StateMachine) -> None:
     """Planted bug: a file is composed from the content that its source had when the request started."""
     machine._tree._check_source = lambda source: None  # type: ignore[method-assign]
 
 
-def _in_data_directory(path: Path) -> bool:
+def _is_top_level_name(path: Path) -> bool:
     """Return True for names directly in the data directory: journal, node.json, founder, state.db."""
     return len(path.parts) == 1
 
 
 @dataclass(frozen=True)
-class Planted:
+class BugCase:
     """A planted bug that one of the seeds in ``range(max_seeds)`` must find. ``intact_components`` replace the buggy
     components in the control run."""
 
-    plant: Plant
-    within: int
-    intact: Components = field(default_factory=Components)
+    spec: BugSpec
+    max_seeds: int
+    intact_components: MemberComponents = field(default_factory=MemberComponents)
 
     @property
-    def control(self) -> Plant:
+    def without_bug(self) -> BugSpec:
         """The same scenario without the bug: a control run that must find no violation."""
-        whole = Plant()
+        defaults = BugSpec()
         return replace(
-            self.plant, parts=self.intact, forgets=None, forgets_names=whole.forgets_names, keys=True,
-            roster=whole.roster, machine=whole.machine, store=whole.store, service=whole.service,
+            self.spec, components=self.intact_components, forgets=None, forgets_names=defaults.forgets_names, idempotency_keys=True,
+            roster=defaults.roster, machine=defaults.machine, store=defaults.store, service=defaults.service,
         )  # fmt: skip
 
 
-def _raft(raft: type[Raft], *harm: str) -> Plant:
-    return Plant(Components(raft=raft), harm=harm)
+def _raft_bug(raft: type[Raft], *fault_kinds: str) -> BugSpec:
+    return BugSpec(MemberComponents(raft=raft), harm=fault_kinds)
 
 
-def _elections(elections: type[Elections], trial: str) -> Plant:
-    return Plant(Components(raft=partial(Raft, elections=elections)), trial=trial)
+def _election_bug(elections: type[Elections], single_fault: str) -> BugSpec:
+    return BugSpec(MemberComponents(raft=partial(Raft, elections=elections)), single_fault=single_fault)
 
 
-def _reads(reads: type[ReadIndex]) -> Plant:
-    return Plant(Components(raft=partial(Raft, reads=reads)), harm=("depose",))
+def _read_bug(reads: type[ReadIndex]) -> BugSpec:
+    return BugSpec(MemberComponents(raft=partial(Raft, reads=reads)), harm=("depose",))
 
 
-def _changing(raft: type[Raft]) -> Plant:
-    return Plant(Components(raft=raft), changes=("add", "remove"), harm=("depose", "isolate", "partition"))
+def _membership_bug(raft: type[Raft]) -> BugSpec:
+    return BugSpec(MemberComponents(raft=raft), changes=("add", "remove"), harm=("depose", "isolate", "partition"))
 
 
-def _chunks(**options: Any) -> Plant:
-    return Plant(uploads=True, **options)
+def _chunk_bug(**options: Any) -> BugSpec:
+    return BugSpec(uploads=True, **options)
 
 
-def _hasty(**fault: Any) -> Plant:
+def _gc_bug(**fault: Any) -> BugSpec:
     """Return a scenario of two nodes with a short grace period for chunks, and with disks that may be slow."""
-    return _chunks(**fault, nodes=2, slow=_SLOW, grace_s=0.2, harm=("slow_down", "pause"))
+    return _chunk_bug(**fault, nodes=2, slow=_SLOW_DISKS, grace_s=0.2, harm=("slow_down", "pause"))
 
 
-def _placed(**options: Any) -> Plant:
+def _placement_bug(**options: Any) -> BugSpec:
     """Return a scenario of five nodes with a placement table."""
-    return _chunks(**options, places=True, nodes=5)
+    return _chunk_bug(**options, places=True, nodes=5)
 
 
-def _scripted(script: str, **options: Any) -> Plant:
-    return _chunks(**options, script=script, nodes=5, harm=("pause",))
+def _scripted_bug(script: str, **options: Any) -> BugSpec:
+    return _chunk_bug(**options, script=script, nodes=5, harm=("pause",))
 
 
-_SLOW: Final = (1.0, 100.0)
+_SLOW_DISKS: Final = (1.0, 100.0)
 
-PLANTS: Final[dict[str, Planted]] = {
-    "plain PySyncObj": Planted(Plant(Components(raft=PlainRaft), harm=("depose", "restart_all"), slow=_SLOW), 100),
-    "rule 1: acknowledgements before durability": Planted(
-        Plant(Components(raft=AcksBeforeDurable), harm=("depose", "restart_all"), slow=_SLOW), 200
+PLANTED_BUGS: Final[dict[str, BugCase]] = {
+    "plain PySyncObj": BugCase(
+        BugSpec(MemberComponents(raft=StockPySyncObjRaft), harm=("depose", "restart_all"), slow=_SLOW_DISKS), 100
     ),
-    "rule 2: removal of what matches": Planted(
-        _raft(CutsWhatMatches, "break_wire", "kill"), 200, Components(raft=SendsAgain)
+    "rule 1: acknowledgements before durability": BugCase(
+        BugSpec(MemberComponents(raft=AcksBeforeDurable), harm=("depose", "restart_all"), slow=_SLOW_DISKS), 200
     ),
-    "rule 3: every acknowledgement counts": Planted(
-        Plant(Components(raft=CountsEveryAck), trial="deliver_an_old_answer", nodes=5), 20
+    "rule 2: removal of what matches": BugCase(
+        _raft_bug(TruncatesMatchingEntries, "break_wire", "kill"), 200, MemberComponents(raft=ResendsOldEntries)
     ),
-    "rule 4: unverified entries are committed": Planted(
-        Plant(Components(raft=CommitsUnverified), harm=("strand",), append_bytes=100), 100
+    "rule 3: every acknowledgement counts": BugCase(
+        BugSpec(MemberComponents(raft=CountsStaleAcks), single_fault="deliver_an_old_answer", nodes=5), 20
     ),
-    "rule 5: no loyalty to a live leader": Planted(_elections(Disloyal, "break_a_link"), 20),
-    "rule 5: no pre-vote": Planted(_elections(AsksForVotesAtOnce, "break_a_link"), 20),
-    "rule 5: no check-quorum": Planted(Plant(Components(raft=LeadsWithoutQuorum), trial="silence_the_leader"), 20),
-    "rule 6: no quick failover": Planted(_elections(WaitsForTheTimeout, "kill_the_leader"), 20),
-    "rule 7: proposals without an end": Planted(Plant(Components(proposals=WaitsForEver), harm=("depose",)), 100),
-    "rule 8: no bound of what is in flight": Planted(_raft(SendsAllAtOnce, "starve"), 100),
-    "rule 9: members are believed": Planted(_raft(BelievesMembers, "talk_nonsense", "kill"), 20),
-    "rule 9: strangers are let in": Planted(Plant(roster=LetsAnybodyIn, harm=("come_as_a_stranger",)), 20),
-    "application before durability": Planted(
-        Plant(Components(raft=AppliesBeforeDurable), harm=("restart_all",), slow=_SLOW), 200
+    "rule 4: unverified entries are committed": BugCase(
+        BugSpec(MemberComponents(raft=CommitsUnverifiedEntries), harm=("strand",), append_bytes=100), 100
     ),
-    "reads without confirmation": Planted(_reads(ReadsUnconfirmed), 300),
-    "reads at once in a new term": Planted(_reads(ReadsAtOnce), 300),
-    "answers of another entry": Planted(Plant(Components(proposals=AnswersForOthers), harm=("depose",)), 300),
-    "unknown called not applied": Planted(Plant(Components(proposals=SaysNotApplied), harm=("depose",)), 200),
-    "votes are forgotten": Planted(Plant(forgets="term"), 150),
-    "journal is not synced": Planted(Plant(forgets=".segment"), 50),
-    "contents are not synced": Planted(Plant(forgets=".pack", harm=("restart_all",)), 50),
-    "names are not synced": Planted(Plant(forgets_names=_in_data_directory), 50),
-    "members: names are trusted": Planted(
-        Plant(roster=TrustsNames, changes=("empty",), harm=("come_as_a_stranger", "isolate", "depose")), 50
+    "rule 5: no loyalty to a live leader": BugCase(_election_bug(VotesDespiteLiveLeader, "break_a_link"), 20),
+    "rule 5: no pre-vote": BugCase(_election_bug(SkipsPreVote, "break_a_link"), 20),
+    "rule 5: no check-quorum": BugCase(
+        BugSpec(MemberComponents(raft=LeadsWithoutQuorum), single_fault="silence_the_leader"), 20
     ),
-    "members: an older copy is trusted": Planted(
-        Plant(Components(raft=partial(Raft, rollback=IgnoresRollbacks)), rollbacks=True, harm=("starve",), nodes=3), 100
+    "rule 6: no quick failover": BugCase(_election_bug(SkipsFastFailover, "kill_the_leader"), 20),
+    "rule 7: proposals without an end": BugCase(
+        BugSpec(MemberComponents(proposals=NeverExpiresProposals), harm=("depose",)), 100
     ),
-    "members: listeners count": Planted(_changing(ListenersCount), 100),
-    "members: two changes at once": Planted(_changing(ChangesAtOnce), 100),
-    "members: a removed member is refused at once": Planted(
-        Plant(roster=LeavesAtOnce, changes=("remove",), harm=("depose", "isolate")), 200
+    "rule 8: no bound of what is in flight": BugCase(_raft_bug(IgnoresFlowControl, "starve"), 100),
+    "rule 9: members are believed": BugCase(_raft_bug(SkipsMessageValidation, "talk_nonsense", "kill"), 20),
+    "rule 9: strangers are let in": BugCase(BugSpec(roster=AdmitsNonMembers, harm=("come_as_a_stranger",)), 20),
+    "application before durability": BugCase(
+        BugSpec(MemberComponents(raft=AppliesBeforeDurable), harm=("restart_all",), slow=_SLOW_DISKS), 200
     ),
-    "time: the leader's clock decides": Planted(Plant(Components(clocks=GoesByItsOwnClock), harm=("jump_wall",)), 20),
-    "retries without a key": Planted(Plant(keys=False), 50),
-    "half of a transaction stays": Planted(Plant(machine=undo_nothing), 20),
-    "files are made of what was": Planted(Plant(machine=compose_of_what_was, composes=True), 20),
-    "what was forgotten stays": Planted(Plant(machine=forget_the_past_alone, forgets_versions=True), 20),
-    "locks: a delegation is ignored": Planted(
-        Plant(machine=ignore_delegations, service=lock_what_is_delegated, locks=True), 20
+    "reads without confirmation": BugCase(_read_bug(SkipsReadConfirmation), 300),
+    "reads at once in a new term": BugCase(_read_bug(ReadsBeforeFirstCommit), 300),
+    "answers of another entry": BugCase(
+        BugSpec(MemberComponents(proposals=IgnoresProposalTerm), harm=("depose",)), 300
     ),
-    "locks: they end with their delegation": Planted(Plant(machine=drop_delegated_locks, locks=True), 20),
-    "locks: a mount writes after its lease": Planted(Plant(machine=ignore_leases, locks=True), 100),
-    "states that are one are said to differ": Planted(Plant(machine=remember_other_hashes), 5),
-    "full disks: a pack is copied before it is freed": Planted(
-        Plant(machine=full_disks.copy_before_freeing, fills_disks=True, harm=("pause",)), 8
+    "unknown called not applied": BugCase(
+        BugSpec(MemberComponents(proposals=ReportsUnknownAsNotApplied), harm=("depose",)), 200
     ),
-    "full disks: only the leader reclaims space": Planted(
-        Plant(service=full_disks.reclaim_only_as_leader, fills_disks=True, harm=("pause",)), 8
+    "votes are forgotten": BugCase(BugSpec(forgets="term"), 150),
+    "journal is not synced": BugCase(BugSpec(forgets=".segment"), 50),
+    "contents are not synced": BugCase(BugSpec(forgets=".pack", harm=("restart_all",)), 50),
+    "names are not synced": BugCase(BugSpec(forgets_names=_is_top_level_name), 50),
+    "members: names are trusted": BugCase(
+        BugSpec(roster=IgnoresDirectoryUuid, changes=("empty",), harm=("come_as_a_stranger", "isolate", "depose")), 50
     ),
-    "chunks: bytes are not synced": Planted(_chunks(forgets=CHUNK), 20),
-    "chunks: names are not synced": Planted(_chunks(forgets_names=chunk_faults.is_chunk), 20),
-    "chunks: a put is forgotten": Planted(_hasty(store=chunk_faults.ForgetsPuts), 100),
-    "chunks: no grace period": Planted(_chunks(store=chunk_faults.DeletesAtOnce), 100),
-    "chunks: collection by an old state": Planted(_hasty(service=chunk_faults.collect_by_an_old_state), 100),
-    "chunks: members change while chunks are missing": Planted(
-        _chunks(
-            service=chunk_faults.believe_members_complete,
+    "members: an older copy is trusted": BugCase(
+        BugSpec(
+            MemberComponents(raft=partial(Raft, rollback=IgnoresRollbacks)), rollbacks=True, harm=("starve",), nodes=3
+        ),
+        100,
+    ),
+    "members: listeners count": BugCase(_membership_bug(CountsLearnersInQuorum), 100),
+    "members: two changes at once": BugCase(_membership_bug(OverlapsMembershipChanges), 100),
+    "members: a removed member is refused at once": BugCase(
+        BugSpec(roster=RejectsRemovedMemberEarly, changes=("remove",), harm=("depose", "isolate")), 200
+    ),
+    "time: the leader's clock decides": BugCase(
+        BugSpec(MemberComponents(clocks=TrustsLeaderClock), harm=("jump_wall",)), 20
+    ),
+    "retries without a key": BugCase(BugSpec(idempotency_keys=False), 50),
+    "half of a transaction stays": BugCase(BugSpec(machine=skip_transaction_rollback), 20),
+    "files are made of what was": BugCase(BugSpec(machine=compose_from_stale_source, composes=True), 20),
+    "what was forgotten stays": BugCase(BugSpec(machine=keep_forgotten_current_version, forgets_versions=True), 20),
+    "locks: a delegation is ignored": BugCase(
+        BugSpec(machine=ignore_delegations, service=skip_delegation_recall, locks=True), 20
+    ),
+    "locks: they end with their delegation": BugCase(BugSpec(machine=drop_delegated_locks, locks=True), 20),
+    "locks: a mount writes after its lease": BugCase(BugSpec(machine=ignore_leases, locks=True), 100),
+    "states that are one are said to differ": BugCase(BugSpec(machine=report_divergent_hashes), 5),
+    "full disks: a pack is copied before it is freed": BugCase(
+        BugSpec(machine=full_disks.copy_before_freeing, fills_disks=True, harm=("pause",)), 8
+    ),
+    "full disks: only the leader reclaims space": BugCase(
+        BugSpec(service=full_disks.reclaim_only_as_leader, fills_disks=True, harm=("pause",)), 8
+    ),
+    "chunks: bytes are not synced": BugCase(_chunk_bug(forgets=CHUNK_PSEUDO_SUFFIX), 20),
+    "chunks: names are not synced": BugCase(_chunk_bug(forgets_names=chunk_faults.is_chunk_path), 20),
+    "chunks: a put is forgotten": BugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),
+    "chunks: no grace period": BugCase(_chunk_bug(store=chunk_faults.SkipsGracePeriod), 100),
+    "chunks: collection by an old state": BugCase(_gc_bug(service=chunk_faults.collect_from_stale_state), 100),
+    "chunks: members change while chunks are missing": BugCase(
+        _chunk_bug(
+            service=chunk_faults.assume_members_have_all_chunks,
             changes=("add", "remove"),
             nodes=3,
             harm=("fill_disk", "isolate"),
         ),
         100,
     ),
-    "chunks: old copies count": Planted(_hasty(service=chunk_faults.rely_on_old_copies), 150),
-    "trimming: one yes is enough": Planted(
-        _placed(service=eviction_faults.ask_one_holder, harm=("slow_down", "fill_disk")), 20
+    "chunks: old copies count": BugCase(_gc_bug(service=chunk_faults.skip_resending_old_chunks), 150),
+    "trimming: one yes is enough": BugCase(
+        _placement_bug(service=eviction_faults.evict_after_one_confirmation, harm=("slow_down", "fill_disk")), 20
     ),
-    "trimming: a table without holders": Planted(
-        _placed(
-            service=eviction_faults.believe_the_table, machine=eviction_faults.accept_any_table, harm=("slow_down",)
+    "trimming: a table without holders": BugCase(
+        _placement_bug(
+            service=eviction_faults.evict_without_replica_minimum,
+            machine=eviction_faults.accept_ownerless_slots,
+            harm=("slow_down",),
         ),
         5,
     ),
-    "trimming: a yes without reading": Planted(
-        _placed(service=eviction_faults.vouch_without_reading, loses_chunks=True, harm=("slow_down",)), 50
+    "trimming: a yes without reading": BugCase(
+        _placement_bug(service=eviction_faults.confirm_without_reading, loses_chunks=True, harm=("slow_down",)), 50
     ),
-    "trimming: a yes before the name is durable": Planted(
-        _scripted("lose_a_name", service=eviction_faults.vouch_before_durable), 3
+    "trimming: a yes before the name is durable": BugCase(
+        _scripted_bug("lose_a_name", service=eviction_faults.confirm_before_durable), 3
     ),
-    "trimming: a yes is no put": Planted(
-        _scripted("vouch_for_what_is_old", service=eviction_faults.vouch_without_a_put, grace_s=6.0), 3
+    "trimming: a yes is no put": BugCase(
+        _scripted_bug("vouch_for_what_is_old", service=eviction_faults.confirm_without_renewing, grace_s=6.0), 3
     ),
-    "trimming: a yes by an old table": Planted(
-        _scripted("vouch_by_an_old_table", service=eviction_faults.vouch_without_holding), 3
+    "trimming: a yes by an old table": BugCase(
+        _scripted_bug("vouch_by_an_old_table", service=eviction_faults.confirm_without_owning_slot), 3
     ),
-    "trimming: a newer table is ignored": Planted(
-        _scripted("hold_again", service=eviction_faults.give_up_by_an_old_table, changes=("end_removed",)), 3
+    "trimming: a newer table is ignored": BugCase(
+        _scripted_bug("hold_again", service=eviction_faults.evict_with_stale_table, changes=("end_removed",)), 3
     ),
-    "trimming: a put is ignored": Planted(_scripted("put_again", store=eviction_faults.GivesUpWhatWasPut), 3),
-    "trimming: old answers count": Planted(
-        _scripted("sleep_too_long", service=eviction_faults.give_up_by_old_answers), 3
+    "trimming: a put is ignored": BugCase(_scripted_bug("put_again", store=eviction_faults.EvictsDespiteNewPut), 3),
+    "trimming: old answers count": BugCase(
+        _scripted_bug("sleep_too_long", service=eviction_faults.evict_with_stale_confirmations), 3
     ),
 }

@@ -9,30 +9,30 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from raftfs.fault_injection.simulation.environment.chunk_files import SimulatedChunks
+from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.server.chunks import CollectReport
-from raftfs.server.chunks.store import Data, Written
+from raftfs.server.chunks.store import Data, StagedChunk
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.service.service import Service
 
 
-def is_chunk(path: Path) -> bool:
+def is_chunk_path(path: Path) -> bool:
     return path.parts[0] == "chunks"
 
 
-class ForgetsPuts(SimulatedChunks):
+class KeepsGarbageMarkOnPut(SimChunkStore):
     """Planted bug: a chunk that was marked as unreferenced stays marked although it is put again."""
 
-    def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[Written]:
-        noted = {digest: self._unreferenced[digest[0]].get(digest) for digest in chunks}
+    def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[StagedChunk]:
+        marks = {digest: self._unreferenced[digest[0]].get(digest) for digest in chunks}
         written = super().write(chunks, verified=verified)
-        for digest, since_s in noted.items():
+        for digest, since_s in marks.items():
             if since_s is not None:
                 self._unreferenced[digest[0]][digest] = since_s
         return written
 
 
-class DeletesAtOnce(SimulatedChunks):
+class SkipsGracePeriod(SimChunkStore):
     """Planted bug: unreferenced chunks are deleted without a grace period."""
 
     def collect(
@@ -41,28 +41,28 @@ class DeletesAtOnce(SimulatedChunks):
         return super().collect(held, is_referenced, math.inf)
 
 
-class With:
+class OverridingProxy:
     """A proxy for an object that overrides some of its attributes."""
 
-    def __init__(self, whole: Any, **replaced: Any) -> None:
-        self._whole = whole
+    def __init__(self, wrapped: Any, **replaced: Any) -> None:
+        self._wrapped = wrapped
         self.__dict__ |= replaced
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._whole, name)
+        return getattr(self._wrapped, name)
 
 
-def collect_by_an_old_state(service: Service) -> None:
+def collect_from_stale_state(service: Service) -> None:
     """Planted bug: garbage collection skips the read barrier, and so may use a stale state."""
 
     async def barrier(*, timeout_s: float) -> int:
         return 0
 
     collector: Any = service.collector
-    collector._consensus = With(collector._consensus, barrier=barrier)
+    collector._consensus = OverridingProxy(collector._consensus, barrier=barrier)
 
 
-def rely_on_old_copies(service: Service) -> None:
+def skip_resending_old_chunks(service: Service) -> None:
     """Planted bug: the leader commits references to chunks that were pushed long ago, without pushing them again."""
 
     async def send_again_if_old(moment: float, again: Callable[[], Awaitable[float]]) -> None:
@@ -72,17 +72,17 @@ def rely_on_old_copies(service: Service) -> None:
     sender.send_again_if_old = send_again_if_old
 
 
-def believe_members_complete(service: Service) -> None:
+def assume_members_have_all_chunks(service: Service) -> None:
     """Planted bug: during a membership change, the leader assumes that every member has every chunk."""
     members: Any = service.members
     cluster = members._cluster
 
     async def ask_all() -> dict[str, NodeStatus | None]:
-        answers = await cluster.ask_all()
-        return {name: one and replace(one, complete_index=2**62) for name, one in answers.items()}
+        statuses = await cluster.ask_all()
+        return {name: one and replace(one, complete_index=2**62) for name, one in statuses.items()}
 
     async def objection(*_: object) -> str:
         return ""
 
-    members._cluster = With(cluster, ask_all=ask_all)
-    members._last_copies = With(members._last_copies, objection=objection)
+    members._cluster = OverridingProxy(cluster, ask_all=ask_all)
+    members._last_copies = OverridingProxy(members._last_copies, objection=objection)

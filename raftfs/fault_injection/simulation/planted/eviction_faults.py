@@ -5,54 +5,54 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
-from raftfs.fault_injection.simulation.environment.chunk_files import SimulatedChunks
-from raftfs.fault_injection.simulation.planted.chunk_faults import With
+from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
+from raftfs.fault_injection.simulation.planted.chunk_faults import OverridingProxy
 from raftfs.server.service.placement import eviction_rule
 from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition
 from raftfs.server.service.service import Service
-from raftfs.server.state import Code, Place, Placement, Result, StateMachine, encode
+from raftfs.server.state import Code, Placement, Result, SetPlacement, StateMachine, encode
 from raftfs.server.state.chunks.placement import load_placement
 
 
-def _without(*left_out: Condition) -> tuple[Condition, ...]:
-    return tuple(condition for condition in CONDITIONS if condition not in left_out)
+def _all_except(*omitted: Condition) -> tuple[Condition, ...]:
+    return tuple(condition for condition in CONDITIONS if condition not in omitted)
 
 
-def _confirm_by(service: Service, confirm: Callable[[bytes], bool]) -> None:
+def _override_confirm(service: Service, confirm: Callable[[bytes], bool]) -> None:
     """Make a node confirm its replicas with ``confirm`` instead of ``ChunkStore.confirm``."""
-    trimmer: Any = service.trimmer
-    trimmer._store = With(trimmer._store, confirm=confirm)
+    evictor: Any = service.evictor
+    evictor._store = OverridingProxy(evictor._store, confirm=confirm)
 
 
-def ask_one_holder(service: Service) -> None:
-    trimmer: Any = service.trimmer
+def evict_after_one_confirmation(service: Service) -> None:
+    evictor: Any = service.evictor
 
     async def who_has(digests: Sequence[bytes]) -> tuple[dict[bytes, frozenset[str]], bool]:
         return dict.fromkeys(digests, service.context.consensus.configuration.ids), True
 
-    trimmer._replicas = With(trimmer._replicas, who_has=who_has)
-    trimmer.conditions = (
-        *_without(eviction_rule.every_holder_agreed, eviction_rule.enough_agreed), lambda case: bool(case.agreed)
+    evictor._replicas = OverridingProxy(evictor._replicas, who_has=who_has)
+    evictor.conditions = (
+        *_all_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed), lambda case: bool(case.agreed)
     )  # fmt: skip
 
 
-def vouch_without_a_put(service: Service) -> None:
+def confirm_without_renewing(service: Service) -> None:
     """Planted bug: confirming a replica neither restarts its grace period nor cancels its pending eviction."""
     store: Any = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
-        noted, asked = store._unreferenced[digest[0]].get(digest), digest in store._asked_for
+        marked_s, is_candidate = store._unreferenced[digest[0]].get(digest), digest in store._eviction_candidates
         found: bool = store.confirm(digest)
-        if noted is not None:
-            store._unreferenced[digest[0]][digest] = noted
-        if asked:
-            store._asked_for.add(digest)
+        if marked_s is not None:
+            store._unreferenced[digest[0]][digest] = marked_s
+        if is_candidate:
+            store._eviction_candidates.add(digest)
         return found
 
-    _confirm_by(service, confirm)
+    _override_confirm(service, confirm)
 
 
-def vouch_without_reading(service: Service) -> None:
+def confirm_without_reading(service: Service) -> None:
     """Planted bug: a member confirms a replica if the chunk's file exists, without verifying its content."""
     store: Any = service.replicas.store
 
@@ -60,60 +60,60 @@ def vouch_without_reading(service: Service) -> None:
         store._note_needed(digest)
         return bool(store.has(digest))
 
-    _confirm_by(service, confirm)
+    _override_confirm(service, confirm)
 
 
-def vouch_before_durable(service: Service) -> None:
+def confirm_before_durable(service: Service) -> None:
     """Planted bug: a member confirms a replica although the name of the chunk's file may not be durable."""
     store: Any = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
         store._note_needed(digest)
-        return bool(store.has(digest) and store._holds_undamaged(digest, store._path(digest)))
+        return bool(store.has(digest) and store._verify_or_quarantine(digest, store._path(digest)))
 
-    _confirm_by(service, confirm)
+    _override_confirm(service, confirm)
 
 
-def vouch_without_holding(service: Service) -> None:
+def confirm_without_owning_slot(service: Service) -> None:
     """Planted bug: a member confirms a replica in a slot that it does not own, and continues to evict that replica."""
-    vouch_without_a_put(service)
-    service.trimmer.may_vouch = lambda member, slot, newest: True
+    confirm_without_renewing(service)
+    service.evictor.may_confirm = lambda member, slot, newest: True
 
 
-def give_up_by_an_old_table(service: Service) -> None:
+def evict_with_stale_table(service: Service) -> None:
     """Planted bug: a newer placement table does not cancel a pending eviction."""
-    service.trimmer.conditions = _without(eviction_rule.table_is_the_same)
+    service.evictor.conditions = _all_except(eviction_rule.table_is_unchanged)
 
 
-def give_up_by_old_answers(service: Service) -> None:
-    service.trimmer.conditions = _without(eviction_rule.answers_are_young)
+def evict_with_stale_confirmations(service: Service) -> None:
+    service.evictor.conditions = _all_except(eviction_rule.confirmations_are_fresh)
 
 
-def accept_any_table(machine: StateMachine) -> None:
+def accept_ownerless_slots(machine: StateMachine) -> None:
     """Planted bug: the state machine stores a placement table in which half of the slots have no owner."""
-    places: Any = machine._handlers[Place].__self__  # type: ignore[attr-defined]
+    placement: Any = machine._handlers[SetPlacement].__self__  # type: ignore[attr-defined]
 
-    def accept(command: Place) -> Result:
-        result: Result = places.set(command)
+    def accept(command: SetPlacement) -> Result:
+        result: Result = placement.set(command)
         if result.code is Code.OK:
-            table = load_placement(places._db)
+            table = load_placement(placement._db)
             slots = [row if number % 2 else [] for number, row in enumerate(table.slots)]
-            data = encode(Placement(table.number, table.copies, slots, table.leaving))
-            places._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (table.number, data))
+            data = encode(Placement(table.number, table.replicas, slots, table.draining))
+            placement._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (table.number, data))
         return result
 
-    machine._handlers[Place] = accept
+    machine._handlers[SetPlacement] = accept
 
 
-def believe_the_table(service: Service) -> None:
+def evict_without_replica_minimum(service: Service) -> None:
     """Planted bug: if the placement table names no owner, a replica is evicted without any confirmation."""
-    service.trimmer.conditions = _without(eviction_rule.enough_agreed)
+    service.evictor.conditions = _all_except(eviction_rule.enough_owners_confirmed)
 
 
-class GivesUpWhatWasPut(SimulatedChunks):
+class EvictsDespiteNewPut(SimChunkStore):
     """Planted bug: putting a chunk again does not cancel its pending eviction."""
 
-    def give_up(self, digests: Iterable[bytes], may_go: Callable[[bytes], bool]) -> list[bytes]:
+    def evict(self, digests: Iterable[bytes], may_evict: Callable[[bytes], bool]) -> list[bytes]:
         digests = list(digests)
-        self._asked_for.update(digests)
-        return super().give_up(digests, may_go)
+        self._eviction_candidates.update(digests)
+        return super().evict(digests, may_evict)

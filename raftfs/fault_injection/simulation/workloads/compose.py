@@ -8,29 +8,29 @@ from __future__ import annotations
 import asyncio
 
 from raftfs.errors import RaftfsError
-from raftfs.fault_injection.simulation.checks.guarantees import COMPOSED_KEY, Written
-from raftfs.fault_injection.simulation.workloads.client import Client
-from raftfs.server.service.files.compose import Part, Slice
+from raftfs.fault_injection.simulation.checks.guarantees import COMPOSED_METADATA_KEY, ObservedWrite
+from raftfs.fault_injection.simulation.workloads.client import SimClient
+from raftfs.server.service.files.compose import ComposePart, Slice
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import CommitFile, Result, Transaction
 
-_TARGET = "/composed"
+_TARGET_PATH = "/composed"
 
 
-class ComposingClient(Client):
+class ComposingClient(SimClient):
     async def run(self) -> None:
         while not self.stopped:
             await self.compose(self._rng.choice(self._paths))
-            await self.peek(_TARGET)
+            await self.read_stale(_TARGET_PATH)
             await asyncio.sleep(self._rng.random() * 0.02)
 
     async def compose(self, source: str) -> None:
         """Compose a file from the whole of ``source`` and a new value, either directly or in a transaction."""
-        value = self._value()
-        command = CommitFile(_TARGET, 0, metadata={COMPOSED_KEY: value})
-        parts: list[Part] = [Slice(source), value.encode()]
-        options = WriteOptions(key=value, timeout_s=self._time_limit_s())
+        value = self._next_unique_value()
+        command = CommitFile(_TARGET_PATH, 0, metadata={COMPOSED_METADATA_KEY: value})
+        parts: list[ComposePart] = [Slice(source), value.encode()]
+        options = WriteOptions(key=value, timeout_s=self._random_timeout_s())
         alone = self._rng.random() < 0.5
 
         async def work(service: Service) -> Result:
@@ -40,13 +40,13 @@ class ComposingClient(Client):
 
         call = f"compose {value} of {source}"
         try:
-            result: Result = await self._call(work, mutation=True, timeout_s=None)
+            result: Result = await self._call_with_retry(work, mutation=True, timeout_s=None)
         except RaftfsError as error:
             self._trace("told", self.name, call, error.code, error.outcome)
             times = "never" if error.outcome == "not_applied" else "perhaps"
         else:
             self._trace("told", self.name, call, result.revision)
-            self._loop.seen["composed"] += 1
-            self.acknowledged += 1
+            self._loop.event_counts["composed"] += 1
+            self.acknowledged_writes += 1
             times = "once"
-        self._judge.written.append(Written(value, times, f"{self.name}: {call}"))
+        self._oracle.writes.append(ObservedWrite(value, times, f"{self.name}: {call}"))

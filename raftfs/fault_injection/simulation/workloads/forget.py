@@ -9,9 +9,9 @@ from __future__ import annotations
 import asyncio
 
 from raftfs.errors import RaftfsError
-from raftfs.fault_injection.simulation.checks.guarantees import Written
-from raftfs.fault_injection.simulation.workloads.client import Client, Work
-from raftfs.server.service.files.body import Body
+from raftfs.fault_injection.simulation.checks.guarantees import ObservedWrite
+from raftfs.fault_injection.simulation.workloads.client import ServiceCall, SimClient
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import CommitFile, Forget, Result
@@ -19,49 +19,49 @@ from raftfs.server.state import CommitFile, Forget, Result
 _PATH = "/forgotten"
 
 
-class ForgettingClient(Client):
+class ForgettingClient(SimClient):
     async def run(self) -> None:
         revisions: list[int] = []
         while not self.stopped:
             if not revisions or self._rng.random() < 0.6:
-                value = self._value()
-                made = await self._do(value, f"write {value}", self._writing(value))
-                revisions += [] if made is None else [made.revision]
+                value = self._next_unique_value()
+                result = await self._send_and_record(value, f"write {value}", self._write_call(value))
+                revisions += [] if result is None else [result.revision]
             else:
-                place = self._rng.choice((-1, -1, self._rng.randrange(len(revisions))))
-                await self._forget(revisions.pop(place))
-            await self.peek(_PATH)
+                position = self._rng.choice((-1, -1, self._rng.randrange(len(revisions))))
+                await self._forget_revision(revisions.pop(position))
+            await self.read_stale(_PATH)
             await asyncio.sleep(self._rng.random() * 0.02)
 
-    def _writing(self, value: str) -> Work:
-        data, options = value.encode(), WriteOptions(key=value, timeout_s=self._time_limit_s())
+    def _write_call(self, value: str) -> ServiceCall:
+        data, options = value.encode(), WriteOptions(key=value, timeout_s=self._random_timeout_s())
 
         async def work(service: Service) -> Result:
-            return await service.uploads.put(CommitFile(_PATH, 0), Body(data, len(data)), options)
+            return await service.uploads.put(CommitFile(_PATH, 0), UploadBody(data, len(data)), options)
 
         return work
 
-    async def _forget(self, revision: int) -> None:
-        key = f"{self._value()}.forget"
-        options = WriteOptions(key=key, timeout_s=self._time_limit_s())
+    async def _forget_revision(self, revision: int) -> None:
+        key = f"{self._next_unique_value()}.forget"
+        options = WriteOptions(key=key, timeout_s=self._random_timeout_s())
 
         async def work(service: Service) -> Result:
             return await service.proposer.write(Forget(_PATH, [revision]), options)
 
-        if await self._do(key, f"forget revision {revision}", work) is not None:
-            self._loop.seen["forgotten"] += 1
+        if await self._send_and_record(key, f"forget revision {revision}", work) is not None:
+            self._loop.event_counts["forgotten"] += 1
 
-    async def _do(self, key: str, call: str, work: Work) -> Result | None:
+    async def _send_and_record(self, key: str, call: str, work: ServiceCall) -> Result | None:
         """Send a change and record its outcome. Return None if it was rejected or its outcome is unknown."""
         result: Result | None = None
         try:
-            result = await self._call(work, mutation=True, timeout_s=None)
+            result = await self._call_with_retry(work, mutation=True, timeout_s=None)
         except RaftfsError as error:
             self._trace("told", self.name, call, error.code, error.outcome)
             times = "never" if error.outcome == "not_applied" else "perhaps"
         else:
             self._trace("told", self.name, call, result.revision)
-            self.acknowledged += 1
+            self.acknowledged_writes += 1
             times = "once"
-        self._judge.written.append(Written(key, times, f"{self.name}: {call}"))
+        self._oracle.writes.append(ObservedWrite(key, times, f"{self.name}: {call}"))
         return result

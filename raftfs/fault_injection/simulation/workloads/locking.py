@@ -15,87 +15,103 @@ from typing import Any, Final
 from raftfs.client.api.leases import HeldLease
 from raftfs.errors import LeaseHeld, LeaseLost, PreconditionFailed, RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.fault_injection.simulation.checks.guarantees import Written
-from raftfs.fault_injection.simulation.workloads.client import Client
+from raftfs.fault_injection.simulation.checks.guarantees import ObservedWrite
+from raftfs.fault_injection.simulation.workloads.client import SimClient
 from raftfs.models import DelegationEntry
-from raftfs.mount.lock_table import Lock, Target
+from raftfs.mount.lock_table import LockTarget, RangeLock
 from raftfs.mount.locking.delegations import Delegations
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import under_lease
 from raftfs.server.service.service import Service
-from raftfs.server.state import Claim, Command, CommitFile, Delegate, GiveBack, LeaseAcquire, LockSet, OwnLock, Result
+from raftfs.server.state import (
+    Claim,
+    Command,
+    CommitFile,
+    Delegate,
+    DelegatedLock,
+    LeaseAcquire,
+    LockSet,
+    Result,
+    ReturnDelegation,
+)
 
 _PATH: Final = "/locked"
-_TARGET: Final = Target(_PATH)
+_TARGET: Final = LockTarget(_PATH)
 _LEASE_MS: Final = 2000
 
 
-class _Lease(HeldLease):
+class _NonExpiringLease(HeldLease):
     """A lease whose holder never notices the expiry on its own clock, as on a machine that was suspended."""
 
     def __init__(self, name: str, token: int) -> None:
         super().__init__(name)
-        self.token, self._ends_s = token, math.inf
+        self.token, self._expires_s = token, math.inf
 
 
-class LockingClient(Client):
+class LockingClient(SimClient):
     async def run(self) -> None:
         while not self.stopped:
             with suppress(RaftfsError):
-                name = f"/lease-{self._value()}"
-                taken = (await self._propose(LeaseAcquire(name, self.name, _LEASE_MS))).lease
-                assert taken is not None
-                await self._take_turns(_Lease(name, taken.token))
+                name = f"/lease-{self._next_unique_value()}"
+                granted = (await self._propose(LeaseAcquire(name, self.name, _LEASE_MS))).lease
+                assert granted is not None
+                await self._lock_and_write_repeatedly(_NonExpiringLease(name, granted.token))
             await asyncio.sleep(self._rng.random() * 0.1)
 
-    async def _take_turns(self, lease: HeldLease) -> None:
+    async def _lock_and_write_repeatedly(self, lease: HeldLease) -> None:
         """Lock, write and unlock until an error occurs. An error may leave the lock held until the lease expires."""
         delegations = Delegations(self, lease, idle_s=self._rng.choice((0.05, 1.0)), shared_s=self._rng.random() * 0.3)
         try:
             while not self.stopped:
                 with suppress(LeaseHeld):
-                    await delegations.lock(_TARGET, Lock(1, "write", 0, 10))
-                    self._loop.seen["lock: under a delegation"] += delegations.decided_here(_TARGET) is not None
-                    await self._change_locked(lease)
-                    await delegations.lock(_TARGET, Lock(1, "none", 0, 10))
+                    await delegations.lock(_TARGET, RangeLock(1, "write", 0, 10))
+                    self._loop.event_counts["lock: under a delegation"] += (
+                        delegations.delegated_locks(_TARGET) is not None
+                    )
+                    await self._write_under_lock(lease)
+                    await delegations.lock(_TARGET, RangeLock(1, "none", 0, 10))
                 await asyncio.sleep(self._rng.random() * self._rng.choice((0.01, 0.3)))
         finally:
             delegations.close()
 
-    async def _change_locked(self, lease: HeldLease) -> None:
-        _, _, stat = await self._call(self._reading(_PATH, "linearizable"), mutation=False, timeout_s=None)
+    async def _write_under_lock(self, lease: HeldLease) -> None:
+        _, _, stat = await self._call_with_retry(self._read_call(_PATH, "linearizable"), mutation=False, timeout_s=None)
         await asyncio.sleep(self._rng.random() * 0.15)
-        value, times = self._value(), "perhaps"
+        value, times = self._next_unique_value(), "perhaps"
         known = None if stat is None else stat.revision
         command = CommitFile(_PATH, len(value), value.encode(), if_match=known, if_absent=stat is None)
         try:
-            await self._propose(command, _claim(lease), key=value)
+            await self._propose(command, _lease_claim(lease), key=value)
             times = "once"
-            self.acknowledged += 1
+            self.acknowledged_writes += 1
         except LeaseLost:
             raise
         except PreconditionFailed as error:
-            self._judge.fail(Violation("a lock has one holder", f"{self.name} had locked {_PATH}, but {error.detail}"))
+            self._oracle.fail(Violation("a lock has one holder", f"{self.name} had locked {_PATH}, but {error.detail}"))
         finally:
-            self._judge.written.append(Written(value, times, f"{self.name}: write {value} under a lock"))
+            self._oracle.writes.append(ObservedWrite(value, times, f"{self.name}: write {value} under a lock"))
 
-    async def lock(self, target: Target, lease: HeldLease, asked: Lock) -> int:
-        command = LockSet(target.path, _claim(lease), asked.owner, asked.kind, asked.start, asked.stop)
-        return (await self._send(lambda service, write: service.locking.set(command, write))).revision
+    async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int:
+        command = LockSet(
+            target.path, _lease_claim(lease), requested.owner, requested.kind, requested.start, requested.stop
+        )
+        return (await self._send_change(lambda service, write: service.locking.set_lock(command, write))).revision
 
-    async def delegate(self, target: Target, lease: HeldLease, number: int) -> int:
-        return (await self._propose(Delegate(target.path, _claim(lease), number))).revision
+    async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int:
+        return (await self._propose(Delegate(target.path, _lease_claim(lease), number))).revision
 
-    async def give_back(self, target: Target, lease: HeldLease, number: int, locks: list[Lock] | None) -> None:
-        own = [OwnLock(lock.owner, lock.kind == "write", lock.start, lock.stop) for lock in locks or ()]
-        await self._propose(GiveBack(target.path, _claim(lease), number, None if locks is None else own))
-        self._loop.seen["lock: given back with its delegation"] += bool(locks)
+    async def return_delegation(
+        self, target: LockTarget, lease: HeldLease, number: int, locks: list[RangeLock] | None
+    ) -> None:
+        own = [DelegatedLock(lock.owner, lock.kind == "write", lock.start, lock.stop) for lock in locks or ()]
+        await self._propose(ReturnDelegation(target.path, _lease_claim(lease), number, None if locks is None else own))
+        self._loop.event_counts["lock: given back with its delegation"] += bool(locks)
 
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
         async def work(service: Service) -> Any:
-            return await service.locking.delegations(_claim(lease), self._time_limit_s())
+            return await service.locking.list_delegations(_lease_claim(lease), self._random_timeout_s())
 
-        found = await self._call(work, mutation=False, timeout_s=None)
+        found = await self._call_with_retry(work, mutation=False, timeout_s=None)
         return [DelegationEntry(path=one.path, number=one.number, recalled=recalled) for one, recalled in found]
 
     async def _propose(self, command: Command, lease: Claim | None = None, key: str | None = None) -> Result:
@@ -104,19 +120,19 @@ class LockingClient(Client):
                 writing = asyncio.create_task(service.proposer.write(command, write))
             return await writing
 
-        return await self._send(propose, key)
+        return await self._send_change(propose, key)
 
-    async def _send(
+    async def _send_change(
         self, change: Callable[[Service, WriteOptions], Awaitable[Result]], key: str | None = None
     ) -> Result:
-        write = WriteOptions(key=key or f"{self._value()}.lock", timeout_s=self._time_limit_s())
+        write = WriteOptions(key=key or f"{self._next_unique_value()}.lock", timeout_s=self._random_timeout_s())
 
         async def work(service: Service) -> Result:
             return await change(service, write)
 
-        result: Result = await self._call(work, mutation=True, timeout_s=None)
+        result: Result = await self._call_with_retry(work, mutation=True, timeout_s=None)
         return result
 
 
-def _claim(lease: HeldLease) -> Claim:
+def _lease_claim(lease: HeldLease) -> Claim:
     return Claim(lease.name, lease.token)

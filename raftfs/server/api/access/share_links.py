@@ -16,44 +16,50 @@ from urllib.parse import parse_qs
 
 from raftfs import errors, paths
 from raftfs.http import Request, Response, header_names
-from raftfs.http.request import FLAG
+from raftfs.http.request import FLAG_SCHEMA
 from raftfs.http.response import problem_response
 from raftfs.limits import PAGE_ENTRIES_DEFAULT, SHARE_FORM_BYTES_MAX, SHARE_TEXT_BYTES_MAX
 from raftfs.net.tokens import share_digest
 from raftfs.server.api.access import share_pages
-from raftfs.server.api.access.passwords import PasswordChecker, cookie_value
+from raftfs.server.api.access.passwords import PasswordChecker, password_cookie_value
 from raftfs.server.api.files.archive import archive_response
 from raftfs.server.api.files.reading import file_response
-from raftfs.server.api.protocol.entry_fields import disposition
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.entry_fields import content_disposition
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service.authorization import Caller
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.service import Service
 from raftfs.server.state import Grant, Share
 
-_COOKIE: Final = "raftfs_link"
-_FOLDER: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
-_HIDDEN: Final = (errors.NotFound, errors.NotADirectory, errors.Forbidden, errors.Unauthorized, errors.InvalidPath)
+_COOKIE_NAME: Final = "raftfs_link"
+_SAFE_URL_PREFIX: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
+_MASKED_ERRORS: Final = (
+    errors.NotFound,
+    errors.NotADirectory,
+    errors.Forbidden,
+    errors.Unauthorized,
+    errors.InvalidPath,
+)
 """Read errors that a visitor sees only as "not found"."""
-_NOTHING: Final = "this link is invalid or has expired, or the file is no longer available"
+_NOT_FOUND_DETAIL: Final = "this link is invalid or has expired, or the file is no longer available"
 
 
-class Visit(NamedTuple):
+class ShareLinkVisit(NamedTuple):
     """A request with a valid share link. ``subpath``: the path components below the shared path."""
 
     request: Request
     share: Share
-    below: list[str]
+    subpath: list[str]
 
     @property
     def path(self) -> str:
         """The normalized path that the visitor requested. Raises InvalidPath."""
         top = "" if self.share.path == paths.ROOT else self.share.path
-        return paths.normalize("/".join([top, *self.below]) or paths.ROOT)
+        return paths.normalize("/".join([top, *self.subpath]) or paths.ROOT)
 
 
-class LinkRoutes(Routes):
+class ShareLinkRoutes(RouteGroup):
     def __init__(self, service: Service) -> None:
         super().__init__(service)
         self._passwords = PasswordChecker()
@@ -65,14 +71,14 @@ class LinkRoutes(Routes):
         "content. Conditional and range requests work as they do for `/v1/files`. If the link has a password, "
         "send it with HTTP Basic authentication.",
         query=(
-            Parameter("download", "Download the file as an attachment, or the directory as a ZIP file.", FLAG),
-            Parameter("view", "Return the file's content instead of a web page, even to a browser.", FLAG),
+            Parameter("download", "Download the file as an attachment, or the directory as a ZIP file.", FLAG_SCHEMA),
+            Parameter("view", "Return the file's content instead of a web page, even to a browser.", FLAG_SCHEMA),
             Parameter("after", "Continue the directory listing after this key."),
         ),
         answers={
-            200: Answer("A web page, or the file's content.", "*/*"),
-            206: Answer("The requested byte range.", "*/*"),
-            304: Answer("The file has not been modified."),
+            200: ResponseSpec("A web page, or the file's content.", "*/*"),
+            206: ResponseSpec("The requested byte range.", "*/*"),
+            304: ResponseSpec("The file has not been modified."),
         },
         refuses=(
             errors.NotFound,
@@ -83,68 +89,72 @@ class LinkRoutes(Routes):
         ),
     )
     async def get(self, request: Request) -> Response:
-        return await self._answer(request, self._show)
+        return await self._handle_visit(request, self._authorize_and_serve)
 
     @operation(
         "POST /s/{secret}", "Submit the password for a share link.",
         text="The response sets a cookie that grants access to the link.", body="application/x-www-form-urlencoded",
-        answers={303: Answer("The password is correct. Redirects to the link's page.")}, refuses=(errors.NotFound,),
+        answers={303: ResponseSpec("The password is correct. Redirects to the link's page.")}, refuses=(errors.NotFound,),
     )  # fmt: skip
-    async def enter(self, request: Request) -> Response:
-        return await self._answer(request, self._enter)
+    async def submit_password(self, request: Request) -> Response:
+        return await self._handle_visit(request, self._handle_password_form)
 
-    async def _answer(self, request: Request, answer: Callable[[Visit], Awaitable[Response]]) -> Response:
+    async def _handle_visit(
+        self, request: Request, handler: Callable[[ShareLinkVisit], Awaitable[Response]]
+    ) -> Response:
         """Run ``handler``. Errors become HTML pages for browsers, and problem details for other clients."""
         try:
-            response = await answer(await self._open(request))
+            response = await handler(await self._resolve_link(request))
         except errors.RaftfsError as error:
             response = problem_response(error, write=request.write)
             if isinstance(error, errors.Unauthorized):
                 response.headers["WWW-Authenticate"] = 'Basic realm="link"'
-            if _wants_page(request):
+            if _wants_html(request):
                 response.headers.popall("WWW-Authenticate", None)  # avoids the browser's own password dialog
-                response.body = share_pages.refusal(error)
-                response.headers.update(share_pages.HEADERS)
+                response.body = share_pages.render_error(error)
+                response.headers.update(share_pages.PAGE_HEADERS)
         response.headers["Vary"] = "Accept"
         response.headers["X-Robots-Tag"] = "noindex"
         return response
 
-    async def _open(self, request: Request) -> Visit:
+    async def _resolve_link(self, request: Request) -> ShareLinkVisit:
         """Look up the share that the link's secret identifies. Raises NotFound, Unavailable."""
         secret, *below = request.path.removesuffix("/").split("/")
         digest = share_digest(secret)
-        share = None if digest is None else await self.service.access.find_link(digest, request.remaining_s())
+        share = None if digest is None else await self.service.access.find_share_link(digest, request.remaining_s())
         if share is None:
-            raise errors.NotFound(_NOTHING)
+            raise errors.NotFound(_NOT_FOUND_DETAIL)
         request.subject, request.client.name = share.name, f"link {share.name}"
-        return Visit(request, share, below)
+        return ShareLinkVisit(request, share, below)
 
-    async def _show(self, visit: Visit) -> Response:
+    async def _authorize_and_serve(self, visit: ShareLinkVisit) -> Response:
         """Check the link's password, if any, then serve the requested path. Raises NotFound, Unauthorized."""
         request, share = visit.request, visit.share
-        if share.password is not None and not _has_cookie(request, share):
-            await self._check_password(share, _basic_password(request))
+        if share.password is not None and not _has_password_cookie(request, share):
+            await self._check_password(share, _basic_auth_password(request))
         caller = Caller(request.client.name, [Grant("reader", share.path)], share=share)
         request.client.touched = caller.touched
         try:
-            with self.service.access.acting(caller):
-                return await self._read(visit)
-        except _HIDDEN:
-            raise errors.NotFound(_NOTHING) from None
+            with self.service.access.acting_as(caller):
+                return await self._serve_path(visit)
+        except _MASKED_ERRORS:
+            raise errors.NotFound(_NOT_FOUND_DETAIL) from None
 
-    async def _enter(self, visit: Visit) -> Response:
+    async def _handle_password_form(self, visit: ShareLinkVisit) -> Response:
         """Check the submitted password, and redirect back to the page with a cookie that grants access."""
         request, share = visit.request, visit.share
         fields = parse_qs((await request.body.read_all(SHARE_FORM_BYTES_MAX)).decode("utf-8", "replace"))
-        place = request.target.partition("?")[0]
-        response = Response(status=303, headers={"Location": place, "Cache-Control": "no-store"})
+        url_path = request.target.partition("?")[0]
+        response = Response(status=303, headers={"Location": url_path, "Cache-Control": "no-store"})
         if share.password is not None and share.digest is not None:
             await self._check_password(share, fields.get("password", [""])[0])
-            folder = request.client.folder or request.headers.get(header_names.FOLDER, "")
-            folder = folder if _FOLDER.fullmatch(folder) else ""
+            prefix = request.client.folder or request.headers.get(header_names.PATH_PREFIX, "")
+            prefix = prefix if _SAFE_URL_PREFIX.fullmatch(prefix) else ""
             secure = "; Secure" if request.headers.get("Origin", "").startswith("https:") else ""
-            value, link = cookie_value(share.password, share.digest), "/".join(place.split("/")[:3])
-            response.headers["Set-Cookie"] = f"{_COOKIE}={value}; Path={folder}{link}; HttpOnly; SameSite=Lax{secure}"
+            value, link = password_cookie_value(share.password, share.digest), "/".join(url_path.split("/")[:3])
+            response.headers["Set-Cookie"] = (
+                f"{_COOKIE_NAME}={value}; Path={prefix}{link}; HttpOnly; SameSite=Lax{secure}"
+            )
         return response
 
     async def _check_password(self, share: Share, password: str | None) -> None:
@@ -153,46 +163,54 @@ class LinkRoutes(Routes):
         assert share.digest is not None
         if not password:
             raise errors.Unauthorized("this link requires a password")
-        if not await self._passwords.is_right(password, share.password, share.digest):
+        if not await self._passwords.is_correct(password, share.password, share.digest):
             raise errors.Unauthorized("the password is incorrect")
 
-    async def _read(self, visit: Visit) -> Response:
+    async def _serve_path(self, visit: ShareLinkVisit) -> Response:
         request, path = visit.request, visit.path
         files, read = self.service.files, ReadOptions(timeout_s=request.remaining_s())
         stat, _ = await files.stat(path, read)
         if stat.is_directory:
             if request.query.get("download"):
-                return _bare(await archive_response(files, path, None, read, is_head=request.is_head), request)
+                return _sanitize_response(
+                    await archive_response(files, path, None, read, is_head=request.is_head), request
+                )
             after = request.query.get("after")
             page, _ = await files.query(
-                path, read, lambda reader: reader.keys(path, limit=PAGE_ENTRIES_DEFAULT, recursive=False, after=after)
+                path,
+                read,
+                lambda reader: reader.list_keys(path, limit=PAGE_ENTRIES_DEFAULT, recursive=False, after=after),
             )
-            return _page(share_pages.directory(_place(visit), page))
+            return _html_response(share_pages.render_directory(_page_location(visit), page))
         opened = await files.open(path, read)
-        if _wants_page(request):
-            return _page(share_pages.file(_place(visit), opened.stat, await _beginning(opened)))
-        response = _bare(file_response(opened, request), request)
-        response.headers["Content-Disposition"] = disposition(paths.split(path)[1], saved=request.query.get("download"))
+        if _wants_html(request):
+            return _html_response(
+                share_pages.render_file(_page_location(visit), opened.stat, await _read_text_preview(opened))
+            )
+        response = _sanitize_response(file_response(opened, request), request)
+        response.headers["Content-Disposition"] = content_disposition(
+            paths.split(path)[1], attachment=request.query.get("download")
+        )
         return response
 
 
-def _place(visit: Visit) -> share_pages.Place:
+def _page_location(visit: ShareLinkVisit) -> share_pages.PageLocation:
     raw = visit.request.target.partition("?")[0]
-    names = [paths.split(visit.share.path)[1] or "Files", *visit.below]
-    return share_pages.Place(names, raw.rpartition("/")[2])
+    names = [paths.split(visit.share.path)[1] or "Files", *visit.subpath]
+    return share_pages.PageLocation(names, raw.rpartition("/")[2])
 
 
-def _page(body: bytes) -> Response:
-    return Response(body, headers=share_pages.HEADERS)
+def _html_response(body: bytes) -> Response:
+    return Response(body, headers=share_pages.PAGE_HEADERS)
 
 
-def _wants_page(request: Request) -> bool:
+def _wants_html(request: Request) -> bool:
     """Return True if a browser is navigating to the link, rather than loading an image or downloading a file."""
     asks_for_bytes = request.query.get("download") or request.query.get("view") or "Range" in request.headers
     return "text/html" in request.headers.get("Accept", "") and not asks_for_bytes
 
 
-def _bare(response: Response, request: Request) -> Response:
+def _sanitize_response(response: Response, request: Request) -> Response:
     """Remove the ``Raftfs-*`` headers, which reveal more than the content, and the body of a HEAD response."""
     for name in [name for name in response.headers if name.startswith("Raftfs-")]:
         response.headers.popall(name, None)
@@ -202,21 +220,21 @@ def _bare(response: Response, request: Request) -> Response:
     return response
 
 
-async def _beginning(opened: OpenFile) -> bytes:
-    if not share_pages.is_text(opened.stat):
+async def _read_text_preview(opened: OpenFile) -> bytes:
+    if not share_pages.is_text_file(opened.stat):
         return b""
     return b"".join([piece async for piece in opened.read(0, min(opened.stat.size, SHARE_TEXT_BYTES_MAX))])
 
 
-def _has_cookie(request: Request, share: Share) -> bool:
+def _has_password_cookie(request: Request, share: Share) -> bool:
     assert share.password is not None
     assert share.digest is not None
-    wanted = f"{_COOKIE}={cookie_value(share.password, share.digest)}".encode()
+    expected = f"{_COOKIE_NAME}={password_cookie_value(share.password, share.digest)}".encode()
     given = ";".join(request.headers.getall("Cookie", ())).split(";")
-    return any(hmac.compare_digest(wanted, each.strip().encode("utf-8", "replace")) for each in given)
+    return any(hmac.compare_digest(expected, each.strip().encode("utf-8", "replace")) for each in given)
 
 
-def _basic_password(request: Request) -> str | None:
+def _basic_auth_password(request: Request) -> str | None:
     scheme, _, text = request.headers.get("Authorization", "").partition(" ")
     if scheme.lower() != "basic":
         return None

@@ -67,12 +67,12 @@ input { flex: 1 1 180px; min-width: 0; min-height: 36px; padding: 0 10px; border
   li small:last-child { display: none }
 }
 """
-_HASH: Final = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
+_STYLE_HASH: Final = base64.b64encode(hashlib.sha256(_STYLE.encode()).digest()).decode()
 
-HEADERS: Final = {
+PAGE_HEADERS: Final = {
     "Content-Type": "text/html; charset=utf-8",
     "Content-Security-Policy": (
-        f"default-src 'none'; style-src 'sha256-{_HASH}'; img-src 'self'; media-src 'self'; form-action 'self'; "
+        f"default-src 'none'; style-src 'sha256-{_STYLE_HASH}'; img-src 'self'; media-src 'self'; form-action 'self'; "
         "base-uri 'none'; frame-ancestors 'none'"
     ),
     "X-Content-Type-Options": "nosniff",
@@ -80,45 +80,47 @@ HEADERS: Final = {
     "Cache-Control": "no-store",
 }
 
-_ICON: Final = '<svg viewBox="0 0 16 16" aria-hidden="true"><path d="{}"/></svg>'
-_FILE: Final = _ICON.format("M4 1.75h5L12.5 5.2v9.05h-8.5z M9 1.75v3.5h3.5")
-_DIRECTORY: Final = _ICON.format("M1.75 3.25h4.5l1.5 1.75h6.5v8.25h-12.5z")
-_TEXTS: Final = re.compile(r"text/.*|application/(json|xml|yaml|toml|javascript|x-sh|.*\+(json|xml))")
+_ICON_TEMPLATE: Final = '<svg viewBox="0 0 16 16" aria-hidden="true"><path d="{}"/></svg>'
+_FILE_ICON: Final = _ICON_TEMPLATE.format("M4 1.75h5L12.5 5.2v9.05h-8.5z M9 1.75v3.5h3.5")
+_DIRECTORY_ICON: Final = _ICON_TEMPLATE.format("M1.75 3.25h4.5l1.5 1.75h6.5v8.25h-12.5z")
+_TEXT_MEDIA_TYPES: Final = re.compile(r"text/.*|application/(json|xml|yaml|toml|javascript|x-sh|.*\+(json|xml))")
 _CHARSET: Final = re.compile(r""";\s*charset="?([\w.:-]+)""", re.IGNORECASE)
-_NOT_CHARSETS: Final = frozenset({"idna", "punycode", "raw-unicode-escape", "undefined", "unicode-escape"})
+_NON_CHARSET_CODECS: Final = frozenset({"idna", "punycode", "raw-unicode-escape", "undefined", "unicode-escape"})
 """Python codecs that are not character sets. Some fail on any input, and some take quadratic time."""
 
 
-class Place(NamedTuple):
+class PageLocation(NamedTuple):
     """The position of a page in a share. ``names``: the breadcrumbs from the shared path down to the page.
     ``last_segment``: the last segment of the URL as the browser sent it; empty after a trailing slash."""
 
     names: list[str]
-    last: str
+    last_segment: str
 
 
-def directory(place: Place, page: Page) -> bytes:
-    base = f"{quote(place.last, safe='%')}/" if place.last else ""
-    rows = "".join(_row(base, stat) for stat in page.entries)
+def render_directory(location: PageLocation, page: Page) -> bytes:
+    base = f"{quote(location.last_segment, safe='%')}/" if location.last_segment else ""
+    rows = "".join(_render_row(base, stat) for stat in page.entries)
     parts = [f"<ul>{rows}</ul>" if rows else "<p>This directory is empty.</p>"]
     if page.next is not None:
         parts.append(f'<a class="more" href="?after={quote(page.next, safe="")}">Next page</a>')
-    return _document(place.names[-1], _header(place, "Download all as ZIP"), *parts)
+    return _render_document(location.names[-1], _render_header(location, "Download all as ZIP"), *parts)
 
 
-def file(place: Place, stat: Stat, beginning: bytes) -> bytes:
+def render_file(location: PageLocation, stat: Stat, preview: bytes) -> bytes:
     """Return the HTML page of a file. ``preview``: its first bytes, if it is text."""
-    shown = f"<p>{_size(stat.size)}, {_date(stat)}</p>"
-    return _document(place.names[-1], _header(place, "Download"), shown, _preview(stat, beginning))
+    fields = f"<p>{_format_size(stat.size)}, {_render_date(stat)}</p>"
+    return _render_document(
+        location.names[-1], _render_header(location, "Download"), fields, _render_preview(stat, preview)
+    )
 
 
-def refusal(error: errors.RaftfsError) -> bytes:
+def render_error(error: errors.RaftfsError) -> bytes:
     """Return the HTML page for an error; for Unauthorized, the password prompt."""
     if not isinstance(error, errors.Unauthorized):
         title = "Not found" if isinstance(error, errors.NotFound) else error.title
         detail = error.detail[:1].upper() + error.detail[1:]
-        return _document(title, f"<header><h1>{escape(title)}</h1></header>", f"<p>{escape(detail)}.</p>")
-    return _document(
+        return _render_document(title, f"<header><h1>{escape(title)}</h1></header>", f"<p>{escape(detail)}.</p>")
+    return _render_document(
         "Password",
         "<header><h1>Password</h1></header>",
         f"<p>{escape(error.detail[:1].upper() + error.detail[1:])}.</p>",
@@ -127,15 +129,15 @@ def refusal(error: errors.RaftfsError) -> bytes:
     )
 
 
-def is_text(stat: Stat) -> bool:
-    return _TEXTS.match(_type(stat)) is not None
+def is_text_file(stat: Stat) -> bool:
+    return _TEXT_MEDIA_TYPES.match(_media_type(stat)) is not None
 
 
-def _type(stat: Stat) -> str:
+def _media_type(stat: Stat) -> str:
     return (stat.content_type or "").partition(";")[0].strip().lower()
 
 
-def _document(title: str, *parts: str) -> bytes:
+def _render_document(title: str, *parts: str) -> bytes:
     head = (
         '<!doctype html>\n<html lang="en">\n<head>\n<meta charset="utf-8">\n'
         '<meta name="viewport" content="width=device-width, initial-scale=1">\n'
@@ -144,10 +146,10 @@ def _document(title: str, *parts: str) -> bytes:
     return (head + "\n".join(parts) + "\n</main>\n</body>\n</html>\n").encode("utf-8", "replace")
 
 
-def _header(place: Place, download: str) -> str:
+def _render_header(location: PageLocation, download: str) -> str:
     """Return the breadcrumbs and the download button."""
-    *above, name = place.names
-    steps = len(above) - (1 if place.last else 0)
+    *above, name = location.names
+    steps = len(above) - (1 if location.last_segment else 0)
     links = "".join(
         f'<a href="{"../" * (steps - number) or "./"}"><bdi>{escape(each)}</bdi></a>'
         for number, each in enumerate(above)
@@ -158,38 +160,38 @@ def _header(place: Place, download: str) -> str:
     )
 
 
-def _row(base: str, stat: Stat) -> str:
+def _render_row(base: str, stat: Stat) -> str:
     name = paths.split(stat.path)[1]
-    kind, icon, end = ("directory", _DIRECTORY, "/") if stat.is_directory else ("file", _FILE, "")
-    size = "" if stat.is_directory else _size(stat.size)
+    kind, icon, end = ("directory", _DIRECTORY_ICON, "/") if stat.is_directory else ("file", _FILE_ICON, "")
+    size = "" if stat.is_directory else _format_size(stat.size)
     return (
         f'<li class="{kind}"><a href="{base}{quote(name, safe="")}{end}">{icon}<bdi>{escape(name)}</bdi>'
-        f"<small>{size}</small>{_date(stat)}</a></li>"
+        f"<small>{size}</small>{_render_date(stat)}</a></li>"
     )
 
 
-def _preview(stat: Stat, beginning: bytes) -> str:
-    kind = _type(stat).partition("/")[0]
+def _render_preview(stat: Stat, preview: bytes) -> str:
+    kind = _media_type(stat).partition("/")[0]
     if kind == "image":
         return '<img src="?view" alt="">'
     if kind in ("video", "audio"):
         return f'<{kind} src="?view" controls preload="metadata"></{kind}>'
-    if not beginning:
+    if not preview:
         return ""
-    rest = f"<p>Showing the first {SHARE_TEXT_BYTES_MAX // 1024} KiB.</p>" if stat.size > len(beginning) else ""
-    return f"<pre>\n{escape(_decode(beginning, stat.content_type or ''))}</pre>{rest}"
+    rest = f"<p>Showing the first {SHARE_TEXT_BYTES_MAX // 1024} KiB.</p>" if stat.size > len(preview) else ""
+    return f"<pre>\n{escape(_decode_text(preview, stat.content_type or ''))}</pre>{rest}"
 
 
-def _decode(data: bytes, content_type: str) -> str:
+def _decode_text(data: bytes, content_type: str) -> str:
     """Decode text in the charset of its content type, falling back to UTF-8."""
     named = _CHARSET.search(content_type)
     with suppress(LookupError, ValueError):
-        if named and codecs.lookup(named[1]).name not in _NOT_CHARSETS:
+        if named and codecs.lookup(named[1]).name not in _NON_CHARSET_CODECS:
             return data.decode(named[1], "replace")
     return data.decode("utf-8", "replace")
 
 
-def _size(count: int) -> str:
+def _format_size(count: int) -> str:
     size, unit = float(count), "B"
     for unit in ("B", "KiB", "MiB", "GiB", "TiB"):
         if size < 1024 or unit == "TiB":
@@ -198,6 +200,6 @@ def _size(count: int) -> str:
     return f"{size:.0f} {unit}" if unit == "B" else f"{size:.1f} {unit}"
 
 
-def _date(stat: Stat) -> str:
+def _render_date(stat: Stat) -> str:
     moment = datetime.fromtimestamp(modification_ms(stat.metadata, stat.modified_ms) / 1000, UTC)
     return f'<small><time datetime="{moment:%Y-%m-%dT%H:%M:%SZ}">{moment:%Y-%m-%d}</time></small>'

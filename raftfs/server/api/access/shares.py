@@ -9,23 +9,23 @@ from raftfs import limits
 from raftfs.errors import AlreadyExists, NotFound, PreconditionFailed
 from raftfs.http import Request, Response, json_response
 from raftfs.models import ShareEntry, ShareList, ShareRequest
-from raftfs.net.tokens import open_share_name, share_name
+from raftfs.net.tokens import public_share_name, share_name
 from raftfs.paths import normalize
 from raftfs.server.api.access.passwords import hash_password
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import current_caller, require
+from raftfs.server.service.authorization import current_caller, require_role
 from raftfs.server.state import Code, Share, ShareCreate, ShareRevoke
 
 
-class ShareRoutes(Routes):
+class ShareRoutes(RouteGroup):
     """Routes for shares. As with tokens, the client generates a link's secret and sends only its SHA-256 digest."""
 
     @operation(
         "GET /v1/shares",
         "List the shares that you are permitted to revoke.",
-        answers={200: Answer("The shares, sorted by path.", ShareList)},
+        answers={200: ResponseSpec("The shares, sorted by path.", ShareList)},
         query=(
             Parameter(
                 "token",
@@ -36,9 +36,11 @@ class ShareRoutes(Routes):
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        return json_response({"shares": list(map(_entry, self.service.access.shares(request.query.get("token"))))})
+        return json_response(
+            {"shares": list(map(_share_json, self.service.access.revocable_shares(request.query.get("token"))))}
+        )
 
-    @change(
+    @write_operation(
         "POST /v1/shares",
         "Create a share link for a file or directory, or make it publicly readable.",
         text="Requires the `writer` role on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
@@ -46,37 +48,37 @@ class ShareRoutes(Routes):
         body=ShareRequest,
         refuses=(AlreadyExists, NotFound, PreconditionFailed),
         answers={
-            201: Answer("The share was created.", ShareEntry),
-            200: Answer("The share already exists.", ShareEntry),
+            201: ResponseSpec("The share was created.", ShareEntry),
+            200: ResponseSpec("The share already exists.", ShareEntry),
         },
     )
-    async def create(self, request: Request, write: WriteOptions, asked: ShareRequest) -> Response:
-        path, caller, expires_s = normalize(asked.path), current_caller(), asked.expires_s
-        digest = None if asked.sha256 is None else bytes.fromhex(asked.sha256)
+    async def create(self, request: Request, write: WriteOptions, body: ShareRequest) -> Response:
+        path, caller, expires_s = normalize(body.path), current_caller(), body.expires_s
+        digest = None if body.sha256 is None else bytes.fromhex(body.sha256)
         if digest is not None and expires_s is None:
             expires_s = limits.SHARE_S_DEFAULT
-        name = open_share_name(path) if digest is None else share_name(digest)
+        name = public_share_name(path) if digest is None else share_name(digest)
         request.subject = name
-        require("writer", path)  # before the slow password hashing
+        require_role("writer", path)  # before the slow password hashing
         password = None
-        if asked.password is not None and digest is not None:
-            password = await asyncio.to_thread(hash_password, asked.password, digest)
+        if body.password is not None and digest is not None:
+            password = await asyncio.to_thread(hash_password, body.password, digest)
         command = ShareCreate(
             name, path, digest, password,
             expires_ms=None if expires_s is None else max(1, round(expires_s * 1000)),
-            maker="" if caller is None else caller.name,
-            revision=asked.revision,
+            creator="" if caller is None else caller.name,
+            revision=body.revision,
         )  # fmt: skip
         result = await self.service.proposer.write(command, write)
         found = self.service.reader.share(name=name)
         if found is None:
             raise NotFound(f"the share of {path} was revoked while the request was in progress", outcome="applied")
-        return json_response(_entry(found), status=201 if result.code is Code.CREATED else 200)
+        return json_response(_share_json(found), status=201 if result.code is Code.CREATED else 200)
 
-    @change(
+    @write_operation(
         "DELETE /v1/shares/{name}",
         "Revoke a share.",
-        answers={204: Answer("The share was revoked.")},
+        answers={204: ResponseSpec("The share was revoked.")},
         refuses=(NotFound,),
         text="The share stops working immediately.",
     )
@@ -85,9 +87,9 @@ class ShareRoutes(Routes):
         return Response(status=204)
 
 
-def _entry(share: Share) -> dict[str, Any]:
+def _share_json(share: Share) -> dict[str, Any]:
     return {
         "name": share.name, "path": share.path, "type": "public" if share.digest is None else "link",
-        "maker": share.maker or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,
+        "maker": share.creator or None, "created_ms": share.created_ms, "expires_ms": share.expires_at_ms,
         "password": share.password is not None,
     }  # fmt: skip

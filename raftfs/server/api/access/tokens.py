@@ -9,84 +9,86 @@ from raftfs.errors import AlreadyExists, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.paths import ROOT, normalize
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
-from raftfs.server.api.protocol.parameters import FLAG
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import EVERYTHING, current_caller, require
+from raftfs.server.service.authorization import ALL_PERMISSIONS, current_caller, require_role
 from raftfs.server.state import Code, Grant, Token, TokenCreate, TokenRevoke
 
-_SHARES: Final = Parameter(
+_REVOKE_SHARES: Final = Parameter(
     "shares",
     "Also revoke the shares that the token created, atomically. If no token has this name any longer, revoke the "
     "shares of all tokens that previously had it.",
-    FLAG,
+    FLAG_SCHEMA,
 )
 
 
-class TokenRoutes(Routes):
+class TokenRoutes(RouteGroup):
     """Routes for tokens. Clients send only a new token's SHA-256, so it is never logged or lost with a response."""
 
     @operation(
         "GET /v1/tokens",
         "List the access tokens that you are permitted to revoke.",
-        answers={200: Answer("The tokens, sorted by name.", TokenList)},
+        answers={200: ResponseSpec("The tokens, sorted by name.", TokenList)},
         query=(
             Parameter(
                 "hashes",
                 "Include the SHA-256 hash of each token, for replication to a standby cluster. Requires `admin:/`.",
-                FLAG,
+                FLAG_SCHEMA,
             ),
         ),
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
-        tokens = self.service.access.tokens()
+        tokens = self.service.access.revocable_tokens()
         if not request.query.get("hashes"):
-            return json_response({"tokens": list(map(self._entry, tokens))})
-        require("admin", ROOT)
-        return json_response({"tokens": [self._entry(t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]})
+            return json_response({"tokens": list(map(self._token_json, tokens))})
+        require_role("admin", ROOT)
+        return json_response(
+            {"tokens": [self._token_json(t) | {"sha256": t.digest and t.digest.hex()} for t in tokens]}
+        )
 
     @operation(
         "GET /v1/whoami",
         "Get the caller's name and permissions.",
-        answers={200: Answer("The caller's name and permissions.", Whoami)},
+        answers={200: ResponseSpec("The caller's name and permissions.", Whoami)},
     )
     async def whoami(self, request: Request) -> Response:
         caller = current_caller()
-        name, grants = (None, EVERYTHING) if caller is None else (caller.name, caller.grants)
-        return json_response({"name": name, "grants": _grants(grants)})
+        name, grants = (None, ALL_PERMISSIONS) if caller is None else (caller.name, caller.grants)
+        return json_response({"name": name, "grants": _grants_json(grants)})
 
-    @change(
+    @write_operation(
         "POST /v1/tokens",
         "Create an access token, or grant permissions to a client certificate.",
         text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions.",
         body=TokenRequest,
         refuses=(AlreadyExists, NotFound),
         answers={
-            201: Answer("The token was created.", TokenEntry),
-            200: Answer("The token already exists.", TokenEntry),
+            201: ResponseSpec("The token was created.", TokenEntry),
+            200: ResponseSpec("The token already exists.", TokenEntry),
         },
     )
-    async def create(self, request: Request, write: WriteOptions, asked: TokenRequest) -> Response:
-        request.subject = asked.name
+    async def create(self, request: Request, write: WriteOptions, body: TokenRequest) -> Response:
+        request.subject = body.name
         command = TokenCreate(
-            asked.name,
-            [Grant(grant.role, normalize(grant.prefix)) for grant in asked.grants],
-            digest=None if asked.sha256 is None else bytes.fromhex(asked.sha256),
-            expires_ms=None if asked.expires_s is None else round(asked.expires_s * 1000),
-            requests_per_s=asked.requests_per_s,
-            s3_secret=asked.s3_secret,
+            body.name,
+            [Grant(grant.role, normalize(grant.prefix)) for grant in body.grants],
+            digest=None if body.sha256 is None else bytes.fromhex(body.sha256),
+            expires_ms=None if body.expires_s is None else round(body.expires_s * 1000),
+            requests_per_s=body.requests_per_s,
+            s3_secret=body.s3_secret,
         )
         result = await self.service.proposer.write(command, write)
-        found = self.service.reader.token(name=asked.name)
+        found = self.service.reader.token(name=body.name)
         if found is None:
-            raise NotFound(f"{asked.name} was revoked while the request was in progress", outcome="applied")
-        return json_response(self._entry(found), status=201 if result.code is Code.CREATED else 200)
+            raise NotFound(f"{body.name} was revoked while the request was in progress", outcome="applied")
+        return json_response(self._token_json(found), status=201 if result.code is Code.CREATED else 200)
 
     @operation(
         "GET /v1/tokens/{name}/s3", "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
-        answers={200: Answer("The secret of the S3 key.", S3Secret)}, refuses=(NotFound,),
+        answers={200: ResponseSpec("The secret of the S3 key.", S3Secret)}, refuses=(NotFound,),
     )  # fmt: skip
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -95,25 +97,25 @@ class TokenRoutes(Routes):
             raise NotFound(f"there is no S3 key {request.path!r}")
         return json_response({"secret": secret})
 
-    @change(
+    @write_operation(
         "DELETE /v1/tokens/{name}",
         "Revoke an access token.",
-        answers={204: Answer("The token was revoked.")},
+        answers={204: ResponseSpec("The token was revoked.")},
         refuses=(NotFound,),
-        query=(_SHARES,),
+        query=(_REVOKE_SHARES,),
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:
         """Revoke a token. After the response, it works only for stale reads on lagging nodes."""
         await self.service.proposer.write(TokenRevoke(request.path, request.query.get("shares")), write)
         return Response(status=204)
 
-    def _entry(self, token: Token) -> dict[str, Any]:
+    def _token_json(self, token: Token) -> dict[str, Any]:
         return {
             "name": token.name, "type": "certificate" if token.digest is None else "token",
-            "grants": _grants(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
+            "grants": _grants_json(token.grants), "created_ms": token.created_ms, "expires_ms": token.expires_at_ms,
             "requests_per_s": token.requests_per_s, "s3": self.service.reader.s3_secret(token.name) is not None,
         }  # fmt: skip
 
 
-def _grants(grants: Iterable[Grant]) -> list[dict[str, str]]:
+def _grants_json(grants: Iterable[Grant]) -> list[dict[str, str]]:
     return [{"role": grant.role, "prefix": grant.prefix} for grant in grants]

@@ -5,73 +5,73 @@ from __future__ import annotations
 from raftfs.errors import Conflict, InvalidRequest, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.models import Member, MemberRequest, MoveMemberRequest, NewLeader, TransferRequest
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup
 from raftfs.server.api.protocol.parameters import FORCE
 from raftfs.server.service import WriteOptions
 
 
-class MemberRoutes(Routes):
-    @change(
+class MemberRoutes(RouteGroup):
+    @write_operation(
         "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
         body=MemberRequest, refuses=(Conflict,),
-        answers={201: Answer("The member was added.", Member), 200: Answer("The member already exists.", Member)},
+        answers={201: ResponseSpec("The member was added.", Member), 200: ResponseSpec("The member already exists.", Member)},
     )  # fmt: skip
-    async def add(self, request: Request, write: WriteOptions, asked: MemberRequest) -> Response:
-        request.subject = asked.id
-        new = await self.service.members.add(asked.id, asked.peer, asked.url, timeout_s=request.remaining_s())
-        return await self._answer(asked.id, status=201 if new else 200)
+    async def add(self, request: Request, write: WriteOptions, body: MemberRequest) -> Response:
+        request.subject = body.id
+        new = await self.service.members.add(body.id, body.peer, body.url, timeout_s=request.remaining_s())
+        return await self._member_response(body.id, status=201 if new else 200)
 
-    @change(
+    @write_operation(
         "DELETE /v1/cluster/members/{id}", "Remove a member.", headers=(),
         query=(FORCE, Parameter("uuid", "Remove the member only if its data directory has this UUID.")),
-        answers={204: Answer("The member was removed.")}, refuses=(NotFound, Conflict),
+        answers={204: ResponseSpec("The member was removed.")}, refuses=(NotFound, Conflict),
     )  # fmt: skip
     async def remove(self, request: Request, write: WriteOptions) -> Response:
         force, uuid = request.query.get("force"), request.query.get("uuid")
         await self.service.members.remove(request.path, uuid=uuid, force=force, timeout_s=request.remaining_s())
         return Response(status=204)
 
-    @change(
+    @write_operation(
         "POST /v1/cluster/members/{id}/replace",
         "Replace a failed member with a node that has an empty data directory.",
         headers=(),
         query=(FORCE,),
         body=MoveMemberRequest,
-        answers={200: Answer("The new member.", Member)},
+        answers={200: ResponseSpec("The new member.", Member)},
         refuses=(NotFound, Conflict),
     )
-    async def replace(self, request: Request, write: WriteOptions, asked: MoveMemberRequest) -> Response:
+    async def replace(self, request: Request, write: WriteOptions, body: MoveMemberRequest) -> Response:
         await self.service.members.replace(
-            request.path, asked.peer, asked.url, uuid=asked.uuid, force=request.query.get("force"),
+            request.path, body.peer, body.url, uuid=body.uuid, force=request.query.get("force"),
             timeout_s=request.remaining_s(),
         )  # fmt: skip
-        return await self._answer(request.path, status=200)
+        return await self._member_response(request.path, status=200)
 
-    @change(
+    @write_operation(
         "POST /v1/cluster/members/{id}/move",
         "Change a member's addresses, keeping its data.",
         headers=(),
         body=MoveMemberRequest,
-        answers={200: Answer("The updated member.", Member)},
+        answers={200: ResponseSpec("The updated member.", Member)},
         refuses=(NotFound, Conflict),
     )
-    async def move(self, request: Request, write: WriteOptions, asked: MoveMemberRequest) -> Response:
+    async def move(self, request: Request, write: WriteOptions, body: MoveMemberRequest) -> Response:
         await self.service.members.move(
-            request.path, asked.peer, asked.url, uuid=asked.uuid, timeout_s=request.remaining_s()
+            request.path, body.peer, body.url, uuid=body.uuid, timeout_s=request.remaining_s()
         )
-        return await self._answer(request.path, status=200)
+        return await self._member_response(request.path, status=200)
 
-    @change(
+    @write_operation(
         "POST /v1/cluster/leader", "Transfer leadership to another member.", headers=(), body=TransferRequest,
-        answers={200: Answer("The new leader.", NewLeader)}, refuses=(NotFound, Conflict),
+        answers={200: ResponseSpec("The new leader.", NewLeader)}, refuses=(NotFound, Conflict),
     )  # fmt: skip
-    async def transfer(self, request: Request, write: WriteOptions, asked: TransferRequest) -> Response:
-        request.subject = asked.to or ""
-        await self.service.members.transfer(asked.to, timeout_s=request.remaining_s())
+    async def transfer_leadership(self, request: Request, write: WriteOptions, body: TransferRequest) -> Response:
+        request.subject = body.to or ""
+        await self.service.members.transfer_leadership(body.to, timeout_s=request.remaining_s())
         return json_response({"leader": self.service.cluster.leader})
 
-    async def _answer(self, name: str, *, status: int) -> Response:
+    async def _member_response(self, name: str, *, status: int) -> Response:
         members = (await self.service.cluster.status()).members
         found = next((member for member in members if member.id == name), None)
         if found is None:

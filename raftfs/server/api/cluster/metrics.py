@@ -21,32 +21,32 @@ class NodeMetrics(Collector):
     def __init__(self, service: Service) -> None:
         self._service, self._replicas, self._scrub = service, service.replicas, service.scrub
         self.status: models.ClusterStatus | None = None
-        self.shows_sites = False
+        self.shows_standbys = False
 
     def collect(self) -> Iterator[Metric]:
         if self.status is not None:
             yield from _node_metrics(self.status)
             yield from _member_metrics(self.status)
-            yield from _follow_metrics(self._service, shows_sites=self.shows_sites)
+            yield from _standby_metrics(self._service, shows_standbys=self.shows_standbys)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
             ("chunks_damaged", "Chunks found corrupt on this node", chunks.damaged),
             ("chunks_repaired", "Corrupt chunks repaired from another member or by a new upload", chunks.repaired),
             ("chunks_fetched", "Missing chunks fetched from other members", chunks.fetched),
             ("chunks_fetched_bytes", "Bytes of missing chunks fetched from other members", chunks.fetched_bytes),
-            ("contents_repaired", "Small files repaired from another member", self._service.repair.repaired),
+            ("contents_repaired", "Small files repaired from another member", self._service.repair.repaired_count),
             ("scrub_bytes", "Bytes read from disk by scrubbing", scrub.bytes_read),
             (
                 "scrub_damages",
                 "Instances of corruption that scrubbing found in the Raft log, state database and packs",
-                scrub.found,
+                scrub.corruption_count,
             ),
         ):
             yield CounterMetricFamily(f"raftfs_{name}", text, value=value)
         text = "Time at which the last full scrub finished (or the first one started), in seconds since the Unix epoch"
         read_ms = report.finished_ms or report.began_ms or 0
         yield GaugeMetricFamily("raftfs_scrub_finished_seconds", text, value=read_ms / 1000)
-        yield _fsync_times()
+        yield _fsync_latency_histogram()
 
 
 def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
@@ -157,11 +157,11 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
         yield family
 
 
-def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
+def _standby_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:
     """Yield the latest lag reports of replicators, with one series per source and target."""
     text = "1 if this cluster is a read-only standby of another cluster"
     yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.is_read_only())
-    reports, now_ms = service.reader.lags() if shows_sites else [], service.access.lease_time_ms()
+    reports, now_ms = service.reader.lag_reports() if shows_standbys else [], service.access.lease_time_ms()
     for name, text, values in (
         (
             "lag_seconds",
@@ -188,9 +188,9 @@ def _follow_metrics(service: Service, *, shows_sites: bool) -> Iterator[Metric]:
         yield family
 
 
-def _fsync_times() -> Metric:
+def _fsync_latency_histogram() -> Metric:
     """Return the histogram of fsync latency, which covers the whole process."""
-    counts, sum_s = fsync.times.read()
-    bounds = [*map(floatToGoString, fsync.TIMES_S), "+Inf"]
+    counts, sum_s = fsync.latencies.counts_and_sum()
+    bounds = [*map(floatToGoString, fsync.LATENCY_BUCKETS_S), "+Inf"]
     buckets = list(zip(bounds, map(float, itertools.accumulate(counts)), strict=True))
     return HistogramMetricFamily("raftfs_fsync_seconds", "Latency of fsync calls", buckets=buckets, sum_value=sum_s)

@@ -8,41 +8,43 @@ from raftfs import limits
 from raftfs.errors import Conflict, PreconditionFailed
 from raftfs.http import Request, Response, json_response
 from raftfs.models import PlacementReport, PlacementRequest
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
-from raftfs.server.api.protocol.parameters import FLAG, whole
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, int_schema
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.cluster.placement_control import Wish
+from raftfs.server.service.cluster.placement_control import PlacementChange
 
-_PLAN: Final = Parameter("plan", "Plan a rebalancing for the current members and disks.", FLAG)
-_COPIES: Final = Parameter(
+_PLAN: Final = Parameter("plan", "Plan a rebalancing for the current members and disks.", FLAG_SCHEMA)
+_REPLICATION_FACTOR: Final = Parameter(
     "copies",
     "Plan for this replication factor for large files; 0 keeps a replica on every member.",
-    whole(0, limits.MEMBERS_MAX),
+    int_schema(0, limits.MEMBERS_MAX),
 )
-_WITHOUT: Final = Parameter("without", "Plan to drain these members (comma-separated IDs) so that they can be removed.")
-_WITH: Final = Parameter("with_members", "Plan to stop draining these members (comma-separated IDs).")
+_DRAIN_MEMBERS: Final = Parameter(
+    "without", "Plan to drain these members (comma-separated IDs) so that they can be removed."
+)
+_UNDRAIN_MEMBERS: Final = Parameter("with_members", "Plan to stop draining these members (comma-separated IDs).")
 
 
-class PlacementRoutes(Routes):
+class PlacementRoutes(RouteGroup):
     @operation(
         "GET /v1/cluster/placement",
         "Get the placement of large files on the members, and the cluster's capacity.",
         text="With `plan`, `copies` or `without`, the response also shows how much data the change would move and the "
         "resulting capacity. Nothing is changed.",
-        query=(_PLAN, _COPIES, _WITHOUT, _WITH),
-        answers={200: Answer("The placement, as seen by the responding node.", "PlacementReport")},
+        query=(_PLAN, _REPLICATION_FACTOR, _DRAIN_MEMBERS, _UNDRAIN_MEMBERS),
+        answers={200: ResponseSpec("The placement, as seen by the responding node.", "PlacementReport")},
         refuses=(Conflict,),
     )
-    async def show(self, request: Request) -> Response:
+    async def get_placement(self, request: Request) -> Response:
         copies, without = request.query.get("copies"), request.query.get("without")
-        kept = _names(request.query.get("with_members") or "")
-        if not (request.query.get("plan") or copies is not None or without is not None or kept):
-            return json_response(await self.service.placing.report())
-        members = None if without is None else _names(without)
-        return json_response(await self.service.placing.report(Wish(copies, members, kept)))
+        undrain = _split_member_ids(request.query.get("with_members") or "")
+        if not (request.query.get("plan") or copies is not None or without is not None or undrain):
+            return json_response(await self.service.placement_control.report())
+        members = None if without is None else _split_member_ids(without)
+        return json_response(await self.service.placement_control.report(PlacementChange(copies, members, undrain)))
 
-    @change(
+    @write_operation(
         "POST /v1/cluster/placement",
         "Change the replication factor, drain members, or rebalance large files.",
         headers=(),
@@ -50,12 +52,14 @@ class PlacementRoutes(Routes):
         "other members have them.",
         body=PlacementRequest,
         refuses=(Conflict, PreconditionFailed),
-        answers={200: Answer("The previous placement, with the new placement as its `plan`.", PlacementReport)},
+        answers={200: ResponseSpec("The previous placement, with the new placement as its `plan`.", PlacementReport)},
     )
-    async def place(self, request: Request, write: WriteOptions, asked: PlacementRequest) -> Response:
-        wish = Wish(asked.copies, asked.without, asked.with_members or ())
-        return json_response(await self.service.placing.place(wish, asked.number, timeout_s=write.timeout_s))
+    async def change_placement(self, request: Request, write: WriteOptions, body: PlacementRequest) -> Response:
+        desired = PlacementChange(body.copies, body.without, body.with_members or ())
+        return json_response(
+            await self.service.placement_control.apply(desired, body.number, timeout_s=write.timeout_s)
+        )
 
 
-def _names(text: str) -> list[str]:
+def _split_member_ids(text: str) -> list[str]:
     return [name for name in text.split(",") if name]

@@ -7,15 +7,23 @@ import msgspec
 from raftfs.http import Request, Response, json_response
 from raftfs.models import replication as shapes
 from raftfs.paths import ROOT, is_inside, normalize
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Routes, operation
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import may, readable
-from raftfs.server.state import NoteLag
-from raftfs.server.state.standby_markers import Copied, Dated, FailedPath, Lag, Marker, MarkerChange, StoredMarker
+from raftfs.server.service.authorization import has_role, readable_roots
+from raftfs.server.state import ReportLag
+from raftfs.server.state.standby_markers import (
+    EntryTimestamps,
+    FailedPath,
+    Lag,
+    MarkerChange,
+    ReplicatedObjects,
+    StandbyMarker,
+    StoredMarker,
+)
 
 
-class FollowRoutes(Routes):
+class StandbyRoutes(RouteGroup):
     """Routes for the replication status. The standby marker itself is changed through transactions."""
 
     @operation(
@@ -23,13 +31,13 @@ class FollowRoutes(Routes):
         "Get the asynchronous replication status: this cluster's source, if any, and the lag of its targets.",
         text="Lag reports are included only if you have `reader:/`. The marker, which records what a standby cluster "
         "replicates, lists only the paths that overlap your permissions.",
-        answers={200: Answer("The current replication status.", shapes.FollowStatus)},
+        answers={200: ResponseSpec("The current replication status.", shapes.FollowStatus)},
     )
     async def status(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         reader, now_ms = self.service.reader, self.service.access.lease_time_ms()
-        with reader.snapshot():
-            stored = _visible(reader.marker())
+        with reader.transaction():
+            stored = _filter_readable_paths(reader.standby_marker())
             lags = [
                 {
                     "source": one.source, "target": one.target, "age_s": max(0, now_ms - one.time_ms) / 1000,
@@ -38,52 +46,52 @@ class FollowRoutes(Routes):
                         "is_diverged": one.lag.is_diverged, "failed_files": one.lag.failed_files,
                     },
                 }
-                for one in (reader.lags() if may("reader", ROOT) else ())
+                for one in (reader.lag_reports() if has_role("reader", ROOT) else ())
             ]  # fmt: skip
-            copied = reader.copied() if may("admin", ROOT) else Copied()
-            failures = reader.failures()
+            copied = reader.replicated_objects() if has_role("admin", ROOT) else ReplicatedObjects()
+            failures = reader.failed_paths()
             return json_response({
                 "cluster_id": self.service.cluster.cluster_id,
-                "identity": reader.identity(),
+                "identity": reader.cluster_identity(),
                 "marker": None if stored is None else msgspec.structs.asdict(stored.marker),
                 "version": 0 if stored is None else stored.version,
-                "shown": reader.revision() if stored is None else stored.shown,
+                "shown": reader.revision() if stored is None else stored.local_revision,
                 "newest": reader.newest_revision(),
-                "is_hidden": reader.is_hidden(),
+                "is_hidden": reader.hides_new_changes(),
                 "is_read_only": stored is not None and reader.is_read_only(),
                 "copied": msgspec.structs.asdict(copied),
                 "lags": lags,
-                "failures": failures and [msgspec.structs.asdict(one) for one in failures if may("reader", one.path)],
+                "failures": failures and [msgspec.structs.asdict(one) for one in failures if has_role("reader", one.path)],
             })  # fmt: skip
 
-    @change(
+    @write_operation(
         "POST /v1/follow/lag", "Report a target's replication lag, for metrics and the dashboard.",
         text="Requires `reader:/`, which a replicator has on the source cluster.",
-        body=shapes.LagRequest, answers={204: Answer("The report was recorded.")},
+        body=shapes.LagRequest, answers={204: ResponseSpec("The report was recorded.")},
     )  # fmt: skip
-    async def note_lag(self, request: Request, write: WriteOptions, asked: shapes.LagRequest) -> Response:
+    async def report_lag(self, request: Request, write: WriteOptions, body: shapes.LagRequest) -> Response:
         lag = None
-        if (sent := asked.lag) is not None:
+        if (sent := body.lag) is not None:
             lag = Lag(round(sent.seconds * 1000), sent.revisions, sent.bytes, sent.is_diverged, sent.failed_files)
-        await self.service.proposer.write(NoteLag(asked.source, asked.target, lag), write)
+        await self.service.proposer.write(ReportLag(body.source, body.target, lag), write)
         return Response(status=204)
 
 
-def _visible(stored: StoredMarker | None) -> StoredMarker | None:
+def _filter_readable_paths(stored: StoredMarker | None) -> StoredMarker | None:
     """Reduce the standby marker to the paths that overlap the caller's readable paths; return None if none do."""
     if stored is None:
         return None
-    tops = readable()
+    tops = readable_roots()
     shared = [path for path in stored.marker.paths if any(is_inside(path, top) or is_inside(top, path) for top in tops)]
     marker = msgspec.structs.replace(stored.marker, paths=shared)
     return msgspec.structs.replace(stored, marker=marker) if shared else None
 
 
-def marker_change(asked: shapes.MarkerChange) -> MarkerChange:
+def parse_marker_change(body: shapes.MarkerChange) -> MarkerChange:
     """Convert a transaction's standby marker change from its JSON model to its command form. Raises InvalidPath."""
-    marker = Marker(**asked.marker.model_dump() | {"paths": [normalize(path) for path in asked.marker.paths]})
-    copied = None if asked.copied is None else Copied(**asked.copied.model_dump())
-    dates, failures = [Dated(*one) for one in asked.dates], None
-    if asked.failures is not None:
-        failures = [FailedPath(normalize(one.path), one.reason, one.files) for one in asked.failures]
-    return MarkerChange(asked.if_match, marker, asked.is_hidden, copied, dates, failures)
+    marker = StandbyMarker(**body.marker.model_dump() | {"paths": [normalize(path) for path in body.marker.paths]})
+    copied = None if body.copied is None else ReplicatedObjects(**body.copied.model_dump())
+    dates, failures = [EntryTimestamps(*one) for one in body.dates], None
+    if body.failures is not None:
+        failures = [FailedPath(normalize(one.path), one.reason, one.files) for one in body.failures]
+    return MarkerChange(body.if_match, marker, body.is_hidden, copied, dates, failures)

@@ -7,33 +7,33 @@ from typing import Final
 from raftfs.dashboard.routes import page_response
 from raftfs.http import HttpMetrics, Request, Response, header_names, json_response
 from raftfs.http.response import health_response
-from raftfs.outgoing.liveness import Liveness
+from raftfs.outgoing.liveness import LivenessProber
 from raftfs.paths import ROOT
 from raftfs.server.api.cluster.metrics import NodeMetrics
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
-from raftfs.server.api.protocol.parameters import FLAG, FORWARD, REVISION
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, FORWARD, REVISION
 from raftfs.server.service.authorization import current_caller
 from raftfs.server.service.service import Service
 
-_VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG)
-_HEALTH: Final = {
-    200: Answer("All checks passed.", "text/plain"),
-    503: Answer("A check failed; the response body gives the reason.", "text/plain"),
+_VERBOSE: Final = Parameter("verbose", "Show the result of each check on its own line.", FLAG_SCHEMA)
+_HEALTH_RESPONSES: Final = {
+    200: ResponseSpec("All checks passed.", "text/plain"),
+    503: ResponseSpec("A check failed; the response body gives the reason.", "text/plain"),
 }
 
 
-class ClusterRoutes(Routes):
+class ClusterRoutes(RouteGroup):
     """Routes that report this node's view of the cluster. They work without a quorum."""
 
-    def __init__(self, service: Service, metrics: HttpMetrics, liveness: Liveness) -> None:
+    def __init__(self, service: Service, metrics: HttpMetrics, liveness: LivenessProber) -> None:
         super().__init__(service)
         self._liveness = liveness  # probes the leader for the writes that this node forwards
-        self._metrics, self._of_node = metrics, NodeMetrics(service)
-        metrics.registry.register(self._of_node)
+        self._metrics, self._node_metrics = metrics, NodeMetrics(service)
+        metrics.registry.register(self._node_metrics)
 
     @operation(
         "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
-        answers={200: Answer("The cluster status, as seen by the responding node.", "ClusterStatus", (REVISION,))},
+        answers={200: ResponseSpec("The cluster status, as seen by the responding node.", "ClusterStatus", (REVISION,))},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
         status = await self.service.cluster.status()
@@ -41,11 +41,11 @@ class ClusterRoutes(Routes):
 
     @operation(
         "GET /v1/cluster/leader", "Get the leader known to this node, without contacting other members.",
-        answers={200: Answer("The leader and the members known to this node.", "LeaderStatus")},
+        answers={200: ResponseSpec("The leader and the members known to this node.", "LeaderStatus")},
     )  # fmt: skip
     async def leader(self, request: Request) -> Response:
         cluster = self.service.cluster
-        answer = {
+        body = {
             "cluster_id": cluster.cluster_id,
             "identity": cluster.identity,
             "leader": cluster.leader,
@@ -53,11 +53,11 @@ class ClusterRoutes(Routes):
             "node": cluster.node_id,
             "members": cluster.members,
         }
-        return json_response(answer)
+        return json_response(body)
 
     @operation(
         "GET /v1/cluster/members", "List the cluster members.",
-        answers={200: Answer("The list of members.", "MemberList", (REVISION,))},
+        answers={200: ResponseSpec("The list of members.", "MemberList", (REVISION,))},
     )  # fmt: skip
     async def members(self, request: Request) -> Response:
         status = await self.service.cluster.status()
@@ -67,14 +67,16 @@ class ClusterRoutes(Routes):
         "GET /v1/cluster/scrub",
         "Get the results of scrubbing (checking stored data for corruption) on each member.",
         query=(FORWARD,),
-        answers={200: Answer("The scrub report of each member.", "ScrubReports")},
+        answers={200: ResponseSpec("The scrub report of each member.", "ScrubReports")},
     )
     @operation(
         "POST /v1/cluster/scrub",
         "Start a full scrub on every member now.",
         query=(FORWARD,),
         answers={
-            200: Answer("Scrubbing has started. The body contains the scrub report of each member.", "ScrubReports")
+            200: ResponseSpec(
+                "Scrubbing has started. The body contains the scrub report of each member.", "ScrubReports"
+            )
         },
     )
     async def scrub(self, request: Request) -> Response:
@@ -82,7 +84,10 @@ class ClusterRoutes(Routes):
         return json_response({"members": found})
 
     @operation(
-        "GET /livez", "Check whether the process is responding (liveness probe).", query=(_VERBOSE,), answers=_HEALTH
+        "GET /livez",
+        "Check whether the process is responding (liveness probe).",
+        query=(_VERBOSE,),
+        answers=_HEALTH_RESPONSES,
     )
     async def livez(self, request: Request) -> Response:
         return health_response([("process", True, "the process is responding")], verbose=request.query.get("verbose"))
@@ -91,26 +96,26 @@ class ClusterRoutes(Routes):
         "GET /readyz",
         "Check whether the node can serve requests (readiness probe).",
         query=(_VERBOSE,),
-        answers=_HEALTH,
+        answers=_HEALTH_RESPONSES,
     )
     async def readyz(self, request: Request) -> Response:
-        transferring = self.service.replicas.putter.fitness.links.is_transferring or self._liveness.is_transferring
+        transferring = self.service.replicas.pusher.health.links.is_transferring or self._liveness.is_transferring
         return health_response(
-            self.service.cluster.ready(), verbose=request.query.get("verbose"), transferring=transferring
+            self.service.cluster.readiness_checks(), verbose=request.query.get("verbose"), transferring=transferring
         )
 
     @operation(
         "GET /metrics",
         "Get metrics in the Prometheus text format.",
-        answers={200: Answer("All metrics.", "text/plain")},
+        answers={200: ResponseSpec("All metrics.", "text/plain")},
     )
     async def metrics(self, request: Request) -> Response:
-        self._of_node.status = await self.service.cluster.status()
+        self._node_metrics.status = await self.service.cluster.status()
         # A token without grants is for monitoring, and only an administrator of the whole tree can create one.
         caller = current_caller()
-        self._of_node.shows_sites = caller is None or not caller.grants or caller.may("reader", ROOT)
-        return self._metrics.response(request.headers.get("Accept", ""))
+        self._node_metrics.shows_standbys = caller is None or not caller.grants or caller.has_role("reader", ROOT)
+        return self._metrics.scrape_response(request.headers.get("Accept", ""))
 
-    @operation("GET /", "Open the web dashboard.", answers={200: Answer("HTML.", "text/html")})
-    async def page(self, request: Request) -> Response:
+    @operation("GET /", "Open the web dashboard.", answers={200: ResponseSpec("HTML.", "text/html")})
+    async def dashboard(self, request: Request) -> Response:
         return page_response(request)

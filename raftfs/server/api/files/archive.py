@@ -15,35 +15,39 @@ from raftfs import errors, paths
 from raftfs.disk.file_attributes import modification_ms
 from raftfs.http import Request, Response
 from raftfs.limits import ARCHIVE_ENTRIES_MAX, ARCHIVES_MAX, PAGE_ENTRIES_DEFAULT, WRITE_SLICE_BYTES
-from raftfs.server.api.files.reading import add_info
-from raftfs.server.api.files.zip_writer import Entry, ZipWriter
-from raftfs.server.api.protocol.entry_fields import disposition
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.files.reading import add_freshness_headers
+from raftfs.server.api.files.zip_writer import ZipEntry, ZipWriter
+from raftfs.server.api.protocol.entry_fields import content_disposition
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
-from raftfs.server.api.protocol.parameters import READ, SHOWN
+from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
 from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.operations import Files
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Page, Reader, Stat
 
-_TYPE: Final = "application/zip"
-_SEPARATOR: Final = "//"  # cannot occur in a path
+_ZIP_MEDIA_TYPE: Final = "application/zip"
+_NAME_SEPARATOR: Final = "//"  # cannot occur in a path
 _SEND_BYTES_MIN: Final = 8 * 1024  # smaller pieces are coalesced; other requests run after each send
 
 
-class ArchiveRoute(Routes):
+class ArchiveRoute(RouteGroup):
     @operation(
         "GET /v1/archive/{path}",
         "Download files and directories as one ZIP file.",
         text=f"An archive can contain at most {ARCHIVE_ENTRIES_MAX:,} files. A node serves up to {ARCHIVES_MAX} "
         "archives at a time and rejects further requests with 503.",
         query=(
-            *READ,
+            *READ_QUERY,
             Parameter(
                 "names", "Include only these paths, which are relative to the request path and separated by `//`."
             ),
         ),
-        answers={200: Answer("The ZIP file, streamed without a `Content-Length` header.", _TYPE, SHOWN)},
+        answers={
+            200: ResponseSpec(
+                "The ZIP file, streamed without a `Content-Length` header.", _ZIP_MEDIA_TYPE, READ_HEADERS
+            )
+        },
         refuses=(errors.NotFound, errors.NotADirectory, errors.Pruned, errors.TooLarge, errors.ChunkUnavailable),
     )
     async def get(self, request: Request) -> Response:
@@ -54,8 +58,8 @@ class ArchiveRoute(Routes):
 async def archive_response(files: Files, path: str, names: str | None, read: ReadOptions, *, is_head: bool) -> Response:
     """Return a ZIP download of the normalized ``path``, or only of ``names`` below it. Raises NotFound, InvalidPath,
     TooLarge and read errors. The response body may raise Overloaded before its first piece."""
-    chosen = [path] if names is None else [_below(path, name) for name in names.split(_SEPARATOR)]
-    number, info = await files.query(path, read, partial(_count, chosen, read.revision))
+    selected = [path] if names is None else [_join_path(path, name) for name in names.split(_NAME_SEPARATOR)]
+    number, info = await files.query(path, read, partial(_count_files, selected, read.revision))
     if number > ARCHIVE_ENTRIES_MAX:
         raise errors.TooLarge(
             f"a ZIP download is limited to {ARCHIVE_ENTRIES_MAX:,} files, but this one would have {number:,}: download "
@@ -63,28 +67,28 @@ async def archive_response(files: Files, path: str, names: str | None, read: Rea
         )
     base = paths.split(path)[0] if names is None else path
     title = f"{paths.split(path)[1] or 'files'}.zip"
-    response = Response(content_type=_TYPE, headers={
-        "Content-Disposition": disposition(title),
+    response = Response(content_type=_ZIP_MEDIA_TYPE, headers={
+        "Content-Disposition": content_disposition(title),
         "X-Content-Type-Options": "nosniff", "Cache-Control": "no-store",
     })  # fmt: skip
-    add_info(response.headers, info)
+    add_freshness_headers(response.headers, info)
     if not is_head:
         revision, caller = info.revision if read.revision is None else read.revision, current_caller()
-        pieces = _zip(files, _outermost(chosen), base, ReadOptions("stale", revision=revision))
-        response.body = _download(files, pieces, revision, caller)
+        pieces = _generate_zip(files, _drop_nested_paths(selected), base, ReadOptions("stale", revision=revision))
+        response.body = _stream_download(files, pieces, revision, caller)
     return response
 
 
-def _below(path: str, name: str) -> str:
+def _join_path(path: str, name: str) -> str:
     if not name:
         raise errors.InvalidPath("cannot create the ZIP download: one of the names is empty")
     return paths.normalize(f"{'' if path == paths.ROOT else path}/{name}")
 
 
-def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
+def _count_files(selected: Sequence[str], revision: int | None, reader: Reader) -> int:
     """Return the number of files at or below the selected paths. Raises NotFound if a path does not exist."""
     number = 0
-    for path in chosen:
+    for path in selected:
         stat = reader.stat(path, revision)
         if stat is None:
             raise errors.NotFound(f"{path} does not exist")
@@ -93,20 +97,20 @@ def _count(chosen: Sequence[str], revision: int | None, reader: Reader) -> int:
     return number
 
 
-def _outermost(chosen: Sequence[str]) -> list[str]:
+def _drop_nested_paths(selected: Sequence[str]) -> list[str]:
     found: list[str] = []
-    for path in sorted(chosen, key=paths.components):
+    for path in sorted(selected, key=paths.components):
         if not (found and paths.is_inside(path, found[-1])):
             found.append(path)
     return found
 
 
-async def _download(
+async def _stream_download(
     files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
 ) -> AsyncGenerator[bytes, None]:
     """Yield the pieces of a ZIP file while holding a download slot and pinning the revision. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
-    with files.archive_slots.take(caller) as slot, files.holds.download(revision, "archive"):
+    with files.archive_slots.acquire(caller) as slot, files.holds.hold_for_download(revision, "archive"):
         async with aclosing(pieces):
             async for piece in pieces:
                 ready += piece
@@ -119,48 +123,50 @@ async def _download(
         yield ready
 
 
-async def _zip(files: Files, chosen: Sequence[str], base: str, read: ReadOptions) -> AsyncGenerator[bytes, None]:
+async def _generate_zip(
+    files: Files, selected: Sequence[str], base: str, read: ReadOptions
+) -> AsyncGenerator[bytes, None]:
     """Yield the ZIP file in pieces of up to about WRITE_SLICE_BYTES. The caller must have checked permissions."""
     writer, number = ZipWriter(), 0
-    async for stat in _entries(files, chosen, read):
+    async for stat in _walk_paths(files, selected, read):
         number += 1
         if number > 2 * ARCHIVE_ENTRIES_MAX:
             raise errors.TooLarge("there are too many directories for one ZIP download")
-        entry = _describe(stat, base)
+        entry = _zip_entry(stat, base)
         if not entry.size:
-            yield writer.whole(entry, b"")
+            yield writer.add_entry(entry, b"")
             continue
         opened = await files.open(stat.path, read)
         async with aclosing(opened.read(0, entry.size)) as pieces:
             if entry.size <= WRITE_SLICE_BYTES:
-                yield writer.whole(entry, b"".join([piece async for piece in pieces]))
+                yield writer.add_entry(entry, b"".join([piece async for piece in pieces]))
                 continue
-            yield writer.begin(entry)
+            yield writer.start_entry(entry)
             async for piece in pieces:
                 for at in range(0, len(piece), WRITE_SLICE_BYTES):
-                    yield writer.data(memoryview(piece)[at : at + WRITE_SLICE_BYTES])
-            yield writer.end()
+                    yield writer.add_data(memoryview(piece)[at : at + WRITE_SLICE_BYTES])
+            yield writer.end_entry()
     for piece in writer.finish():
         yield piece
 
 
-async def _entries(files: Files, chosen: Sequence[str], read: ReadOptions) -> AsyncIterator[Stat]:
-    for path in chosen:
+async def _walk_paths(files: Files, selected: Sequence[str], read: ReadOptions) -> AsyncIterator[Stat]:
+    for path in selected:
         stat, _ = await files.stat(path, read)
         if path != paths.ROOT:
             yield stat
         cursor, more = None, stat.is_directory
         while more:
-            page, _ = await files.query(path, read, partial(_page, path, read.revision, cursor), cursor=cursor)
+            page, _ = await files.query(path, read, partial(_list_page, path, read.revision, cursor), cursor=cursor)
             for entry in page.entries:
                 yield entry
             cursor, more = page.next, page.next is not None
 
 
-def _page(path: str, revision: int | None, cursor: str | None, reader: Reader) -> Page:
+def _list_page(path: str, revision: int | None, cursor: str | None, reader: Reader) -> Page:
     return reader.list(path, limit=PAGE_ENTRIES_DEFAULT, cursor=cursor, recursive=True, revision=revision)
 
 
-def _describe(stat: Stat, base: str) -> Entry:
+def _zip_entry(stat: Stat, base: str) -> ZipEntry:
     name, modified_s = stat.path[len(base.rstrip("/")) + 1 :], modification_ms(stat.metadata, stat.modified_ms) // 1000
-    return Entry(f"{name}/", 0, modified_s) if stat.is_directory else Entry(name, stat.size, modified_s)
+    return ZipEntry(f"{name}/", 0, modified_s) if stat.is_directory else ZipEntry(name, stat.size, modified_s)

@@ -20,12 +20,19 @@ from raftfs.errors import (
 from raftfs.http import Request, Response, json_response
 from raftfs.limits import PAGE_ENTRIES_DEFAULT
 from raftfs.paths import normalize
-from raftfs.server.api.files.reading import tree_response
-from raftfs.server.api.protocol.entry_fields import entry
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.files.reading import json_read_response
+from raftfs.server.api.protocol.entry_fields import entry_json
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
-from raftfs.server.api.protocol.parameters import FLAG, FRESHNESS, LIMIT, RECURSIVE, SHOWN, whole
+from raftfs.server.api.protocol.parameters import (
+    FLAG_SCHEMA,
+    FRESHNESS_QUERY,
+    LIMIT,
+    READ_HEADERS,
+    RECURSIVE,
+    int_schema,
+)
 from raftfs.server.service.authorization import visible_snapshots
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import (
@@ -39,10 +46,10 @@ from raftfs.server.state import (
     SnapshotCreate,
     SnapshotDelete,
 )
-from raftfs.server.state.files.snapshots import HELD
+from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 
 
-class HistoryRoutes(Routes):
+class HistoryRoutes(RouteGroup):
     @operation(
         "GET /v1/history/{path}",
         "List the versions of a path, newest first.",
@@ -51,9 +58,9 @@ class HistoryRoutes(Routes):
         "`removed`, it lists the files and directories that were deleted from a directory (not renamed) and "
         "whose names have not been reused.",
         query=(
-            *FRESHNESS,
+            *FRESHNESS_QUERY,
             LIMIT,
-            Parameter("before", "The `next` value from the previous page.", whole()),
+            Parameter("before", "The `next` value from the previous page.", int_schema()),
             RECURSIVE,
             Parameter(
                 "prefix", "With `recursive`, list only keys that start with this prefix. It must not contain a slash."
@@ -66,13 +73,13 @@ class HistoryRoutes(Routes):
             Parameter(
                 "removed",
                 "List deleted entries that can be restored, sorted by name or, with `recursive`, by time.",
-                FLAG,
+                FLAG_SCHEMA,
             ),
         ),
-        answers={200: Answer("One page of versions.", models.VersionList, SHOWN)},
+        answers={200: ResponseSpec("One page of versions.", models.VersionList, READ_HEADERS)},
         refuses=(NotFound, NotADirectory),
     )
-    async def versions(self, request: Request) -> Response:
+    async def list_versions(self, request: Request) -> Response:
         path, query, limit = normalize(request.path), request.query, request.query.get("limit")
         before, prefix, after = query.get("before"), query.get("prefix") or "", query.get("after") or ""
         recursive, removed = query.get("recursive"), query.get("removed")
@@ -84,16 +91,16 @@ class HistoryRoutes(Routes):
         if (prefix or after) and not (recursive or removed):
             raise InvalidRequest("query parameters 'prefix' and 'after' require 'recursive'")
 
-        def get(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+        def read_page(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             if recursive and removed:
-                page = reader.removals(path, limit=limit, before=before)
+                page = reader.recent_deletions(path, limit=limit, before=before)
             elif not (recursive or removed):
                 page = reader.history(path, limit=limit, before=before)
             else:
-                return keys(reader)
+                return read_by_key(reader)
             return page.entries, page.removals, page.next, None
 
-        def keys(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
+        def read_by_key(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = (
                 reader.removed(path, limit=limit, after=after)
                 if removed
@@ -101,97 +108,99 @@ class HistoryRoutes(Routes):
             )
             return page.entries, page.removals, page.before, page.after
 
-        (found, ends, following, after_key), info = await self.service.files.query(path, read_options(request), get)
+        (found, ends, next_before, after_key), info = await self.service.files.query(
+            path, read_options(request), read_page
+        )
 
-        def show() -> Response:
+        def render() -> Response:
             removals = [{"path": one.path, "revision": one.revision, "removed_ms": one.removed_ms} for one in ends]
-            rest = {"next": following, "revision": info.revision, "after": after_key}
-            return tree_response({"versions": list(map(_version, found)), **rest, "removals": removals}, info)
+            rest = {"next": next_before, "revision": info.revision, "after": after_key}
+            return json_read_response({"versions": list(map(_version_json, found)), **rest, "removals": removals}, info)
 
-        return await asyncio.to_thread(show) if len(found) > PAGE_ENTRIES_DEFAULT else show()
+        return await asyncio.to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
 
-    @change(
+    @write_operation(
         "POST /v1/forget",
         "Permanently delete specific versions of a file, regardless of the retention settings.",
         text="If you delete the current version, the newest remaining version becomes current. If you delete the "
         "record of a file's latest deletion, the file reappears.",
         body=models.ForgetRequest,
         refuses=(IsADirectory, PreconditionFailed, QuotaExceeded),
-        answers={200: Answer("The versions and deletion records that were deleted.", models.Forgotten)},
+        answers={200: ResponseSpec("The versions and deletion records that were deleted.", models.Forgotten)},
     )
-    async def forget(self, request: Request, write: WriteOptions, asked: models.ForgetRequest) -> Response:
-        command = Forget(normalize(asked.path), asked.revisions, asked.if_match, bool(asked.as_replicator))
+    async def forget(self, request: Request, write: WriteOptions, body: models.ForgetRequest) -> Response:
+        command = Forget(normalize(body.path), body.revisions, body.if_match, bool(body.as_replicator))
         result = await self.service.proposer.write(command, write)
-        versions = [done.revision for done in result.done if done.inode]
-        removals = [done.revision for done in result.done if not done.inode]
+        versions = [done.revision for done in result.operations if done.inode]
+        removals = [done.revision for done in result.operations if not done.inode]
         return json_response(
             {"versions": versions, "removals": removals, "detail": result.detail, "revision": result.revision}
         )
 
     @operation(
         "GET /v1/snapshots", "List the snapshots.",
-        answers={200: Answer("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)},
+        answers={200: ResponseSpec("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)},
     )  # fmt: skip
-    async def snapshots(self, request: Request) -> Response:
+    async def list_snapshots(self, request: Request) -> Response:
         found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
-        return json_response({"snapshots": [_snapshot(one) for one in found]})
+        return json_response({"snapshots": [_snapshot_json(one) for one in found]})
 
-    @change(
+    @write_operation(
         "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
         body=models.SnapshotRequest, refuses=(AlreadyExists, Pruned),
         answers={
-            201: Answer("The snapshot was created.", models.SnapshotEntry),
-            200: Answer("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
+            201: ResponseSpec("The snapshot was created.", models.SnapshotEntry),
+            200: ResponseSpec("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
         },
     )  # fmt: skip
-    async def take_snapshot(self, request: Request, write: WriteOptions, asked: models.SnapshotRequest) -> Response:
-        expires_ms = None if asked.expires_s is None else max(1, round(asked.expires_s * 1000))
-        command = SnapshotCreate(_unreserved(asked.name), asked.revision, expires_ms)
+    async def create_snapshot(self, request: Request, write: WriteOptions, body: models.SnapshotRequest) -> Response:
+        expires_ms = None if body.expires_s is None else max(1, round(body.expires_s * 1000))
+        command = SnapshotCreate(_check_snapshot_name(body.name), body.revision, expires_ms)
         result = await self.service.proposer.write(command, write)
         assert result.snapshot is not None, "the state machine answers this command with the snapshot"
-        return json_response(_snapshot(result.snapshot), status=201 if result.code is Code.CREATED else 200)
+        return json_response(_snapshot_json(result.snapshot), status=201 if result.code is Code.CREATED else 200)
 
-    @change(
+    @write_operation(
         "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
-        answers={204: Answer("The snapshot was deleted.")}, refuses=(SnapshotNotFound,),
+        answers={204: ResponseSpec("The snapshot was deleted.")}, refuses=(SnapshotNotFound,),
     )  # fmt: skip
     async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
-        await self.service.proposer.write(SnapshotDelete(_unreserved(request.path)), write)
+        await self.service.proposer.write(SnapshotDelete(_check_snapshot_name(request.path)), write)
         return Response(status=204)
 
     @operation(
         "GET /v1/cluster/settings", "Get the cluster settings, which control history retention.",
-        answers={200: Answer("The current settings.", models.Settings)},
+        answers={200: ResponseSpec("The current settings.", models.Settings)},
     )  # fmt: skip
     async def settings(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response(self.service.reader.settings())
 
-    @change(
+    @write_operation(
         "PATCH /v1/cluster/settings",
         "Update the cluster settings with a JSON merge patch; `null` resets a setting to its default.",
         body=models.SettingsPatch,
-        answers={200: Answer("The updated settings.", models.Settings)},
+        answers={200: ResponseSpec("The updated settings.", models.Settings)},
     )
-    async def change_settings(self, request: Request, write: WriteOptions, asked: models.SettingsPatch) -> Response:
-        command = SetSettings(asked.model_dump(exclude_unset=True))
+    async def change_settings(self, request: Request, write: WriteOptions, body: models.SettingsPatch) -> Response:
+        command = SetSettings(body.model_dump(exclude_unset=True))
         await self.service.proposer.write(command, write)
         return json_response(self.service.reader.settings())
 
 
-def _unreserved(name: str) -> str:
+def _check_snapshot_name(name: str) -> str:
     """Return ``name``. Raises InvalidRequest if it is reserved for the snapshots that pin downloads."""
-    if name.startswith(HELD):
+    if name.startswith(READ_HOLD_PREFIX):
         raise InvalidRequest(f"a snapshot name must not contain a slash: {name!r}", outcome="not_applied")
     return name
 
 
-def _version(one: PastVersion) -> dict[str, Any]:
+def _version_json(one: PastVersion) -> dict[str, Any]:
     span = {"since": one.since, "until": one.until, "ended_ms": one.ended_ms, "removed": one.removed, "at": one.at}
-    return {**entry(one.stat), **span}
+    return {**entry_json(one.stat), **span}
 
 
-def _snapshot(one: Snapshot) -> dict[str, Any]:
+def _snapshot_json(one: Snapshot) -> dict[str, Any]:
     return {
         "name": one.name, "revision": one.revision, "created_ms": one.created_ms, "expires_ms": one.expires_at_ms
     }  # fmt: skip

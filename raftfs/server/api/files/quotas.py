@@ -9,48 +9,48 @@ from raftfs import models
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.paths import normalize
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
-from raftfs.server.api.protocol.parameters import FRESHNESS, LIMIT
+from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, LIMIT
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.authorization import readable
+from raftfs.server.service.authorization import readable_roots
 from raftfs.server.state import Quota, Reader, SetQuota
 
-_SHOWN = Answer("The directory's quota and current usage.", models.Quota)
+_QUOTA_RESPONSE = ResponseSpec("The directory's quota and current usage.", models.Quota)
 
 
-class QuotaRoutes(Routes):
+class QuotaRoutes(RouteGroup):
     """Routes for quotas. Setting one requires admin on the parent, so a directory's own admins cannot lift it."""
 
     @operation(
         "GET /v1/quotas", "List the quotas of the directories that you are permitted to read.",
         text="A page can be short, or even empty, and still be followed by another page; check `next`.",
-        query=(*FRESHNESS, LIMIT, Parameter("after", "The `next` value from the previous page.")),
-        answers={200: Answer("One page of quotas, sorted by path.", models.QuotaList)},
+        query=(*FRESHNESS_QUERY, LIMIT, Parameter("after", "The `next` value from the previous page.")),
+        answers={200: ResponseSpec("One page of quotas, sorted by path.", models.QuotaList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         after, limit = request.query.get("after"), request.query.get("limit")
         last = normalize(after) if after else ""
-        (found, following), _ = await self.service.files.query(
-            None, read_options(request), lambda reader: reader.quotas(readable(), last, limit)
+        (found, next_after), _ = await self.service.files.query(
+            None, read_options(request), lambda reader: reader.quotas(readable_roots(), last, limit)
         )
-        return json_response({"quotas": [_quota_fields(one) for one in found], "next": following})
+        return json_response({"quotas": [_quota_json(one) for one in found], "next": next_after})
 
     @operation(
-        "GET /v1/quotas/{path}", "Get a directory's quota and current usage.", query=FRESHNESS,
-        answers={200: _SHOWN}, refuses=(NotFound, NotADirectory),
+        "GET /v1/quotas/{path}", "Get a directory's quota and current usage.", query=FRESHNESS_QUERY,
+        answers={200: _QUOTA_RESPONSE}, refuses=(NotFound, NotADirectory),
     )  # fmt: skip
     async def get(self, request: Request) -> Response:
         path = normalize(request.path)
         return (await self.service.files.query(path, read_options(request), partial(_quota_response, path)))[0]
 
-    @change(
+    @write_operation(
         "PUT /v1/quotas/{path}", "Set the quota of a directory.",
-        body=models.QuotaRequest, answers={200: _SHOWN}, refuses=(NotFound, NotADirectory),
+        body=models.QuotaRequest, answers={200: _QUOTA_RESPONSE}, refuses=(NotFound, NotADirectory),
     )  # fmt: skip
-    async def put(self, request: Request, write: WriteOptions, asked: models.QuotaRequest) -> Response:
-        command = SetQuota(normalize(request.path), asked.files_max, asked.bytes_max)
+    async def put(self, request: Request, write: WriteOptions, body: models.QuotaRequest) -> Response:
+        command = SetQuota(normalize(request.path), body.files_max, body.bytes_max)
         await self.service.proposer.write(command, write)
         return _quota_response(command.path, self.service.reader)
 
@@ -59,8 +59,8 @@ def _quota_response(path: str, reader: Reader) -> Response:
     quota = reader.quota(path)
     if quota is None:
         raise NotFound(f"{path} does not exist") if reader.stat(path) is None else NotADirectory(f"{path} is a file")
-    return json_response(_quota_fields(quota))
+    return json_response(_quota_json(quota))
 
 
-def _quota_fields(quota: Quota) -> dict[str, Any]:
+def _quota_json(quota: Quota) -> dict[str, Any]:
     return {name: getattr(quota, name) for name in models.Quota.model_fields}

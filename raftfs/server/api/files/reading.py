@@ -10,38 +10,43 @@ from typing import Any, Final
 
 from raftfs import errors
 from raftfs.http import Request, Response, header_names, json_response, problem_response
-from raftfs.http.request import Query
+from raftfs.http.request import QueryParameters
 from raftfs.limits import PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
 from raftfs.net.file_parts import LocalPart
 from raftfs.paths import ROOT, normalize
 from raftfs.server import state
-from raftfs.server.api.protocol.conditions import check_read, range_applies
-from raftfs.server.api.protocol.entry_fields import entry, stat_headers
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.conditions import if_range_matches, should_send_content
+from raftfs.server.api.protocol.entry_fields import entry_json, stat_headers
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
 from raftfs.server.api.protocol.parameters import (
-    CONDITIONS,
     CURSOR,
-    FILE,
     FORWARD,
-    FRESHNESS,
+    FRESHNESS_QUERY,
     LIMIT,
     PUBLIC,
-    READ,
+    READ_CONDITIONS,
+    READ_HEADERS,
+    READ_QUERY,
     RECURSIVE,
-    SHOWN,
-    choice,
-    whole,
+    STAT_HEADERS,
+    enum_schema,
+    int_schema,
 )
 from raftfs.server.api.protocol.ranges import parse_range
-from raftfs.server.service.authorization import reads_by_share, refuse_past, require, tops_below
+from raftfs.server.service.authorization import (
+    is_share_visitor,
+    readable_subtrees,
+    require_history_access,
+    require_role,
+)
 from raftfs.server.service.files.reads import OpenFile
 from raftfs.server.service.options import ReadInfo
 from raftfs.server.state import Page, Reader, Stat, UploadState
-from raftfs.server.state.queries.listing import Query as ListQuery
+from raftfs.server.state.queries.listing import ListingQuery as ListQuery
 from raftfs.server.state.queries.listing import decode_cursor, encode_cursor
 
-_RANGES: Final = (
+_RANGE_HEADERS: Final = (
     Parameter(
         "Range",
         "The byte range to read, for example `bytes=0-99`. A request for several ranges returns the whole file.",
@@ -50,30 +55,30 @@ _RANGES: Final = (
         "If-Range", "An ETag. If the file no longer has this ETag, `Range` is ignored and the whole file is returned."
     ),
 )
-_NOT_THERE: Final = (errors.NotFound, errors.NotADirectory, errors.Pruned)
-_LIMIT: Final = Parameter("limit", LIMIT.text, whole(1, PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX))
+_LOOKUP_ERRORS: Final = (errors.NotFound, errors.NotADirectory, errors.Pruned)
+_EXPORT_LIMIT: Final = Parameter("limit", LIMIT.text, int_schema(1, PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX))
 _ORDER: Final = Parameter(
     "order",
     "With `keys`, sort like S3: bytewise by full path, with a trailing slash on directories. A recursive listing then "
     "omits non-empty directories that have no metadata. `next` is the last key; pass it as `after` to get the next "
     "page.",
-    choice("paths", "keys"),
+    enum_schema("paths", "keys"),
 )
-_RANGE: Final = Parameter(
+_CONTENT_RANGE: Final = Parameter(
     "Content-Range", "The byte range in the response, for example `bytes 0-99/1234`.", required=True
 )
 
 
-class ReadRoutes(Routes):
+class ReadRoutes(RouteGroup):
     @operation(
-        "GET /v1/files/{path}", "Read a file.", query=(*READ, PUBLIC, FORWARD), headers=(*CONDITIONS, *_RANGES),
+        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD), headers=(*READ_CONDITIONS, *_RANGE_HEADERS),
         answers={
-            200: Answer("The file's content.", "*/*", FILE),
-            206: Answer("The requested byte range.", "*/*", (*FILE, _RANGE)),
-            304: Answer("The file has not been modified.", headers=FILE),
+            200: ResponseSpec("The file's content.", "*/*", STAT_HEADERS),
+            206: ResponseSpec("The requested byte range.", "*/*", (*STAT_HEADERS, _CONTENT_RANGE)),
+            304: ResponseSpec("The file has not been modified.", headers=STAT_HEADERS),
         },
         refuses=(
-            *_NOT_THERE, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
+            *_LOOKUP_ERRORS, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
             errors.ChunkUnavailable,
         ),
     )  # fmt: skip
@@ -83,33 +88,33 @@ class ReadRoutes(Routes):
     @operation(
         "HEAD /v1/files/{path}",
         "Get the attributes and metadata of a file or directory.",
-        query=(*READ, PUBLIC, FORWARD),
-        headers=CONDITIONS,
+        query=(*READ_QUERY, PUBLIC, FORWARD),
+        headers=READ_CONDITIONS,
         answers={
-            200: Answer("The file or directory exists.", headers=FILE),
-            304: Answer("The entry has not been modified.", headers=FILE),
+            200: ResponseSpec("The file or directory exists.", headers=STAT_HEADERS),
+            304: ResponseSpec("The entry has not been modified.", headers=STAT_HEADERS),
         },
-        refuses=(*_NOT_THERE, errors.PreconditionFailed),
+        refuses=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
     )
     async def head_file(self, request: Request) -> Response:
         stat, info = await self.service.files.stat(request.path, read_options(request))
-        headers = _headers(stat, info)
+        headers = _read_response_headers(stat, info)
         if stat.is_directory:
             return Response(headers=headers)  # lets a client stat a path of unknown type in one request
-        if not check_read(request.headers, stat):
-            return _not_modified(headers)
+        if not should_send_content(request.headers, stat):
+            return _not_modified_response(headers)
         headers["Content-Length"] = str(stat.size)
         return Response(headers=headers)
 
     @operation(
-        "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ, PUBLIC),
-        answers={200: Answer("The directory exists.", headers=FILE)}, refuses=_NOT_THERE,
+        "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ_QUERY, PUBLIC),
+        answers={200: ResponseSpec("The directory exists.", headers=STAT_HEADERS)}, refuses=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def head_directory(self, request: Request) -> Response:
         stat, info = await self.service.files.stat(request.path, read_options(request))
         if not stat.is_directory:
             raise errors.NotADirectory(f"{stat.path} is a file, not a directory; use /v1/files to read it")
-        return Response(headers=_headers(stat, info))
+        return Response(headers=_read_response_headers(stat, info))
 
     @operation(
         "GET /v1/dirs/{path}",
@@ -119,7 +124,7 @@ class ReadRoutes(Routes):
         "current revision. Directories above the paths that your token can read list only the entries that lead "
         "to those paths.",
         query=(
-            *READ,
+            *READ_QUERY,
             PUBLIC,
             LIMIT,
             CURSOR,
@@ -134,49 +139,49 @@ class ReadRoutes(Routes):
                 "time_ms",
                 "List the directory as it was at this time, in milliseconds since the Unix epoch. An alternative to "
                 "`revision`.",
-                whole(),
+                int_schema(),
             ),
         ),
-        answers={200: Answer("One page of entries.", "EntryList", SHOWN)},
-        refuses=_NOT_THERE,
+        answers={200: ResponseSpec("One page of entries.", "EntryList", READ_HEADERS)},
+        refuses=_LOOKUP_ERRORS,
     )
     async def get_directory(self, request: Request) -> Response:
         path, read, query = normalize(request.path), read_options(request), request.query
-        tops = tops_below(path)
+        tops = readable_subtrees(path)
         page, info = await self.service.files.query(
-            None if tops else path, read, _listing(path, query, read.revision, tops),
-            cursor=None if reads_by_share() else query.get("cursor"),
+            None if tops else path, read, _build_list_query(path, query, read.revision, tops),
+            cursor=None if is_share_visitor() else query.get("cursor"),
         )  # fmt: skip
         if len(page.entries) > PAGE_ENTRIES_DEFAULT:  # encode large pages in a thread to keep the loop responsive
-            return await asyncio.to_thread(_show_page, page, info)
-        return _show_page(page, info)
+            return await asyncio.to_thread(_listing_response, page, info)
+        return _listing_response(page, info)
 
     @operation(
         "GET /v1/uploads", "List incomplete uploads.", text="Requires the `writer` role on `path`.", query=(
-            *FRESHNESS, LIMIT,
+            *FRESHNESS_QUERY, LIMIT,
             Parameter("path", "List only uploads to this path or below it.", {"type": "string", "default": "/"}),
             Parameter("beginning", "List only uploads whose names start with this prefix."),
             Parameter("after", "The `next` value from the previous page."),
         ),
-        answers={200: Answer("One page of uploads.", "UploadList")},
+        answers={200: ResponseSpec("One page of uploads.", "UploadList")},
     )  # fmt: skip
     async def get_uploads(self, request: Request) -> Response:
         query, path = request.query, normalize(request.query.get("path") or ROOT)
         beginning, after, limit = query.get("beginning") or "", query.get("after") or "", query.get("limit")
-        require("writer", path)
+        require_role("writer", path)
         found, _ = await self.service.files.query(
             path, read_options(request), lambda reader: reader.uploads(path, beginning, after, limit)
         )
-        following = found[-1].name if len(found) == limit else None
-        return json_response({"uploads": list(map(_upload, found)), "next": following})
+        next_after = found[-1].name if len(found) == limit else None
+        return json_response({"uploads": list(map(_upload_json, found)), "next": next_after})
 
     @operation(
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
         query=(
-            *READ, _LIMIT, CURSOR, Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
-            Parameter("data_since", "Include the content of small files that changed after this revision.", whole()),
+            *READ_QUERY, _EXPORT_LIMIT, CURSOR, Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
+            Parameter("data_since", "Include the content of small files that changed after this revision.", int_schema()),
         ),
-        answers={200: Answer("One page of exported entries.", "ExportPage", SHOWN)}, refuses=_NOT_THERE,
+        answers={200: ResponseSpec("One page of exported entries.", "ExportPage", READ_HEADERS)}, refuses=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def get_export(self, request: Request) -> Response:
         query = request.query
@@ -184,7 +189,7 @@ class ReadRoutes(Routes):
             query.get("path") or ROOT, read_options(request), limit=query.get("limit"),
             cursor=query.get("cursor"), since=query.get("data_since"),
         )  # fmt: skip
-        return await asyncio.to_thread(_show_export, page, info)
+        return await asyncio.to_thread(_export_response, page, info)
 
     @operation(
         "GET /v1/export/written",
@@ -192,32 +197,32 @@ class ReadRoutes(Routes):
         text="Each version includes its content, if that is still retained. The page covers changes up to its "
         "`revision`; pass that as `since` to get the next page.",
         query=(
-            *FRESHNESS,
+            *FRESHNESS_QUERY,
             Parameter("path", "List only files at or below this path.", {"type": "string", "default": "/"}),
-            Parameter("since", "Start after this revision.", {**whole(), "default": 0}),
-            Parameter("until", "End at this revision. Defaults to the current revision.", whole()),
+            Parameter("since", "Start after this revision.", {**int_schema(), "default": 0}),
+            Parameter("until", "End at this revision. Defaults to the current revision.", int_schema()),
         ),
-        answers={200: Answer("One page of versions.", "ExportPage", SHOWN)},
+        answers={200: ResponseSpec("One page of versions.", "ExportPage", READ_HEADERS)},
         refuses=(errors.Pruned,),
     )
-    async def get_written(self, request: Request) -> Response:
+    async def get_written_versions(self, request: Request) -> Response:
         path, since, until = normalize(request.query.get("path") or ROOT), *map(request.query.get, ("since", "until"))
-        refuse_past()
+        require_history_access()
         page, info = await self.service.files.query(
             path, read_options(request),
-            lambda reader: reader.written(path, since, reader.revision() if until is None else until),
+            lambda reader: reader.changed_small_files(path, since, reader.revision() if until is None else until),
         )  # fmt: skip
-        return await asyncio.to_thread(_show_export, page, info)
+        return await asyncio.to_thread(_export_response, page, info)
 
 
 def file_response(opened: OpenFile, request: Request) -> Response:
     """Return a file's content, honouring the request's conditions and Range header. Raises PreconditionFailed."""
     stat = opened.stat
-    headers = _headers(stat, opened.info)
-    if not check_read(request.headers, stat):
-        return _not_modified(headers)
+    headers = _read_response_headers(stat, opened.info)
+    if not should_send_content(request.headers, stat):
+        return _not_modified_response(headers)
     start, stop, status = 0, stat.size, 200
-    if range_applies(request.headers, stat):
+    if if_range_matches(request.headers, stat):
         try:
             part = parse_range(request.headers.get("Range"), stat.size)
         except errors.RangeNotSatisfiable as error:
@@ -226,10 +231,12 @@ def file_response(opened: OpenFile, request: Request) -> Response:
             start, stop = part
             status = 206
             headers["Content-Range"] = f"bytes {start}-{stop - 1}/{stat.size}"
-    return _content(opened, start, stop, status, headers, as_parts=request.peer.takes_sockets)
+    return _content_response(opened, start, stop, status, headers, zero_copy=request.peer.supports_zero_copy)
 
 
-def _listing(path: str, query: Query, revision: int | None, tops: Sequence[str]) -> Callable[[Reader], Page]:
+def _build_list_query(
+    path: str, query: QueryParameters, revision: int | None, tops: Sequence[str]
+) -> Callable[[Reader], Page]:
     """Return a function that reads the requested page. ``tops``: as in ``Reader.list``. Raises InvalidRequest."""
     limit, recursive = query.get("limit"), query.get("recursive")
     cursor, glob = query.get("cursor"), query.get("glob")
@@ -240,15 +247,15 @@ def _listing(path: str, query: Query, revision: int | None, tops: Sequence[str])
             raise errors.InvalidRequest(
                 "query parameter 'time_ms' cannot be combined with cursor, revision or order=keys"
             )
-        refuse_past()
+        require_history_access()
         return lambda reader: reader.list(
             path, limit=limit, recursive=recursive, glob=glob, revision=reader.revision_at(time_ms), tops=tops
         )
     if query.get("order") == "paths":
         if prefix is not None or after is not None:
             raise errors.InvalidRequest("query parameters 'prefix' and 'after' require order=keys")
-        if cursor is not None and reads_by_share():
-            return partial(_current_page, ListQuery(path, recursive, glob), cursor, limit)
+        if cursor is not None and is_share_visitor():
+            return partial(_page_at_current_revision, ListQuery(path, recursive, glob), cursor, limit)
         return lambda reader: reader.list(
             path, limit=limit, cursor=cursor, recursive=recursive, glob=glob, revision=revision, tops=tops
         )
@@ -256,54 +263,54 @@ def _listing(path: str, query: Query, revision: int | None, tops: Sequence[str])
         raise errors.InvalidRequest(
             "order=keys cannot be combined with cursor or glob, and its prefix must not contain a slash"
         )
-    return lambda reader: reader.keys(
+    return lambda reader: reader.list_keys(
         path, limit=limit, recursive=recursive, prefix=prefix or "", after=after, revision=revision, tops=tops
     )
 
 
-def _current_page(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
+def _page_at_current_revision(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
     """Return the page after the cursor, ignoring the cursor's revision. A client can forge that revision, and a share
     must not expose deleted files."""
     current = encode_cursor(query, reader.revision(), decode_cursor(query, cursor)[1])
     return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
 
 
-def _upload(one: UploadState) -> dict[str, Any]:
+def _upload_json(one: UploadState) -> dict[str, Any]:
     size, metadata = (None, {}) if one.plan is None else (one.plan.size, one.plan.metadata)
     return {"name": one.name or "", "path": one.path, "offset": one.offset, "size": size, "metadata": metadata,
             "expires_ms": one.expires_at_ms}  # fmt: skip
 
 
-def tree_response(value: object, info: ReadInfo) -> Response:
+def json_read_response(value: object, info: ReadInfo) -> Response:
     """Return a JSON response with the revision and staleness headers of a read."""
     response = json_response(value)
-    add_info(response.headers, info)
+    add_freshness_headers(response.headers, info)
     return response
 
 
-def _show_page(page: Page, info: ReadInfo) -> Response:
-    return tree_response(
-        {"entries": list(map(entry, page.entries)), "next": page.next, "revision": page.revision}, info
+def _listing_response(page: Page, info: ReadInfo) -> Response:
+    return json_read_response(
+        {"entries": list(map(entry_json, page.entries)), "next": page.next, "revision": page.revision}, info
     )
 
 
-def _show_export(page: state.ExportPage, info: ReadInfo) -> Response:
-    return tree_response(
-        {"entries": list(map(_exported, page.entries)), "next": page.next, "revision": page.revision}, info
+def _export_response(page: state.ExportPage, info: ReadInfo) -> Response:
+    return json_read_response(
+        {"entries": list(map(_exported_entry_json, page.entries)), "next": page.next, "revision": page.revision}, info
     )
 
 
-def _exported(one: state.Exported) -> dict[str, Any]:
-    shown = entry(one.stat)
+def _exported_entry_json(one: state.ExportedEntry) -> dict[str, Any]:
+    fields = entry_json(one.stat)
     if not one.stat.is_directory:
-        shown |= {"offset": one.offset, "more": one.more, "data": one.data}  # bytes are encoded as base64
-        shown["chunks"] = [(chunk.digest.hex(), chunk.length) for chunk in one.chunks]
-    return shown
+        fields |= {"offset": one.offset, "more": one.more, "data": one.data}  # bytes are encoded as base64
+        fields["chunks"] = [(chunk.digest.hex(), chunk.length) for chunk in one.chunks]
+    return fields
 
 
-def _headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
+def _read_response_headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
     headers = stat_headers(stat)
-    add_info(headers, info)
+    add_freshness_headers(headers, info)
     if stat.is_directory:
         return headers
     headers["Content-Type"] = stat.content_type or "application/octet-stream"
@@ -315,7 +322,7 @@ def _headers(stat: Stat, info: ReadInfo) -> dict[str, str]:
     return headers
 
 
-def add_info(headers: MutableMapping[str, str], info: ReadInfo) -> None:
+def add_freshness_headers(headers: MutableMapping[str, str], info: ReadInfo) -> None:
     headers[header_names.REVISION] = str(info.revision)
     if info.stale:
         headers[header_names.STALE] = "true"
@@ -323,27 +330,29 @@ def add_info(headers: MutableMapping[str, str], info: ReadInfo) -> None:
             headers[header_names.AGE_MS] = str(info.age_ms)
 
 
-def _not_modified(headers: dict[str, str]) -> Response:
+def _not_modified_response(headers: dict[str, str]) -> Response:
     headers.pop("Content-Type", None)
     return Response(status=304, headers=headers)
 
 
-def _content(
-    opened: OpenFile, start: int, stop: int, status: int, headers: dict[str, str], *, as_parts: bool
+def _content_response(
+    opened: OpenFile, start: int, stop: int, status: int, headers: dict[str, str], *, zero_copy: bool
 ) -> Response:
     """Return a response with bytes [start, stop) of a file."""
-    small = b"" if start == stop else opened.small(start, stop)
+    small = b"" if start == stop else opened.read_inline(start, stop)
     if small is not None:
         return Response(small, status=status, headers=headers)
     headers["Content-Length"] = str(stop - start)
-    return Response(_pieces(opened, start, stop, as_parts), status=status, headers=headers)
+    return Response(_stream_range(opened, start, stop, zero_copy), status=status, headers=headers)
 
 
-async def _pieces(opened: OpenFile, start: int, stop: int, as_parts: bool) -> AsyncGenerator[bytes | LocalPart, None]:
+async def _stream_range(
+    opened: OpenFile, start: int, stop: int, zero_copy: bool
+) -> AsyncGenerator[bytes | LocalPart, None]:
     """Yield bytes [start, stop), and raise Unavailable if the length is wrong. ``zero_copy``: some pieces may be file
     parts that a thread sends directly to the socket (not with TLS)."""
     left = stop - start
-    async with aclosing(opened.read_parts(start, stop) if as_parts else opened.read(start, stop)) as source:
+    async with aclosing(opened.read_parts(start, stop) if zero_copy else opened.read(start, stop)) as source:
         async for piece in source:
             left -= len(piece)
             if left < 0:

@@ -9,21 +9,21 @@ from typing import TYPE_CHECKING, Final
 
 from raftfs import errors, limits
 from raftfs.http import Request, Response
-from raftfs.server.api.files.reading import add_info
-from raftfs.server.api.protocol.conditions import matches
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.files.reading import add_freshness_headers
+from raftfs.server.api.protocol.conditions import etag_matches
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
-from raftfs.server.api.protocol.parameters import READ, SHOWN
+from raftfs.server.api.protocol.parameters import READ_HEADERS, READ_QUERY
 from raftfs.server.service.files.thumbnails import Thumbnails
 
 if TYPE_CHECKING:
     from raftfs.server.service.service import Service
 
-_TYPE: Final = "image/webp"
+_WEBP_TYPE: Final = "image/webp"
 _ETAG: Final = Parameter("ETag", "Changes whenever the content of the image changes.", required=True)
 
 
-class ThumbnailRoute(Routes):
+class ThumbnailRoute(RouteGroup):
     def __init__(self, service: Service) -> None:
         super().__init__(service)
         self._thumbnails = Thumbnails()
@@ -33,11 +33,11 @@ class ThumbnailRoute(Routes):
         "Get a thumbnail of an image.",
         text=f"The thumbnail is generated on demand and is at most {limits.THUMBNAIL_SIDE_PIXELS} pixels wide and "
         "high.",
-        query=READ,
+        query=READ_QUERY,
         headers=(Parameter("If-None-Match", "Return the thumbnail only if it has none of these ETags."),),
         answers={
-            200: Answer("The thumbnail.", _TYPE, (_ETAG, *SHOWN)),
-            304: Answer("The thumbnail has not been modified.", headers=(_ETAG, *SHOWN)),
+            200: ResponseSpec("The thumbnail.", _WEBP_TYPE, (_ETAG, *READ_HEADERS)),
+            304: ResponseSpec("The thumbnail has not been modified.", headers=(_ETAG, *READ_HEADERS)),
         },
         refuses=(
             errors.NotFound,
@@ -54,11 +54,11 @@ class ThumbnailRoute(Routes):
         response = Response(
             headers={"ETag": tag, "Cache-Control": "private, no-cache", "X-Content-Type-Options": "nosniff"}
         )
-        add_info(response.headers, opened.info)
+        add_freshness_headers(response.headers, opened.info)
         known = request.headers.get("If-None-Match")
-        if known is not None and matches("If-None-Match", known, tag, weakly=True):
+        if known is not None and etag_matches("If-None-Match", known, tag, weakly=True):
             response.status = 304
             return response
         response.body = await self._thumbnails.get(opened, request.remaining_s())
-        response.headers["Content-Type"] = _TYPE
+        response.headers["Content-Type"] = _WEBP_TYPE
         return response

@@ -11,59 +11,66 @@ from raftfs.models import MoveRequest, UndeleteRequest
 from raftfs.models import transactions as shapes
 from raftfs.paths import normalize
 from raftfs.server import state
-from raftfs.server.api.cluster.standby import marker_change
-from raftfs.server.api.files.writing import MADE, REPLACED, THERE, entry_response, metadata_command, revision_headers
+from raftfs.server.api.cluster.standby import parse_marker_change
+from raftfs.server.api.files.writing import (
+    ENTRY_CREATED,
+    ENTRY_REPLACED,
+    ENTRY_UPDATED,
+    entry_response,
+    metadata_command,
+    revision_headers,
+)
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata
-from raftfs.server.api.protocol.json_writes import change
-from raftfs.server.api.protocol.operations import Answer, Routes
+from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup
 from raftfs.server.api.protocol.parameters import ACK, REPLAYED, REVISION
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.compose import Held, Part, Slice
+from raftfs.server.service.files.compose import ComposePart, Slice, StagedUpload
 
-_REFUSES: Final = (
+_WRITE_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.NotADirectory, errors.IsADirectory, errors.DirectoryNotEmpty,
     errors.Conflict, errors.PreconditionFailed, errors.QuotaExceeded,
 )  # fmt: skip
-_COMPOSING: Final = (*_REFUSES, errors.UploadNotFound)
+_TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.UploadNotFound)
 
 
-class TransactionRoutes(Routes):
-    @change(
+class TransactionRoutes(RouteGroup):
+    @write_operation(
         "POST /v1/rename",
         "Atomically rename or move a file, or a directory of any size.",
         query=(ACK,),
         body=MoveRequest,
-        answers={200: THERE},
-        refuses=_REFUSES,
+        answers={200: ENTRY_UPDATED},
+        refuses=_WRITE_ERRORS,
     )
-    async def rename(self, request: Request, write: WriteOptions, asked: MoveRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_move_command(state.Rename, asked), write), status=200)
+    async def rename(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
+        return entry_response(await self.service.proposer.write(_move_command(state.Rename, body), write), status=200)
 
-    @change(
+    @write_operation(
         "POST /v1/copy",
         "Copy a file or directory on the server, without duplicating its data.",
         query=(ACK,),
         body=MoveRequest,
-        answers={200: THERE},
-        refuses=_REFUSES,
+        answers={200: ENTRY_UPDATED},
+        refuses=_WRITE_ERRORS,
     )
-    async def copy(self, request: Request, write: WriteOptions, asked: MoveRequest) -> Response:
-        return entry_response(await self.service.proposer.write(_move_command(state.Copy, asked), write), status=200)
+    async def copy(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
+        return entry_response(await self.service.proposer.write(_move_command(state.Copy, body), write), status=200)
 
-    @change(
+    @write_operation(
         "POST /v1/undelete",
         "Restore a deleted file or directory, or an older version.",
         query=(ACK,),
         body=UndeleteRequest,
-        answers={201: MADE, 200: REPLACED},
-        refuses=(*_REFUSES, errors.Pruned),
+        answers={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
+        refuses=(*_WRITE_ERRORS, errors.Pruned),
     )
-    async def undelete(self, request: Request, write: WriteOptions, asked: UndeleteRequest) -> Response:
-        target = None if asked.target is None else normalize(asked.target)
-        command = state.Undelete(normalize(asked.source), asked.revision, target, asked.replace, asked.parents)
+    async def undelete(self, request: Request, write: WriteOptions, body: UndeleteRequest) -> Response:
+        target = None if body.target is None else normalize(body.target)
+        command = state.Undelete(normalize(body.source), body.revision, target, body.replace, body.parents)
         return entry_response(await self.service.proposer.write(command, write))
 
-    @change(
+    @write_operation(
         "POST /v1/transactions",
         "Apply several operations atomically, subject to preconditions.",
         text="Each operation sees the results of the preceding ones. If a precondition or operation fails, nothing is "
@@ -72,19 +79,19 @@ class TransactionRoutes(Routes):
         query=(ACK,),
         body=shapes.TransactionRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
-        refuses=_COMPOSING,
-        answers={200: Answer("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
+        refuses=_TRANSACTION_ERRORS,
+        answers={200: ResponseSpec("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
     )
-    async def run(self, request: Request, write: WriteOptions, asked: shapes.TransactionRequest) -> Response:
-        command, uploads, composed = _parse_transaction(asked)
+    async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
+        command, uploads, composed = _parse_transaction(body)
         result = await self.service.transactions.run(command, uploads, write, composed)
         results = [
             {"type": "directory" if one.is_directory else "file", "size": one.size, "revision": one.revision}
-            for one in result.done
+            for one in result.operations
         ]
         return json_response({"revision": result.revision, "results": results}, headers=revision_headers(result))
 
-    @change(
+    @write_operation(
         "POST /v1/compose",
         "Compose a file from ranges of other files, uploads and new data.",
         text="Data that the cluster already stores is not transferred or copied again, except for small fragments. "
@@ -93,102 +100,102 @@ class TransactionRoutes(Routes):
         query=(ACK,),
         body=shapes.ComposeRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
-        refuses=_COMPOSING,
-        answers={201: MADE, 200: REPLACED},
+        refuses=_TRANSACTION_ERRORS,
+        answers={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
     )
-    async def compose(self, request: Request, write: WriteOptions, asked: shapes.ComposeRequest) -> Response:
-        return entry_response(await self.service.composer.compose(_file(asked), _parts(asked), write))
+    async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
+        return entry_response(await self.service.composer.compose(_commit_command(body), _parse_parts(body), write))
 
 
 def _parse_transaction(
-    asked: shapes.TransactionRequest,
-) -> tuple[state.Transaction, dict[int, str], dict[int, list[Part]]]:
+    body: shapes.TransactionRequest,
+) -> tuple[state.Transaction, dict[int, str], dict[int, list[ComposePart]]]:
     """Return the command, and the upload names and compose parts of its operations, by operation index. Raises
     InvalidRequest and similar errors, prefixed with the index of the failing item."""
     conditions, operations, uploads, composed = [], [], {}, {}
     where = ""
     try:
-        for number, condition in enumerate(asked.conditions):
+        for number, condition in enumerate(body.conditions):
             where = f"if[{number}]"
-            conditions.append(_condition(condition))
-        for number, operation in enumerate(asked.operations):
+            conditions.append(_parse_condition(condition))
+        for number, operation in enumerate(body.operations):
             where = f"do[{number}]"
-            if isinstance(operation, shapes.RevertOperation) and asked.marker is None:
+            if isinstance(operation, shapes.RevertOperation) and body.marker is None:
                 raise errors.InvalidRequest(
                     "only replicators can revert files in a transaction; use POST /v1/undelete instead"
                 )
-            operations.append(_operation(operation))
+            operations.append(_parse_operation(operation))
             if isinstance(operation, shapes.WriteOperation | shapes.AppendOperation) and operation.upload is not None:
-                uploads[number] = _upload(operation.upload)
+                uploads[number] = _check_upload_name(operation.upload)
             if isinstance(operation, shapes.ComposeOperation):
-                composed[number] = _parts(operation)
+                composed[number] = _parse_parts(operation)
     except errors.RaftfsError as error:
         raise type(error)(f"{where}: {error.detail}") from None
-    marker = None if asked.marker is None else marker_change(asked.marker)
+    marker = None if body.marker is None else parse_marker_change(body.marker)
     return state.Transaction(conditions, operations, marker), uploads, composed
 
 
-def _condition(asked: shapes.Precondition) -> state.Condition:
-    is_directory = None if asked.type is None else asked.type == "directory"
-    return state.Condition(normalize(asked.path), asked.exists, asked.revision, is_directory)
+def _parse_condition(body: shapes.Precondition) -> state.Condition:
+    is_directory = None if body.type is None else body.type == "directory"
+    return state.Condition(normalize(body.path), body.exists, body.revision, is_directory)
 
 
-def _upload(name: str) -> str:
+def _check_upload_name(name: str) -> str:
     if header_names.UPLOAD_NAME.fullmatch(name) is None:
         raise errors.InvalidRequest(f"{name!r} is not a valid upload name")
     return name
 
 
-def _operation(asked: shapes.Operation) -> state.Operation:
-    match asked:
+def _parse_operation(body: shapes.Operation) -> state.Operation:
+    match body:
         case shapes.WriteOperation() | shapes.AppendOperation():
-            return _with_bytes(asked)
+            return _write_or_append_command(body)
         case shapes.MkdirOperation():
-            return state.MakeDirectory(normalize(asked.path), parents=asked.parents, exist_ok=asked.exist_ok)
+            return state.MakeDirectory(normalize(body.path), parents=body.parents, exist_ok=body.exist_ok)
         case shapes.RenameOperation() | shapes.CopyOperation():
-            return _move_command(state.Rename if isinstance(asked, shapes.RenameOperation) else state.Copy, asked)
+            return _move_command(state.Rename if isinstance(body, shapes.RenameOperation) else state.Copy, body)
         case shapes.RemoveOperation():
-            return state.Remove(normalize(asked.path), asked.type or "any", asked.recursive, asked.if_match)
+            return state.Remove(normalize(body.path), body.type or "any", body.recursive, body.if_match)
         case shapes.MetadataOperation():
-            return metadata_command(asked.path, asked, asked.if_match)
+            return metadata_command(body.path, body, body.if_match)
         case shapes.ComposeOperation():
-            return _file(asked)
+            return _commit_command(body)
         case shapes.RevertOperation():
-            return state.Undelete(normalize(asked.path), asked.revision, replace=True, parents=True)
+            return state.Undelete(normalize(body.path), body.revision, replace=True, parents=True)
 
 
-def _move_command(kind: type[state.Rename | state.Copy], asked: MoveRequest) -> state.Rename | state.Copy:
-    return kind(normalize(asked.source), normalize(asked.target), asked.replace, asked.parents, asked.if_match)
+def _move_command(kind: type[state.Rename | state.Copy], body: MoveRequest) -> state.Rename | state.Copy:
+    return kind(normalize(body.source), normalize(body.target), body.replace, body.parents, body.if_match)
 
 
-def _with_bytes(asked: shapes.WriteOperation | shapes.AppendOperation) -> state.CommitFile | state.Append:
-    data = asked.data if asked.text is None else asked.text.encode()
-    size = len(data) if data is not None else asked.size or 0
-    if isinstance(asked, shapes.WriteOperation):
-        return _file(asked, size, data)
+def _write_or_append_command(body: shapes.WriteOperation | shapes.AppendOperation) -> state.CommitFile | state.Append:
+    data = body.data if body.text is None else body.text.encode()
+    size = len(data) if data is not None else body.size or 0
+    if isinstance(body, shapes.WriteOperation):
+        return _commit_command(body, size, data)
     return state.Append(
-        normalize(asked.path), size, data, offset=asked.offset, if_match=asked.if_match, create=asked.create,
-        content_type=check_content_type(asked.content_type), parents=asked.parents,
+        normalize(body.path), size, data, offset=body.offset, if_match=body.if_match, create=body.create,
+        content_type=check_content_type(body.content_type), parents=body.parents,
     )  # fmt: skip
 
 
-def _file(
-    asked: shapes.WriteOperation | shapes.ComposeRequest, size: int = 0, data: bytes | None = None
+def _commit_command(
+    body: shapes.WriteOperation | shapes.ComposeRequest, size: int = 0, data: bytes | None = None
 ) -> state.CommitFile:
-    check_metadata(asked.metadata)
+    check_metadata(body.metadata)
     return state.CommitFile(
-        normalize(asked.path), size, data, content_type=check_content_type(asked.content_type), metadata=asked.metadata,
-        if_match=asked.if_match, if_absent=asked.if_absent, parents=asked.parents,
+        normalize(body.path), size, data, content_type=check_content_type(body.content_type), metadata=body.metadata,
+        if_match=body.if_match, if_absent=body.if_absent, parents=body.parents,
     )  # fmt: skip
 
 
-def _parts(asked: shapes.ComposeRequest) -> list[Part]:
-    return [_part(part) for part in asked.parts]
+def _parse_parts(body: shapes.ComposeRequest) -> list[ComposePart]:
+    return [_parse_part(part) for part in body.parts]
 
 
-def _part(asked: shapes.FilePart) -> Part:
-    if asked.path is not None:
-        return Slice(normalize(asked.path), asked.offset, asked.length, asked.revision)
-    if asked.upload is not None:
-        return Held(_upload(asked.upload))
-    return asked.data if asked.text is None else asked.text.encode()  # type: ignore[return-value]  # one is set
+def _parse_part(body: shapes.FilePart) -> ComposePart:
+    if body.path is not None:
+        return Slice(normalize(body.path), body.offset, body.length, body.revision)
+    if body.upload is not None:
+        return StagedUpload(_check_upload_name(body.upload))
+    return body.data if body.text is None else body.text.encode()  # type: ignore[return-value]  # one is set

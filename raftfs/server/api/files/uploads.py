@@ -18,57 +18,64 @@ from raftfs.http import Request, Response, header_names, problem_response
 from raftfs.http.request import is_digits
 from raftfs.http.response import http_date
 from raftfs.net.tokens import make_upload_name, part_name
-from raftfs.server.api.protocol.conditions import write_if_absent, write_if_match
-from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata, from_base64, parse_metadata
-from raftfs.server.api.protocol.json_writes import Write, change
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
-from raftfs.server.api.protocol.options import parse_claim, upload_options, write_options
+from raftfs.server.api.protocol.conditions import parse_if_absent, parse_write_if_match
+from raftfs.server.api.protocol.entry_fields import (
+    check_content_type,
+    check_metadata,
+    decode_base64_header,
+    parse_metadata,
+)
+from raftfs.server.api.protocol.json_writes import PreparedWrite, write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.options import parse_lease_claim, upload_options, write_options
 from raftfs.server.api.protocol.parameters import (
     ACK,
-    FLAG,
+    FLAG_SCHEMA,
+    IDEMPOTENCY_KEY,
     IF_ABSENT,
-    IF_VERSION,
-    KEY,
+    IF_MATCH,
     PARENTS,
-    UPLOAD_NAME,
-    WRITE,
-    whole,
+    UPLOAD_NAME_SCHEMA,
+    WRITE_QUERY,
+    int_schema,
 )
 from raftfs.server.service import Progress, WriteOptions
-from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.state.commands import UploadPlan
 
-_ALGORITHMS: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
-_BODY_TYPE: Final = "application/offset+octet-stream"
-_CHECKSUM_MISMATCH: Final = 460
-_TEXTS: Final = ("path", "filename", "filetype")
-_PAIR: Final = re.compile(r"([\x21-\x2b\x2d-\x7e]+)(?: ([A-Za-z0-9+/]*={0,2}))?")
+_DIGEST_BYTES: Final = {"sha1": 20, "sha256": 32}  # by checksum algorithm; tus requires sha1
+_PATCH_MEDIA_TYPE: Final = "application/offset+octet-stream"
+_BAD_CHECKSUM_STATUS: Final = 460
+_RESERVED_METADATA_KEYS: Final = ("path", "filename", "filetype")
+_METADATA_PAIR: Final = re.compile(r"([\x21-\x2b\x2d-\x7e]+)(?: ([A-Za-z0-9+/]*={0,2}))?")
 
-_BYTES: Final = whole(0, limits.FILE_BYTES_MAX)
-_VERSION: Final = Parameter("Tus-Resumable", "The tus protocol version.", {"const": header_names.TUS_VERSION})
-_LENGTH: Final = Parameter("Upload-Length", "The size of the file in bytes.", _BYTES, required=True)
+_SIZE_SCHEMA: Final = int_schema(0, limits.FILE_BYTES_MAX)
+_TUS_VERSION: Final = Parameter("Tus-Resumable", "The tus protocol version.", {"const": header_names.TUS_VERSION})
+_UPLOAD_LENGTH: Final = Parameter("Upload-Length", "The size of the file in bytes.", _SIZE_SCHEMA, required=True)
 _OFFSET: Final = Parameter(
-    "Upload-Offset", "The number of bytes of the upload that are stored durably.", _BYTES, required=True
+    "Upload-Offset", "The number of bytes of the upload that are stored durably.", _SIZE_SCHEMA, required=True
 )
 _EXPIRES: Final = Parameter("Upload-Expires", "When the upload expires unless more data is added.")
 _LOCATION: Final = Parameter(
     "Location", "The URL of the upload. It is relative if the request had a `Tus-Resumable` header.", required=True
 )
-_BECAME: Final = Parameter("Content-Location", "The URL of the file that the completed upload created.")
-_NOTE: Final = Parameter("Upload-Metadata", "Comma-separated pairs, each a key and a base64-encoded value.")
+_CONTENT_LOCATION: Final = Parameter("Content-Location", "The URL of the file that the completed upload created.")
+_UPLOAD_METADATA: Final = Parameter("Upload-Metadata", "Comma-separated pairs, each a key and a base64-encoded value.")
 _CHECKSUM: Final = Parameter(
     "Upload-Checksum", "The algorithm (`sha1` or `sha256`), followed by the base64-encoded digest of the body."
 )
-_SEEN: Final = (_EXPIRES, _BECAME)
-_NAMED: Final = Parameter(
+_STATE_HEADERS: Final = (_EXPIRES, _CONTENT_LOCATION)
+_NAME_PARAMETER: Final = Parameter(
     "upload",
     "A name for the upload, generated from at least 16 random bytes. By default, the server generates one.",
-    UPLOAD_NAME,
+    UPLOAD_NAME_SCHEMA,
 )
-_HELD: Final = (
+_STAGING_PARAMETERS: Final = (
     Parameter("path", "The path that the data will be written to.", {"type": "string", "minLength": 1}, required=True),
-    Parameter("upload", "A name for the upload, generated from at least 16 random bytes.", UPLOAD_NAME, required=True),
-    Parameter("offset", "Resume the upload at this byte offset.", _BYTES),
+    Parameter(
+        "upload", "A name for the upload, generated from at least 16 random bytes.", UPLOAD_NAME_SCHEMA, required=True
+    ),
+    Parameter("offset", "Resume the upload at this byte offset.", _SIZE_SCHEMA),
     Parameter(
         "sizes",
         f"Up to {limits.UPLOADS_TOGETHER_MAX} comma-separated sizes. The body is split into consecutive parts of these "
@@ -76,19 +83,19 @@ _HELD: Final = (
         {"type": "string", "pattern": "^[0-9]+(,[0-9]+)*$"},
     ),
 )
-_FINISHING: Final = (
+_COMMIT_ERRORS: Final = (
     errors.NotFound, errors.AlreadyExists, errors.IsADirectory, errors.NotADirectory, errors.PreconditionFailed,
     errors.QuotaExceeded, errors.Conflict,
 )  # fmt: skip
 """Errors that can occur when the last byte arrives and the file is created."""
 
 
-class UploadRoutes(Routes):
+class UploadRoutes(RouteGroup):
     @operation(
         "OPTIONS /v1/uploads",
         "List the supported tus 1.0 extensions.",
         answers={
-            204: Answer(
+            204: ResponseSpec(
                 "The `Tus-Extension`, `Tus-Checksum-Algorithm` and `Tus-Max-Size` headers describe what is supported."
             )
         },
@@ -96,26 +103,26 @@ class UploadRoutes(Routes):
     @operation(
         "OPTIONS /v1/uploads/{upload}",
         "List the supported tus 1.0 extensions.",
-        answers={204: Answer("The same headers as for `OPTIONS /v1/uploads`.")},
+        answers={204: ResponseSpec("The same headers as for `OPTIONS /v1/uploads`.")},
         refuses=(errors.NoSuchRoute,),
     )
     async def options(self, request: Request) -> Response:
         headers = {
             "Tus-Extension": "creation,checksum,expiration,termination",
-            "Tus-Checksum-Algorithm": ",".join(_ALGORITHMS),
+            "Tus-Checksum-Algorithm": ",".join(_DIGEST_BYTES),
             "Tus-Max-Size": str(limits.FILE_BYTES_MAX),
         }
         return Response(status=204, headers=headers)
 
-    @change(
+    @write_operation(
         "POST /v1/uploads",
         "Start a resumable upload (tus 1.0).",
         text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
         "`Upload-Metadata` is used.",
-        query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAMED),
-        headers=(_VERSION, _LENGTH, _NOTE, KEY, IF_VERSION, IF_ABSENT),
-        answers={201: Answer("The upload was created.", headers=(_LOCATION, _OFFSET, *_SEEN))},
-        refuses=(*_FINISHING, TooLarge),
+        query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAME_PARAMETER),
+        headers=(_TUS_VERSION, _UPLOAD_LENGTH, _UPLOAD_METADATA, IDEMPOTENCY_KEY, IF_MATCH, IF_ABSENT),
+        answers={201: ResponseSpec("The upload was created.", headers=(_LOCATION, _OFFSET, *_STATE_HEADERS))},
+        refuses=(*_COMMIT_ERRORS, TooLarge),
     )
     async def create(self, request: Request, write: WriteOptions) -> Response:
         name = upload_options(request.query)[0]
@@ -125,11 +132,11 @@ class UploadRoutes(Routes):
             )
         if "Upload-Defer-Length" in request.headers:
             raise InvalidRequest("Upload-Defer-Length is not supported: specify the file's size in Upload-Length")
-        size = _number(request, "Upload-Length")
+        size = _parse_byte_count(request, "Upload-Length")
         if size > limits.FILE_BYTES_MAX:
             raise TooLarge(f"the file is {size} bytes long; the limit is {limits.FILE_BYTES_MAX} bytes")
-        note = request.headers.get("Upload-Metadata", "")
-        pairs = _parse_pairs(note)
+        raw_metadata = request.headers.get("Upload-Metadata", "")
+        pairs = _parse_upload_metadata(raw_metadata)
         filename, path = pairs.pop("filename", None), pairs.pop("path", None)
         path = request.query.get("path") or path or filename
         if not path:
@@ -139,49 +146,52 @@ class UploadRoutes(Routes):
         content_type = check_content_type(pairs.pop("filetype", None) or None)
         metadata = pairs | parse_metadata(request.headers)
         check_metadata(metadata)
-        must_exist, if_match = write_if_match(request.headers)
+        must_exist, if_match = parse_write_if_match(request.headers)
         if must_exist and if_match is None:
             raise InvalidRequest("If-Match: * is not supported here; use If-Match with the ETag")
         plan = UploadPlan(
-            size, content_type, metadata, if_match=if_match, if_absent=write_if_absent(request.headers),
-            parents=request.query.get("parents"), everywhere=write.ack == "all", note=note,
-            lease=parse_claim(request),
+            size, content_type, metadata, if_match=if_match, if_absent=parse_if_absent(request.headers),
+            parents=request.query.get("parents"), ack_all=write.ack == "all", note=raw_metadata,
+            lease=parse_lease_claim(request),
         )  # fmt: skip
 
-        begun = await self.service.uploads.create(path, plan, name or make_upload_name(), write)
+        upload = await self.service.uploads.create(path, plan, name or make_upload_name(), write)
         # tus clients resolve the URL, and a relative one works under any URL prefix of a reverse proxy. Other clients
         # append the URL to the store's address.
-        above = ".." if "Tus-Resumable" in request.headers else ""
-        return Response(status=201, headers={"Location": f"{above}/v1/uploads/{begun.name}", **_headers(begun)})
+        prefix = ".." if "Tus-Resumable" in request.headers else ""
+        return Response(
+            status=201, headers={"Location": f"{prefix}/v1/uploads/{upload.name}", **_progress_headers(upload)}
+        )
 
     @operation(
         "PUT /v1/uploads",
         "Upload data that a later transaction turns into files.",
         text="The data is not visible until the transaction commits. If the request is interrupted, the bytes "
         "received so far are kept.",
-        query=(*WRITE, *_HELD),
+        query=(*WRITE_QUERY, *_STAGING_PARAMETERS),
         body="*/*",
         answers={
-            204: Answer(
-                "The data is stored durably; the response reports the number of bytes.", headers=(_OFFSET, *_SEEN)
+            204: ResponseSpec(
+                "The data is stored durably; the response reports the number of bytes.",
+                headers=(_OFFSET, *_STATE_HEADERS),
             )
         },
         refuses=(errors.Conflict,),
     )
-    def stage(self, request: Request) -> Write:
+    def stage_data(self, request: Request) -> PreparedWrite:
         name, offset = upload_options(request.query)
         path, text = request.query.get("path"), request.query.get("sizes")
         if name is None or not path:
             raise InvalidRequest(
                 "PUT /v1/uploads requires the query parameters upload=NAME and path (the destination of the data)"
             )
-        sizes = None if text is None else _parse_sizes(name, offset, text)
+        sizes = None if text is None else _parse_batch_sizes(name, offset, text)
 
         async def run() -> Response:
             uploads, write = self.service.uploads, write_options(request)
             if sizes is None:
-                body = Body(aiter(request.body), request.body.size, start=offset)
-                return Response(status=204, headers=_headers(await uploads.stage(name, path, body, write)))
+                body = UploadBody(aiter(request.body), request.body.size, start=offset)
+                return Response(status=204, headers=_progress_headers(await uploads.stage(name, path, body, write)))
             data = await request.body.read_all(limits.UPLOADS_TOGETHER_BYTES_MAX)
             if len(data) != sum(sizes):
                 raise InvalidRequest(
@@ -193,73 +203,75 @@ class UploadRoutes(Routes):
 
         return run
 
-    @change(
+    @write_operation(
         "HEAD /v1/uploads/{upload}",
         "Get the offset at which an upload can be resumed.",
         query=(
             ACK,
-            Parameter("peek", "Respond immediately, even while another request is writing to the upload.", FLAG),
+            Parameter("peek", "Respond immediately, even while another request is writing to the upload.", FLAG_SCHEMA),
         ),
-        headers=(_VERSION,),
+        headers=(_TUS_VERSION,),
         answers={
-            200: Answer("`Upload-Offset` contains the number of bytes stored durably.", headers=(_OFFSET, *_SEEN))
+            200: ResponseSpec(
+                "`Upload-Offset` contains the number of bytes stored durably.", headers=(_OFFSET, *_STATE_HEADERS)
+            )
         },
-        refuses=(errors.UploadNotFound, *_FINISHING),
+        refuses=(errors.UploadNotFound, *_COMMIT_ERRORS),
     )
     async def head(self, request: Request, write: WriteOptions) -> Response:
         uploads, name = self.service.uploads, request.path
-        seen = uploads.peek(name) if request.query.get("peek") else await uploads.progress(name, write)
-        headers = {"Cache-Control": "no-store", **_headers(seen)}
-        headers |= {"Upload-Defer-Length": "1"} if seen.size is None else {"Upload-Length": str(seen.size)}
-        if seen.note:
-            headers["Upload-Metadata"] = seen.note
+        progress = uploads.peek_progress(name) if request.query.get("peek") else await uploads.progress(name, write)
+        headers = {"Cache-Control": "no-store", **_progress_headers(progress)}
+        headers |= {"Upload-Defer-Length": "1"} if progress.size is None else {"Upload-Length": str(progress.size)}
+        if progress.note:
+            headers["Upload-Metadata"] = progress.note
         return Response(headers=headers)
 
     @operation(
         "PATCH /v1/uploads/{upload}",
         "Append data to an upload. The file is created when the last byte arrives.",
-        query=WRITE,
-        headers=(_VERSION, _OFFSET, _CHECKSUM),
-        body=_BODY_TYPE,
+        query=WRITE_QUERY,
+        headers=(_TUS_VERSION, _OFFSET, _CHECKSUM),
+        body=_PATCH_MEDIA_TYPE,
         answers={
-            204: Answer("The data is stored durably.", headers=(_OFFSET, *_SEEN)),
-            415: Answer("The request has an unsupported `Content-Type`.", "Problem"),
-            _CHECKSUM_MISMATCH: Answer("The body does not match its checksum and was discarded.", "Problem"),
+            204: ResponseSpec("The data is stored durably.", headers=(_OFFSET, *_STATE_HEADERS)),
+            415: ResponseSpec("The request has an unsupported `Content-Type`.", "Problem"),
+            _BAD_CHECKSUM_STATUS: ResponseSpec("The body does not match its checksum and was discarded.", "Problem"),
         },
-        refuses=(errors.UploadNotFound, *_FINISHING),
+        refuses=(errors.UploadNotFound, *_COMMIT_ERRORS),
     )
-    def patch(self, request: Request) -> Write:
-        given = request.headers.get("Content-Type", "")
-        offset = _number(request, "Upload-Offset")
+    def patch(self, request: Request) -> PreparedWrite:
+        content_type = request.headers.get("Content-Type", "")
+        offset = _parse_byte_count(request, "Upload-Offset")
         algorithm, digest = _parse_checksum(request)
 
         async def run() -> Response:
-            if given != _BODY_TYPE:
-                error = InvalidRequest(f"Content-Type must be {_BODY_TYPE}, not {given!r}")
+            if content_type != _PATCH_MEDIA_TYPE:
+                error = InvalidRequest(f"Content-Type must be {_PATCH_MEDIA_TYPE}, not {content_type!r}")
                 return problem_response(error, write=True, status=415)
-            body = Body(aiter(request.body), request.body.size, start=offset)
+            body = UploadBody(aiter(request.body), request.body.size, start=offset)
             try:
                 done = await self.service.uploads.append(
                     request.path, body, write_options(request), algorithm=algorithm, digest=digest
                 )
             except errors.DigestMismatch as error:
-                return problem_response(error, write=True, status=_CHECKSUM_MISMATCH)
-            return Response(status=204, headers=_headers(done))
+                return problem_response(error, write=True, status=_BAD_CHECKSUM_STATUS)
+            return Response(status=204, headers=_progress_headers(done))
 
         return run
 
-    @change(
+    @write_operation(
         "DELETE /v1/uploads/{upload}", "Abort an upload.",
-        text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_VERSION,),
-        answers={204: Answer("The upload was aborted, or had already completed.")},
+        text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_TUS_VERSION,),
+        answers={204: ResponseSpec("The upload was aborted, or had already completed.")},
         refuses=(errors.UploadNotFound, errors.PreconditionFailed),
     )  # fmt: skip
     async def delete(self, request: Request, write: WriteOptions) -> Response:
-        await self.service.uploads.end(request.path, write)
+        await self.service.uploads.terminate(request.path, write)
         return Response(status=204)
 
 
-def _parse_sizes(name: str, offset: int, text: str) -> list[int]:
+def _parse_batch_sizes(name: str, offset: int, text: str) -> list[int]:
     """Parse the ``sizes`` parameter, which splits one body into several uploads. Raises InvalidRequest."""
     sizes = text.split(",")
     if len(sizes) > limits.UPLOADS_TOGETHER_MAX:
@@ -277,40 +289,40 @@ def _parse_sizes(name: str, offset: int, text: str) -> list[int]:
     return [int(size) for size in sizes]
 
 
-def _headers(seen: Progress) -> dict[str, str]:
+def _progress_headers(progress: Progress) -> dict[str, str]:
     """Return the headers with an upload's durable offset, and either its expiry or the file that it created."""
-    headers = {"Upload-Offset": str(seen.offset)}
-    if seen.file is not None:
+    headers = {"Upload-Offset": str(progress.offset)}
+    if progress.file is not None:
         headers |= {
-            "Content-Location": "/v1/files" + quote(seen.file.path),
-            "ETag": header_names.etag(seen.file.revision),
+            "Content-Location": "/v1/files" + quote(progress.file.path),
+            "ETag": header_names.etag(progress.file.revision),
         }
-    elif seen.expires_at_ms is not None:
-        headers["Upload-Expires"] = http_date(seen.expires_at_ms // 1000)
+    elif progress.expires_at_ms is not None:
+        headers["Upload-Expires"] = http_date(progress.expires_at_ms // 1000)
     return headers
 
 
-def _number(request: Request, name: str) -> int:
+def _parse_byte_count(request: Request, name: str) -> int:
     text = request.headers.get(name, "")
     if not is_digits(text, limits.HEADER_DIGITS_MAX):
         raise InvalidRequest(f"{name}: {text!r} is not a number of bytes" if text else f"header {name} is missing")
     return int(text)
 
 
-def _parse_pairs(text: str) -> dict[str, str]:
+def _parse_upload_metadata(text: str) -> dict[str, str]:
     """Parse ``key BASE64,key BASE64``. Values are optional; binary values stay in base64. Raises InvalidRequest."""
     pairs: dict[str, str] = {}
     for item in filter(str.strip, text.split(",")):
-        match = _PAIR.fullmatch(item.strip())
+        match = _METADATA_PAIR.fullmatch(item.strip())
         if match is None or match[1] in pairs:
             raise InvalidRequest(
                 f"Upload-Metadata: {item!r} is not a key with a base64-encoded value, or the key is a duplicate"
             )
         key, encoded = match[1], match[2] or ""
         try:
-            pairs[key] = from_base64(f"Upload-Metadata: {key}", encoded).decode()
+            pairs[key] = decode_base64_header(f"Upload-Metadata: {key}", encoded).decode()
         except UnicodeDecodeError as error:
-            if key in _TEXTS:
+            if key in _RESERVED_METADATA_KEYS:
                 raise InvalidRequest(f"Upload-Metadata: {key}: {error}") from None
             pairs[key] = encoded
     return pairs
@@ -322,12 +334,12 @@ def _parse_checksum(request: Request) -> tuple[str, bytes]:
     if text is None:
         return "", b""
     algorithm, _, encoded = text.partition(" ")
-    if algorithm not in _ALGORITHMS:
-        raise InvalidRequest(f"Upload-Checksum: {algorithm!r} is not one of {', '.join(_ALGORITHMS)}")
-    digest = from_base64("Upload-Checksum", encoded)
-    if len(digest) != _ALGORITHMS[algorithm]:
+    if algorithm not in _DIGEST_BYTES:
+        raise InvalidRequest(f"Upload-Checksum: {algorithm!r} is not one of {', '.join(_DIGEST_BYTES)}")
+    digest = decode_base64_header("Upload-Checksum", encoded)
+    if len(digest) != _DIGEST_BYTES[algorithm]:
         raise InvalidRequest(
-            f"Upload-Checksum: a {algorithm} digest must be {_ALGORITHMS[algorithm]} bytes long, not {len(digest)}"
+            f"Upload-Checksum: a {algorithm} digest must be {_DIGEST_BYTES[algorithm]} bytes long, not {len(digest)}"
         )
     if request.body.size is None or request.body.size > limits.UPLOAD_CHECKED_BYTES_MAX:
         raise TooLarge(

@@ -12,20 +12,20 @@ from raftfs import paths
 from raftfs.errors import Diverged, InvalidRequest, Overloaded, Pruned
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.limits import REVISIONS_MAX
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
-from raftfs.server.api.protocol.parameters import FLAG, REVISION, whole
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
+from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, REVISION, int_schema
 from raftfs.server.service.files.watches import Watch
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.state import Change, Event, Reader
 from raftfs.server.state.queries.events import MovedOut
 
-_RETRY_MS: Final = 500  # for browsers
-_HEADERS: Final = {
+_RECONNECT_DELAY_MS: Final = 500  # for browsers
+_SSE_HEADERS: Final = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
     "X-Accel-Buffering": "no",  # stops nginx from buffering events
 }
-_encode: Final = msgspec.json.Encoder().encode
+_encode_json: Final = msgspec.json.Encoder().encode
 _TIMELINE: Final = Parameter(
     "timeline",
     "The timeline that was returned together with the `since` revision. The request is rejected if the cluster's "
@@ -34,26 +34,26 @@ _TIMELINE: Final = Parameter(
 )
 
 
-class WatchRoute(Routes):
+class WatchRoute(RouteGroup):
     @operation(
         "GET /v1/bookmark",
         "Get the current position in the cluster's history, and optionally verify an earlier one.",
         text="A client that keeps local state, such as a sync client, calls this before it deletes or overwrites "
         "anything based on that state.",
         query=(
-            Parameter("since", "The revision of an earlier bookmark.", whole()),
+            Parameter("since", "The revision of an earlier bookmark.", int_schema()),
             _TIMELINE,
-            Parameter("at", "Get the bookmark of this revision instead of the current one.", whole()),
+            Parameter("at", "Get the bookmark of this revision instead of the current one.", int_schema()),
         ),
-        answers={200: Answer("The current position.", "Bookmark")},
+        answers={200: ResponseSpec("The current position.", "Bookmark")},
         refuses=(Diverged,),
     )
     async def bookmark(self, request: Request) -> Response:
-        since, timeline = request.query.get("since"), _timeline_of(request)
-        await self.service.freshness.authorize_and_sync(None, ReadOptions(timeout_s=request.remaining_s()))
+        since, timeline = request.query.get("since"), _parse_timeline(request)
+        await self.service.read_gate.authorize_and_wait(None, ReadOptions(timeout_s=request.remaining_s()))
         reader = self.service.reader
-        with reader.snapshot():
-            self.service.access.confirm(reader)
+        with reader.transaction():
+            self.service.access.check_credentials(reader)
             if since is not None:
                 reader.check_bookmark(since, timeline)
             if (revision := request.query.get("at")) is None:
@@ -70,10 +70,12 @@ class WatchRoute(Routes):
         query=(
             Parameter("prefix", "Watch this path and everything below it.", {"type": "string", "default": "/"}),
             Parameter(
-                "since", "Start after this revision. By default, the stream starts with the next change.", whole()
+                "since", "Start after this revision. By default, the stream starts with the next change.", int_schema()
             ),
             _TIMELINE,
-            Parameter("progress", "Also report, without delay, revisions that changed nothing below the path.", FLAG),
+            Parameter(
+                "progress", "Also report, without delay, revisions that changed nothing below the path.", FLAG_SCHEMA
+            ),
         ),
         headers=(
             Parameter(
@@ -82,64 +84,75 @@ class WatchRoute(Routes):
                 {"type": "string", "pattern": "^[0-9]{1,18}$"},
             ),
         ),
-        answers={200: Answer("The event stream.", _HEADERS["Content-Type"], (REVISION,))},
+        answers={200: ResponseSpec("The event stream.", _SSE_HEADERS["Content-Type"], (REVISION,))},
         refuses=(Pruned, Diverged, Overloaded),
     )
     async def watch(self, request: Request) -> Response:
         # A reconnecting browser repeats the original query, and sends the ID of its last event in a header.
-        is_told = bool(request.headers.get(header_names.LAST_EVENT_ID))
-        since = request.number(header_names.LAST_EVENT_ID, REVISIONS_MAX) if is_told else request.query.get("since")
+        is_resumed = bool(request.headers.get(header_names.LAST_EVENT_ID))
+        since = (
+            request.integer_header(header_names.LAST_EVENT_ID, REVISIONS_MAX)
+            if is_resumed
+            else request.query.get("since")
+        )
         prefix, progress = request.query.get("prefix") or paths.ROOT, request.query.get("progress")
-        timeline = None if is_told else _timeline_of(request)
+        timeline = None if is_resumed else _parse_timeline(request)
         watching = self.service.watches.watch(prefix, since, request.remaining_s(), timeline, progress=progress)
         async with AsyncExitStack() as stack:
             watch = await stack.enter_async_context(watching)
-            stream = _stream(watch, self.service.reader, stack.pop_all())
-            return Response(stream, headers={**_HEADERS, header_names.REVISION: str(watch.revision)})
+            stream = _stream_events(watch, self.service.reader, stack.pop_all())
+            return Response(stream, headers={**_SSE_HEADERS, header_names.REVISION: str(watch.revision)})
 
 
-def _timeline_of(request: Request) -> str | None:
+def _parse_timeline(request: Request) -> str | None:
     timeline: str | None = request.query.get("timeline")
     if timeline is not None and "since" not in request.query:
         raise InvalidRequest("query parameter 'timeline' requires 'since', the revision that was returned with it")
     return timeline
 
 
-async def _stream(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
+async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
     """Yield the server-sent events. Closing the generator closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
         timeline = reader.timeline(watch.revision)
-        begin = _encode({"revision": watch.revision})
-        yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (_RETRY_MS, _position(watch.revision, timeline), begin)
+        begin = _encode_json({"revision": watch.revision})
+        yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (
+            _RECONNECT_DELAY_MS,
+            _encode_position(watch.revision, timeline),
+            begin,
+        )
         async for events in found:
             before, timeline = timeline, reader.timeline(watch.revision)
             blocks = [
-                _event(event, timeline if timeline == before else reader.timeline(event.revision)) for event in events
+                _encode_event(event, timeline if timeline == before else reader.timeline(event.revision))
+                for event in events
             ]
             if not events or events[-1].revision != watch.revision:
                 # A browser remembers an ID without data, but does not dispatch an event for it.
-                blocks.append(b":\n%s\n" % _position(watch.revision, timeline))
+                blocks.append(b":\n%s\n" % _encode_position(watch.revision, timeline))
             yield b"".join(blocks)
 
 
-def _position(revision: int, timeline: str | None) -> bytes:
+def _encode_position(revision: int, timeline: str | None) -> bytes:
     """Return the SSE fields that report the progress of the watch. Browsers ignore ``timeline``."""
     return b"id: %d\n" % revision + (b"" if timeline is None else b"timeline: %s\n" % timeline.encode())
 
 
-def _event(event: Event, timeline: str | None) -> bytes:
+def _encode_event(event: Event, timeline: str | None) -> bytes:
     """Encode one server-sent event whose data is a ``raftfs.models.WatchEvent``."""
-    changes = [_change(change) for change in event.changes]
-    data = _encode({"revision": event.revision, "time_ms": event.time_ms, "changes": changes, "timeline": timeline})
+    changes = [_change_json(change) for change in event.changes]
+    data = _encode_json(
+        {"revision": event.revision, "time_ms": event.time_ms, "changes": changes, "timeline": timeline}
+    )
     return b"id: %d\ndata: %s\n\n" % (event.revision, data)
 
 
-def _change(change: Change) -> dict[str, Any]:
-    shown: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
-    shown["replaced"] = change.replaced
+def _change_json(change: Change) -> dict[str, Any]:
+    fields: dict[str, Any] = {"change": change.kind, "path": change.path, "from": change.source}
+    fields["replaced"] = change.replaced
     if isinstance(change, MovedOut):
-        shown["moved_out"] = True
+        fields["moved_out"] = True
     if change.kind == "reset":
-        return shown | {"type": None, "size": None, "revision": None}
+        return fields | {"type": None, "size": None, "revision": None}
     kind = "directory" if change.is_directory else "file"
-    return shown | {"type": kind, "size": change.size, "revision": change.revision}
+    return fields | {"type": kind, "size": change.size, "revision": change.revision}

@@ -19,51 +19,53 @@ from raftfs.http import Request, Response, header_names, json_response, problem_
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
 from raftfs.paths import normalize
-from raftfs.server.api.protocol.conditions import refuse_dates, write_if_absent, write_if_match
+from raftfs.server.api.protocol.conditions import parse_if_absent, parse_write_if_match, reject_date_conditions
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
     check_metadata,
-    entry,
-    parse_append,
+    entry_json,
+    is_append_request,
     parse_digest,
     parse_metadata,
 )
-from raftfs.server.api.protocol.json_writes import Write, change, check_json, read_json
-from raftfs.server.api.protocol.operations import Answer, Parameter, Routes, operation
+from raftfs.server.api.protocol.json_writes import PreparedWrite, check_json_headers, read_json, write_operation
+from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import upload_options, write_options
 from raftfs.server.api.protocol.parameters import (
     ACK,
-    CHANGED,
     DIGEST,
+    IDEMPOTENCY_KEY,
     IF_ABSENT,
-    IF_VERSION,
-    KEY,
+    IF_MATCH,
     PARENTS,
     RECURSIVE,
     REPLAYED,
     REVISION,
-    UPLOAD_NAME,
-    WRITE,
-    whole,
+    UPLOAD_NAME_SCHEMA,
+    WRITE_HEADERS,
+    WRITE_QUERY,
+    int_schema,
 )
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
 
 if TYPE_CHECKING:
     from raftfs import models
 
-MADE: Final = Answer("The entry was created.", "Entry", CHANGED)
-REPLACED: Final = Answer("An existing entry was replaced.", "Entry", CHANGED)
-THERE: Final = Answer("The updated entry.", "Entry", CHANGED)
-_GONE: Final = Answer("The entry was deleted.", headers=(REVISION, REPLAYED))
-_CONDITIONS: Final = (KEY, IF_VERSION)
-_UPLOAD: Final = (
-    Parameter("upload", "A name for this upload, under which it can be resumed if it is interrupted.", UPLOAD_NAME),
+ENTRY_CREATED: Final = ResponseSpec("The entry was created.", "Entry", WRITE_HEADERS)
+ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", "Entry", WRITE_HEADERS)
+ENTRY_UPDATED: Final = ResponseSpec("The updated entry.", "Entry", WRITE_HEADERS)
+_ENTRY_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED))
+_CONDITION_HEADERS: Final = (IDEMPOTENCY_KEY, IF_MATCH)
+_UPLOAD_PARAMETERS: Final = (
+    Parameter(
+        "upload", "A name for this upload, under which it can be resumed if it is interrupted.", UPLOAD_NAME_SCHEMA
+    ),
     Parameter(
         "offset",
         "With `upload`, the byte offset in the file at which the body starts.",
-        whole(0, limits.FILE_BYTES_MAX),
+        int_schema(0, limits.FILE_BYTES_MAX),
     ),
     Parameter(
         "size",
@@ -72,36 +74,36 @@ _UPLOAD: Final = (
         {"type": "string", "pattern": "^[0-9]*$"},
     ),
 )
-_HELD: Final = Answer(
+_PART_STORED: Final = ResponseSpec(
     "The partial upload is stored durably.",
-    headers=(Parameter("Upload-Offset", "The number of bytes of the upload that are stored durably.", whole()),),
+    headers=(Parameter("Upload-Offset", "The number of bytes of the upload that are stored durably.", int_schema()),),
 )
-_OUTSIDE: Final = (errors.NotFound, errors.NotADirectory, errors.PreconditionFailed, errors.QuotaExceeded)
+_WRITE_ERRORS: Final = (errors.NotFound, errors.NotADirectory, errors.PreconditionFailed, errors.QuotaExceeded)
 
 
-class WriteRoutes(Routes):
+class WriteRoutes(RouteGroup):
     @operation(
         "PUT /v1/files/{path}",
         "Create or replace a file with the request body as its content.",
         text="`Content-Type` is stored with the file, and `Raftfs-Meta-NAME` headers become its metadata. The new "
         "version becomes visible atomically, once all of it is durable.",
-        query=(*WRITE, PARENTS, *_UPLOAD),
-        headers=(*_CONDITIONS, IF_ABSENT, DIGEST),
+        query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS),
+        headers=(*_CONDITION_HEADERS, IF_ABSENT, DIGEST),
         body="*/*",
-        answers={201: MADE, 200: REPLACED, 204: _HELD},
-        refuses=(*_OUTSIDE, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
+        answers={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
+        refuses=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
     )
-    def put_file(self, request: Request) -> Write:
+    def put_file(self, request: Request) -> PreparedWrite:
         upload, offset = upload_options(request.query)
-        more, size = _parse_part(request, upload, offset)
-        asked = file_command(request.headers, request.query.get("parents"))
+        more, size = _parse_partial_upload(request, upload, offset)
+        template = put_file_command(request.headers, request.query.get("parents"))
         sha256 = parse_digest(request.headers)
-        _check_content(request)
+        _check_body_headers(request)
 
         async def run() -> Response:
-            command = replace(asked, path=normalize(request.path))
+            command = replace(template, path=normalize(request.path))
             size_max = limits.FILE_BYTES_MAX if size is None else size
-            body = Body(request.body.content(), request.body.size, start=offset, size_max=size_max)
+            body = UploadBody(request.body.bytes_or_stream(), request.body.size, start=offset, size_max=size_max)
             try:
                 result = await self.service.uploads.put(
                     command, body, write_options(request), sha256=sha256, name=upload, more=more, size=size
@@ -116,14 +118,14 @@ class WriteRoutes(Routes):
 
         return run
 
-    @change(
-        "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(KEY, IF_ABSENT),
-        answers={201: MADE, 200: Answer("The directory already exists.", "Entry", CHANGED)},
-        refuses=(*_OUTSIDE, errors.AlreadyExists),
+    @write_operation(
+        "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(IDEMPOTENCY_KEY, IF_ABSENT),
+        answers={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", "Entry", WRITE_HEADERS)},
+        refuses=(*_WRITE_ERRORS, errors.AlreadyExists),
     )  # fmt: skip
     async def put_directory(self, request: Request, write: WriteOptions) -> Response:
-        if_absent = write_if_absent(request.headers)
-        refuse_dates(request.headers)
+        if_absent = parse_if_absent(request.headers)
+        reject_date_conditions(request.headers)
         if "If-Match" in request.headers:
             raise InvalidRequest("If-Match is not supported when creating a directory")
         command = MakeDirectory(normalize(request.path), request.query.get("parents"), exist_ok=not if_absent)
@@ -134,23 +136,23 @@ class WriteRoutes(Routes):
                 raise
             return problem_response(error, write=True, status=412)
 
-    @change(
-        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITIONS, answers={204: _GONE},
-        refuses=(*_OUTSIDE, errors.IsADirectory),
+    @write_operation(
+        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS, answers={204: _ENTRY_DELETED},
+        refuses=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "file", write)
 
-    @change(
-        "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITIONS,
-        answers={204: _GONE}, refuses=(*_OUTSIDE, errors.DirectoryNotEmpty),
+    @write_operation(
+        "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
+        answers={204: _ENTRY_DELETED}, refuses=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
     )  # fmt: skip
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "directory", write)
 
     async def _remove(self, request: Request, kind: str, write: WriteOptions) -> Response:
-        must_exist, if_match = _if_match_alone(request)
-        with _if_match_errors(must_exist):
+        must_exist, if_match = _parse_if_match_only(request)
+        with _translate_not_found(must_exist):
             result = await self.service.files.remove(
                 request.path, kind=kind, recursive=bool(request.query.get("recursive")), if_match=if_match, write=write
             )
@@ -161,9 +163,9 @@ class WriteRoutes(Routes):
         "Update a file's metadata with a JSON merge patch, or append to the file.",
         text="With `Raftfs-Append: true`, the body is appended to the file atomically. The file is created if it does "
         "not exist.",
-        query=(*WRITE, PARENTS),
+        query=(*WRITE_QUERY, PARENTS),
         headers=(
-            *_CONDITIONS,
+            *_CONDITION_HEADERS,
             DIGEST,
             Parameter(
                 header_names.APPEND,
@@ -171,49 +173,51 @@ class WriteRoutes(Routes):
                 {"enum": ["true", "false"]},
             ),
             Parameter(
-                header_names.OFFSET, "Append only if the file currently has this size.", whole(0, limits.FILE_BYTES_MAX)
+                header_names.OFFSET,
+                "Append only if the file currently has this size.",
+                int_schema(0, limits.FILE_BYTES_MAX),
             ),
         ),
         body=("MetadataPatch", "*/*"),
-        answers={200: THERE, 201: MADE},
-        refuses=(*_OUTSIDE, errors.IsADirectory, errors.DigestMismatch),
+        answers={200: ENTRY_UPDATED, 201: ENTRY_CREATED},
+        refuses=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch),
     )
-    def patch_file(self, request: Request) -> Write:
-        if parse_append(request.headers):
-            return self._append(request)
+    def patch_file(self, request: Request) -> PreparedWrite:
+        if is_append_request(request.headers):
+            return self._prepare_append(request)
         if header_names.OFFSET in request.headers or "parents" in request.query:
             raise InvalidRequest(
                 f"{header_names.OFFSET} and the query parameter 'parents' require {header_names.APPEND}: true"
             )
-        must_exist, if_match = _if_match_alone(request)
-        check_json(request)
+        must_exist, if_match = _parse_if_match_only(request)
+        check_json_headers(request)
 
         async def run() -> Response:
             # The first import takes several tenths of a second.
             loaded = await asyncio.to_thread(import_module, "raftfs.models")
             patch: models.MetadataPatch = await read_json(request, loaded.MetadataPatch)
             command = metadata_command(request.path, patch, if_match)
-            with _if_match_errors(must_exist):
+            with _translate_not_found(must_exist):
                 return entry_response(await self.service.proposer.write(command, write_options(request)))
 
         return run
 
-    def _append(self, request: Request) -> Write:
+    def _prepare_append(self, request: Request) -> PreparedWrite:
         parents = request.query.get("parents")
-        must_exist, if_match = _if_match_alone(request)
-        offset = request.number(header_names.OFFSET, limits.FILE_BYTES_MAX)
+        must_exist, if_match = _parse_if_match_only(request)
+        offset = request.integer_header(header_names.OFFSET, limits.FILE_BYTES_MAX)
         content_type, sha256 = check_content_type(request.headers.get("Content-Type")), parse_digest(request.headers)
         if parse_metadata(request.headers):
             raise InvalidRequest("a PATCH that appends cannot also change metadata; send a separate PATCH")
-        _check_content(request)
+        _check_body_headers(request)
 
         async def run() -> Response:
             command = Append(
                 normalize(request.path), 0, offset=offset, if_match=if_match, create=not must_exist, parents=parents,
                 content_type=content_type,
             )  # fmt: skip
-            body = Body(request.body.content(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
-            with _if_match_errors(must_exist):
+            body = UploadBody(request.body.bytes_or_stream(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
+            with _translate_not_found(must_exist):
                 return entry_response(
                     await self.service.uploads.put(command, body, write_options(request), sha256=sha256)
                 )
@@ -221,23 +225,23 @@ class WriteRoutes(Routes):
         return run
 
 
-def file_command(headers: Headers, parents: bool) -> CommitFile:
+def put_file_command(headers: Headers, parents: bool) -> CommitFile:
     """Build a PUT's command, without path and data. Raises InvalidRequest, PreconditionFailed, TooLarge."""
-    must_exist, if_match = write_if_match(headers)
+    must_exist, if_match = parse_write_if_match(headers)
     if must_exist and if_match is None:
         raise InvalidRequest("If-Match: * is not supported on PUT; use If-Match with the ETag")
     return CommitFile(
         "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
-        if_match=if_match, if_absent=write_if_absent(headers), parents=parents,
+        if_match=if_match, if_absent=parse_if_absent(headers), parents=parents,
     )  # fmt: skip
 
 
-def metadata_command(path: str, asked: models.MetadataPatch, if_match: int | None) -> SetMetadata:
+def metadata_command(path: str, patch: models.MetadataPatch, if_match: int | None) -> SetMetadata:
     """Validate a metadata patch and return its command. Raises InvalidPath, InvalidRequest, TooLarge."""
-    check_metadata(asked.metadata)
-    if asked.content_type is not None:
-        check_content_type(asked.content_type)
-    return SetMetadata(normalize(path), asked.metadata, asked.content_type, if_match)
+    check_metadata(patch.metadata)
+    if patch.content_type is not None:
+        check_content_type(patch.content_type)
+    return SetMetadata(normalize(path), patch.metadata, patch.content_type, if_match)
 
 
 def entry_response(result: Result, *, status: int | None = None) -> Response:
@@ -245,7 +249,7 @@ def entry_response(result: Result, *, status: int | None = None) -> Response:
     assert result.stat is not None, "the state machine answers these commands with a stat"
     headers = {"ETag": header_names.etag(result.stat.revision), **revision_headers(result)}
     status = status or (201 if result.code is Code.CREATED else 200)
-    return json_response(entry(result.stat), status=status, headers=headers)
+    return json_response(entry_json(result.stat), status=status, headers=headers)
 
 
 def revision_headers(result: Result) -> dict[str, str]:
@@ -253,7 +257,7 @@ def revision_headers(result: Result) -> dict[str, str]:
 
 
 @contextmanager
-def _if_match_errors(must_exist: bool) -> Iterator[None]:
+def _translate_not_found(must_exist: bool) -> Iterator[None]:
     """Turn NotFound into PreconditionFailed if If-Match requires the entry to exist."""
     try:
         yield
@@ -264,14 +268,14 @@ def _if_match_errors(must_exist: bool) -> Iterator[None]:
         raise
 
 
-def _if_match_alone(request: Request) -> tuple[bool, int | None]:
+def _parse_if_match_only(request: Request) -> tuple[bool, int | None]:
     """Like ``parse_write_if_match``, but reject If-None-Match, because the write needs an existing entry."""
     if "If-None-Match" in request.headers:
         raise InvalidRequest(f"If-None-Match is not supported on {request.method}")
-    return write_if_match(request.headers)
+    return parse_write_if_match(request.headers)
 
 
-def _check_content(request: Request) -> None:
+def _check_body_headers(request: Request) -> None:
     """Raise InvalidRequest for headers that imply an encoded or partial body, which would be stored incorrectly."""
     if request.headers.get("Content-Encoding", "identity").lower() != "identity":
         raise InvalidRequest("Content-Encoding is not supported: data is stored and returned unchanged")
@@ -285,7 +289,7 @@ def _check_content(request: Request) -> None:
         )
 
 
-def _parse_part(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
+def _parse_partial_upload(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
     """Return whether more data follows this body, and the file's total size if known. Raises InvalidRequest."""
     if (text := request.query.get("size")) is None:
         return False, None

@@ -16,19 +16,19 @@ from raftfs.errors import InvalidRequest, PreconditionFailed
 from raftfs.http.header_names import etag
 from raftfs.server.state.commands import Stat
 
-_ELEMENT: Final = re.compile(r'\s*(?:(W/)?("[^\x00-\x20"\x7f]*")\s*)?(?:,|\Z)')
-_OURS: Final = re.compile(r'"r([1-9][0-9]{0,18})"')
+_ETAG_LIST_ITEM: Final = re.compile(r'\s*(?:(W/)?("[^\x00-\x20"\x7f]*")\s*)?(?:,|\Z)')
+_REVISION_ETAG: Final = re.compile(r'"r([1-9][0-9]{0,18})"')
 
 Headers = Mapping[str, str]
 
 
-def parse_tags(name: str, text: str) -> list[tuple[bool, str]] | None:
+def parse_etags(name: str, text: str) -> list[tuple[bool, str]] | None:
     """Return (is weak, quoted tag) for each ETag, or None for ``*``. Skips empty items. Raises InvalidRequest."""
     if text.strip() == "*":
         return None
     tags, position = [], 0
     while position < len(text):
-        match = _ELEMENT.match(text, position)
+        match = _ETAG_LIST_ITEM.match(text, position)
         if match is None:
             raise InvalidRequest(f'{name}: {text!r} is not a comma-separated list of ETags such as "r12"')
         if match[2] is not None:
@@ -37,9 +37,9 @@ def parse_tags(name: str, text: str) -> list[tuple[bool, str]] | None:
     return tags
 
 
-def matches(name: str, text: str, tag: str, *, weakly: bool) -> bool:
+def etag_matches(name: str, text: str, tag: str, *, weakly: bool) -> bool:
     """Return True if the header value ``text`` matches ``tag``. ``weakly``: use weak comparison (If-None-Match)."""
-    tags = parse_tags(name, text)
+    tags = parse_etags(name, text)
     return tags is None or any(other == tag and (weakly or not weak) for weak, other in tags)
 
 
@@ -48,39 +48,41 @@ def last_modified(modified_ms: int) -> datetime:
     return datetime.fromtimestamp(modified_ms // 1000, UTC)
 
 
-def check_read(headers: Headers, stat: Stat) -> bool:
+def should_send_content(headers: Headers, stat: Stat) -> bool:
     """Evaluate a read's conditions; False means 304 Not Modified. Raises PreconditionFailed, InvalidRequest."""
     tag = etag(stat.revision)
     if (text := headers.get("If-Match")) is not None:
-        if not matches("If-Match", text, tag, weakly=False):
+        if not etag_matches("If-Match", text, tag, weakly=False):
             raise PreconditionFailed(f"{stat.path} has ETag {tag}, which is not in If-Match: {text}")
-    elif (date := _date(headers.get("If-Unmodified-Since"))) is not None and last_modified(stat.modified_ms) > date:
+    elif (date := _parse_http_date(headers.get("If-Unmodified-Since"))) is not None and last_modified(
+        stat.modified_ms
+    ) > date:
         raise PreconditionFailed(f"{stat.path} was modified after {date:%a, %d %b %Y %H:%M:%S} GMT")
     if (text := headers.get("If-None-Match")) is not None:
-        return not matches("If-None-Match", text, tag, weakly=True)
-    date = _date(headers.get("If-Modified-Since"))
+        return not etag_matches("If-None-Match", text, tag, weakly=True)
+    date = _parse_http_date(headers.get("If-Modified-Since"))
     return date is None or last_modified(stat.modified_ms) > date
 
 
-def range_applies(headers: Headers, stat: Stat) -> bool:
+def if_range_matches(headers: Headers, stat: Stat) -> bool:
     """Return True if If-Range permits a partial response. A date never does: it misses changes within one second."""
     text = headers.get("If-Range")
     return text is None or text.strip() == etag(stat.revision)
 
 
-def write_if_match(headers: Headers) -> tuple[bool, int | None]:
+def parse_write_if_match(headers: Headers) -> tuple[bool, int | None]:
     """Return (whether the entry must exist, its required revision). Raises PreconditionFailed if nothing can match.
 
     Multiple ETags are rejected: after a retry, the response could not say which one had matched.
     """
-    refuse_dates(headers)
+    reject_date_conditions(headers)
     text = headers.get("If-Match")
     if text is None:
         return False, None
-    tags = parse_tags("If-Match", text)
+    tags = parse_etags("If-Match", text)
     if tags is None:
         return True, None
-    revisions = {int(ours[1]) for weak, tag in tags if not weak and (ours := _OURS.fullmatch(tag))}
+    revisions = {int(ours[1]) for weak, tag in tags if not weak and (ours := _REVISION_ETAG.fullmatch(tag))}
     if not revisions:
         raise PreconditionFailed(f'If-Match: {text} cannot match any version (raftfs uses strong ETags such as "r12")')
     if len(revisions) > 1:
@@ -88,17 +90,17 @@ def write_if_match(headers: Headers) -> tuple[bool, int | None]:
     return True, revisions.pop()
 
 
-def write_if_absent(headers: Headers) -> bool:
+def parse_if_absent(headers: Headers) -> bool:
     """Return True if a write has ``If-None-Match: *``. Raises InvalidRequest for any other value of that header."""
     text = headers.get("If-None-Match")
     if text is None:
         return False
-    if parse_tags("If-None-Match", text) is not None:
+    if parse_etags("If-None-Match", text) is not None:
         raise InvalidRequest("If-None-Match on a write must be *")
     return True
 
 
-def refuse_conditions(headers: Headers) -> None:
+def reject_conditions(headers: Headers) -> None:
     """Raise InvalidRequest if there is a conditional header. For writes that support none."""
     for name in ("If-Match", "If-None-Match"):
         if name in headers:
@@ -106,17 +108,17 @@ def refuse_conditions(headers: Headers) -> None:
                 f"{name} is not supported on this route; see /openapi.json for the conditions that the request body "
                 "accepts"
             )
-    refuse_dates(headers)
+    reject_date_conditions(headers)
 
 
-def refuse_dates(headers: Headers) -> None:
+def reject_date_conditions(headers: Headers) -> None:
     """Raise InvalidRequest if a write relies on If-Unmodified-Since, which cannot be checked atomically. That header is
     ignored if If-Match is present, and If-Modified-Since never applies to writes (RFC 9110, 13.1)."""
     if "If-Unmodified-Since" in headers and "If-Match" not in headers:
         raise InvalidRequest("If-Unmodified-Since is not supported on writes; use If-Match with the ETag")
 
 
-def _date(text: str | None) -> datetime | None:
+def _parse_http_date(text: str | None) -> datetime | None:
     if text is None:
         return None
     try:

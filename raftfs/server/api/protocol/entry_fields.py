@@ -12,20 +12,20 @@ from urllib.parse import quote
 from raftfs import limits, paths
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import header_names
-from raftfs.http.request import decode
+from raftfs.http.request import percent_decode
 from raftfs.http.response import http_date
 from raftfs.net.headers import ENTRY_HEADERS
 from raftfs.server.state.commands import Stat
 
-_DIGEST: Final = re.compile(r"\s*([a-z][a-z0-9_.*-]*)=:([A-Za-z0-9+/]*={0,2}):\s*")
+_DIGEST_ITEM: Final = re.compile(r"\s*([a-z][a-z0-9_.*-]*)=:([A-Za-z0-9+/]*={0,2}):\s*")
 # Characters of a metadata value that are not percent-encoded in a header: visible ASCII except "%".
-_VALUE_SAFE: Final = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}~"
-_KEY_SAFE: Final = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-_.!#$&'*+^`|~")
-_NOT_PLAIN: Final = re.compile(r'[^ -~]|["\\%]')
-_PREFIX: Final = header_names.META_PREFIX.lower()
+_VALUE_SAFE_CHARS: Final = "!\"#$&'()*+,/:;<=>?@[\\]^`{|}~"
+_KEY_SAFE_CHARS: Final = frozenset("abcdefghijklmnopqrstuvwxyz0123456789-_.!#$&'*+^`|~")
+_UNSAFE_FILENAME_CHAR: Final = re.compile(r'[^ -~]|["\\%]')
+_META_PREFIX: Final = header_names.META_PREFIX.lower()
 
 
-def entry(stat: Stat) -> dict[str, Any]:
+def entry_json(stat: Stat) -> dict[str, Any]:
     """Return a ``raftfs.models.Entry`` as JSON."""
     return {
         "path": stat.path,
@@ -51,31 +51,33 @@ def stat_headers(stat: Stat) -> dict[str, str]:
     for field, name in ENTRY_HEADERS.items():
         headers[name] = str(getattr(stat, field))
     for key, value in stat.metadata.items():
-        headers[header_names.META_PREFIX + _quote_key(key)] = quote(value, safe=_VALUE_SAFE)
+        headers[header_names.META_PREFIX + _quote_metadata_key(key)] = quote(value, safe=_VALUE_SAFE_CHARS)
     return headers
 
 
-def disposition(name: str, *, saved: bool = True) -> str:
+def content_disposition(name: str, *, attachment: bool = True) -> str:
     """Return a Content-Disposition value, with an ASCII fallback for clients without ``filename*``, such as curl."""
-    plain = _NOT_PLAIN.sub("_", name)
-    return f"{'attachment' if saved else 'inline'}; filename=\"{plain}\"; filename*=UTF-8''{quote(name, safe='')}"
+    fallback = _UNSAFE_FILENAME_CHAR.sub("_", name)
+    return (
+        f"{'attachment' if attachment else 'inline'}; filename=\"{fallback}\"; filename*=UTF-8''{quote(name, safe='')}"
+    )
 
 
-def _quote_key(key: str) -> str:
+def _quote_metadata_key(key: str) -> str:
     """Percent-encode the characters that header names forbid, and uppercase letters, as header names ignore case."""
-    return "".join(c if c in _KEY_SAFE else "".join(f"%{byte:02x}" for byte in c.encode()) for c in key)
+    return "".join(c if c in _KEY_SAFE_CHARS else "".join(f"%{byte:02x}" for byte in c.encode()) for c in key)
 
 
 def parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
     """Return the metadata in Raftfs-Meta-* headers. Raises InvalidRequest, TooLarge."""
     metadata: dict[str, str] = {}
     for name, value in headers.items():
-        if len(name) < len(_PREFIX) or name[: len(_PREFIX)].lower() != _PREFIX:
+        if len(name) < len(_META_PREFIX) or name[: len(_META_PREFIX)].lower() != _META_PREFIX:
             continue
-        key = decode(name[len(_PREFIX) :].lower(), f"header {name}")
+        key = percent_decode(name[len(_META_PREFIX) :].lower(), f"header {name}")
         if key in metadata:
             raise InvalidRequest(f"duplicate header {name}")
-        metadata[key] = decode(value, f"header {name}")
+        metadata[key] = percent_decode(value, f"header {name}")
     if metadata:
         check_metadata(metadata)
     return metadata
@@ -114,12 +116,12 @@ def parse_digest(headers: Mapping[str, str]) -> bytes | None:
     if text is None:
         return None
     for item in text.split(","):
-        match = _DIGEST.fullmatch(item)
+        match = _DIGEST_ITEM.fullmatch(item)
         if match is None:
             raise InvalidRequest(f"{header_names.REPR_DIGEST}: {text!r} does not have the form sha-256=:BASE64:")
         if match[1] != "sha-256":
             continue
-        digest = from_base64(header_names.REPR_DIGEST, match[2])
+        digest = decode_base64_header(header_names.REPR_DIGEST, match[2])
         if len(digest) != 32:
             raise InvalidRequest(
                 f"{header_names.REPR_DIGEST}: a SHA-256 digest must be 32 bytes long, not {len(digest)}"
@@ -128,21 +130,21 @@ def parse_digest(headers: Mapping[str, str]) -> bytes | None:
     raise InvalidRequest(f"{header_names.REPR_DIGEST} must include sha-256, the only supported algorithm")
 
 
-def from_base64(header: str, text: str) -> bytes:
+def decode_base64_header(header: str, text: str) -> bytes:
     try:
         return base64.b64decode(text, validate=True)
     except binascii.Error as error:
         raise InvalidRequest(f"{header}: {error}") from None
 
 
-def parse_append(headers: Mapping[str, str]) -> bool:
+def is_append_request(headers: Mapping[str, str]) -> bool:
     text = headers.get(header_names.APPEND, "false").strip().lower()
     if text not in ("true", "false"):
         raise InvalidRequest(f"{header_names.APPEND}: {text!r} is neither true nor false")
     return text == "true"
 
 
-def parse_key(headers: Mapping[str, str]) -> str | None:
+def parse_idempotency_key(headers: Mapping[str, str]) -> str | None:
     key = headers.get(header_names.IDEMPOTENCY_KEY)
     size_max = limits.IDEMPOTENCY_KEY_BYTES_MAX
     if key is not None and not (1 <= len(key) <= size_max and key.isascii() and key.isprintable()):

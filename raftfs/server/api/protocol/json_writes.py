@@ -9,52 +9,54 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import Request, Response
 from raftfs.limits import JSON_BODY_BYTES_MAX
-from raftfs.server.api.protocol.operations import Parameter, json_types, operation
+from raftfs.server.api.protocol.operations import Parameter, json_media_types, operation
 from raftfs.server.api.protocol.options import write_options
-from raftfs.server.api.protocol.parameters import FORWARD, KEY
+from raftfs.server.api.protocol.parameters import FORWARD, IDEMPOTENCY_KEY
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
 
 Model = TypeVar("Model", bound="BaseModel")
-Write: TypeAlias = Callable[[], Awaitable[Response]]
+PreparedWrite: TypeAlias = Callable[[], Awaitable[Response]]
 """A validated write for the leader to execute. It is retried with the same body if leadership has changed."""
 
 
-def change(
+def write_operation(
     target: str, summary: str, *, body: type[BaseModel] | None = None, bytes_max: int = JSON_BODY_BYTES_MAX,
-    query: tuple[Parameter, ...] = (), headers: tuple[Parameter, ...] = (KEY,), **declared: Any,
-) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], Write]]:  # fmt: skip
+    query: tuple[Parameter, ...] = (), headers: tuple[Parameter, ...] = (IDEMPOTENCY_KEY,), **declared: Any,
+) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], PreparedWrite]]:  # fmt: skip
     """Like ``operation``, but for a coroutine that executes a write on the leader. The coroutine receives ``(self,
     request, write_options)``, followed by the parsed model if ``body`` is set."""
 
-    def note(do: Callable[..., Awaitable[Response]]) -> Callable[[Any, Request], Write]:
-        @wraps(do)
-        def check(self: Any, request: Request) -> Write:
+    def decorate(handler: Callable[..., Awaitable[Response]]) -> Callable[[Any, Request], PreparedWrite]:
+        @wraps(handler)
+        def prepare(self: Any, request: Request) -> PreparedWrite:
             if body is None:
-                check_empty(request)
+                check_no_body(request)
             else:
-                check_json(request, bytes_max)
+                check_json_headers(request, bytes_max)
 
             async def run() -> Response:
-                asked = () if body is None else (await read_json(request, body, bytes_max),)
-                return await do(self, request, write_options(request), *asked)
+                parsed = () if body is None else (await read_json(request, body, bytes_max),)
+                return await handler(self, request, write_options(request), *parsed)
 
             return run
 
-        return operation(target, summary, query=(FORWARD, *query), headers=headers, body=body or (), **declared)(check)
+        return operation(target, summary, query=(FORWARD, *query), headers=headers, body=body or (), **declared)(
+            prepare
+        )
 
-    return note
+    return decorate
 
 
-def check_empty(request: Request) -> None:
+def check_no_body(request: Request) -> None:
     if request.body.size != 0:
         raise InvalidRequest(f"this {request.method} request must not have a body")
 
 
-def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
+def check_json_headers(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
     """Raise InvalidRequest if Content-Type is not JSON, and TooLarge if Content-Length exceeds ``bytes_max``."""
-    types = json_types(request.method)
+    types = json_media_types(request.method)
     given = request.headers.get("Content-Type", types[0]).partition(";")[0].strip().lower()
     if given not in types:
         raise InvalidRequest(f"Content-Type must be {' or '.join(types)}, not {given!r}")
@@ -66,6 +68,6 @@ def check_json(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -> None:
 
 async def read_json(request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX) -> Model:
     """Read and parse the body. Raises TooLarge, and InvalidRequest naming the invalid field."""
-    from raftfs.models.validation import parsed  # imports pydantic, which the model has already loaded
+    from raftfs.models.validation import parse_json_body  # imports pydantic, which the model has already loaded
 
-    return parsed(model, await request.body.read_all(bytes_max))
+    return parse_json_body(model, await request.body.read_all(bytes_max))

@@ -21,9 +21,9 @@ import msgspec
 
 from raftfs import errors
 from raftfs.errors import RaftfsError
-from raftfs.http.header_names import WRITES
+from raftfs.http.header_names import WRITE_METHODS
 from raftfs.http.request import Schema
-from raftfs.http.routes import ROUTES, Need
+from raftfs.http.routes import ROUTES, RequiredAccess
 
 if TYPE_CHECKING:
     from pydantic import BaseModel
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from raftfs.server.service.service import Service
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
-Content: TypeAlias = "type[BaseModel] | str"
+BodyFormat: TypeAlias = "type[BaseModel] | str"
 """A pydantic model, for JSON; the name of a model in ``raftfs.models``, for routes that load before pydantic does; or a
 media type (any string with a slash), for opaque bytes."""
 
@@ -45,15 +45,15 @@ class Parameter(msgspec.Struct, frozen=True):
     required: bool = False
 
 
-class Answer(msgspec.Struct, frozen=True):
+class ResponseSpec(msgspec.Struct, frozen=True):
     """The declaration of an operation's response for one status code."""
 
     text: str
-    content: Content | None = None
+    content: BodyFormat | None = None
     headers: tuple[Parameter, ...] = ()
 
 
-class Operation(msgspec.Struct, frozen=True):
+class ApiOperation(msgspec.Struct, frozen=True):
     """One HTTP method of one route, as declared with ``operation``."""
 
     handler: Callable[..., Any]
@@ -64,21 +64,21 @@ class Operation(msgspec.Struct, frozen=True):
     text: str
     query: tuple[Parameter, ...]
     headers: tuple[Parameter, ...]
-    body: tuple[Content, ...]
-    answers: Mapping[int, Answer]
+    body: tuple[BodyFormat, ...]
+    answers: Mapping[int, ResponseSpec]
     refuses: tuple[type[RaftfsError], ...]
 
     @property
-    def need(self) -> Need:
+    def required_access(self) -> RequiredAccess:
         return ROUTES[self.route].methods[self.method]
 
-    def refusals(self) -> dict[int, list[type[RaftfsError]]]:
+    def errors_by_status(self) -> dict[int, list[type[RaftfsError]]]:
         """Return the errors that this operation declares, plus those common to all operations of its kind."""
         found: set[type[RaftfsError]] = {errors.InvalidRequest, errors.HeadersTooLarge, *self.refuses}
-        if self.need is not Need.NOTHING:
+        if self.required_access is not RequiredAccess.NOTHING:
             found |= {errors.Unauthorized, errors.Forbidden, errors.TooManyRequests}
             found |= {errors.Unavailable, errors.DeadlineExceeded}
-        if self.method in WRITES:
+        if self.method in WRITE_METHODS:
             found |= {errors.UnknownOutcome, errors.StorageFull}
         if self.body:
             found |= {errors.TooLarge, errors.IncompleteBody}
@@ -90,72 +90,74 @@ class Operation(msgspec.Struct, frozen=True):
         return by_status
 
 
-_by_route: Final[dict[tuple[str, str], Operation]] = {}
-_NAMES: Final = {route.path: name for name, route in ROUTES.items()}
+_operations_by_route: Final[dict[tuple[str, str], ApiOperation]] = {}
+_ROUTE_NAME_BY_PATH: Final = {route.path: name for name, route in ROUTES.items()}
 
 
 def operation(
     target: str, summary: str, *, text: str = "", query: tuple[Parameter, ...] = (),
-    headers: tuple[Parameter, ...] = (), body: Content | tuple[Content, ...] = (), answers: Mapping[int, Answer],
+    headers: tuple[Parameter, ...] = (), body: BodyFormat | tuple[BodyFormat, ...] = (), answers: Mapping[int, ResponseSpec],
     refuses: tuple[type[RaftfsError], ...] = (),
 ) -> Callable[[_Function], _Function]:  # fmt: skip
     """Declare the decorated function as the handler of ``target``, a method and path from ``ROUTES``. ``summary`` is
     one sentence, and ``text`` adds detail. ``refuses``: the errors specific to this operation."""
     method, path = target.split(" ")
-    route = _NAMES.get(path)
+    route = _ROUTE_NAME_BY_PATH.get(path)
     if route is None or method not in ROUTES[route].methods:
         raise ValueError(f"raftfs.http.routes.ROUTES has no {target}")
     contents = body if isinstance(body, tuple) else (body,)
 
-    def note(handler: _Function) -> _Function:
-        _by_route[route, method] = Operation(
+    def register(handler: _Function) -> _Function:
+        _operations_by_route[route, method] = ApiOperation(
             handler, route, method, path, summary, text, query, headers, contents, answers, refuses
         )
         return handler
 
-    return note
+    return register
 
 
-def operations() -> Iterator[Operation]:
+def all_operations() -> Iterator[ApiOperation]:
     """Yield all declared operations in route order."""
     import_module("raftfs.server.api.later")  # registers the lazily imported routes
-    return _declared()
+    return _imported_operations()
 
 
-def _declared() -> Iterator[Operation]:
+def _imported_operations() -> Iterator[ApiOperation]:
     for name, route in ROUTES.items():
         for method in route.methods:
-            if (found := _by_route.get((name, method))) is not None:
+            if (found := _operations_by_route.get((name, method))) is not None:
                 yield found
-            elif method == "HEAD" and (get := _by_route.get((name, "GET"))) is not None:
-                bare = {status: msgspec.structs.replace(answer, content=None) for status, answer in get.answers.items()}
+            elif method == "HEAD" and (get := _operations_by_route.get((name, "GET"))) is not None:
+                bare = {status: msgspec.structs.replace(spec, content=None) for status, spec in get.answers.items()}
                 yield msgspec.structs.replace(
                     get, method=method, text="Returns the same headers as `GET`, without a body.", answers=bare
                 )
 
 
-class Handler(NamedTuple):
+class BoundHandler(NamedTuple):
     """A handler method bound to its ``RouteGroup``, with the facts that ``NodeApp`` needs to dispatch to it."""
 
     run: Callable[..., Any]  # takes a Request
-    writes: bool  # ``run`` returns a ``PreparedWrite`` instead of a response
-    query: Mapping[str, Schema]  # of the allowed query parameters, by name
-    conditional: bool  # such as If-Match
+    is_write: bool  # ``run`` returns a ``PreparedWrite`` instead of a response
+    query_schemas: Mapping[str, Schema]  # of the allowed query parameters, by name
+    allows_conditions: bool  # such as If-Match
 
 
-class Routes:
+class RouteGroup:
     """Base class for a group of route handlers that call the service of one node."""
 
     def __init__(self, service: Service) -> None:
         self.service = service
 
-    def handlers(self) -> dict[tuple[str, str], Handler]:
+    def handlers(self) -> dict[tuple[str, str], BoundHandler]:
         """Return the methods that this class declares with ``operation``, by route and HTTP method."""
         own = {id(each) for each in vars(type(self)).values()}
-        return {(one.route, one.method): self._bind(one) for one in _declared() if id(one.handler) in own}
+        return {
+            (one.route, one.method): self._bind_handler(one) for one in _imported_operations() if id(one.handler) in own
+        }
 
-    def _bind(self, one: Operation) -> Handler:
-        return Handler(
+    def _bind_handler(self, one: ApiOperation) -> BoundHandler:
+        return BoundHandler(
             MethodType(one.handler, self), not iscoroutinefunction(one.handler),
             {parameter.name: parameter.schema for parameter in one.query},
             # Many clients repeat the headers that created an upload, including conditions, in every later request.
@@ -163,6 +165,6 @@ class Routes:
         )  # fmt: skip
 
 
-def json_types(method: str) -> tuple[str, ...]:
+def json_media_types(method: str) -> tuple[str, ...]:
     """Return the media types accepted for a JSON body with this HTTP method; the first is the default."""
     return ("application/merge-patch+json", "application/json") if method == "PATCH" else ("application/json",)

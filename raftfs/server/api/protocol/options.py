@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from raftfs.errors import InvalidPath, InvalidRequest
 from raftfs.http import Request, header_names
-from raftfs.http.request import Query, decode_path, is_digits
-from raftfs.http.routes import Need
+from raftfs.http.request import QueryParameters, decode_path, is_digits
+from raftfs.http.routes import RequiredAccess
 from raftfs.limits import UPLOAD_NAME_BYTES_MAX
 from raftfs.paths import normalize
-from raftfs.server.api.protocol.entry_fields import parse_key
+from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.state import Claim
 
@@ -21,7 +21,7 @@ def read_options(request: Request) -> ReadOptions:
     return ReadOptions(consistency, query.get("max_staleness"), query.get("revision"), request.remaining_s())
 
 
-def upload_options(query: Query) -> tuple[str | None, int]:
+def upload_options(query: QueryParameters) -> tuple[str | None, int]:
     """Return the name of the upload that the body belongs to, if any, and the offset at which the body starts."""
     name, offset = query.get("upload"), query.get("offset") or 0
     if name is None and offset:
@@ -38,13 +38,13 @@ def upload_options(query: Query) -> tuple[str | None, int]:
 def write_options(request: Request) -> WriteOptions:
     """Return the options of a write that starts now."""
     # With a complete body, the remaining time bounds the whole write; otherwise the full timeout bounds each step.
-    timeout_s = max(0.01, request.remaining_s()) if request.body.complete else request.timeout_s
+    timeout_s = max(0.01, request.remaining_s()) if request.body.is_complete else request.timeout_s
     return WriteOptions(
-        parse_key(request.headers) or request.spare_key, timeout_s, request.query.get("ack") or "quorum"
+        parse_idempotency_key(request.headers) or request.spare_key, timeout_s, request.query.get("ack") or "quorum"
     )
 
 
-def parse_claim(request: Request) -> Claim | None:
+def parse_lease_claim(request: Request) -> Claim | None:
     """Return the lease that fences a write, from ``Raftfs-Lease: NAME=TOKEN``, or None without that header."""
     text = request.headers.get(header_names.LEASE)
     if text is None:
@@ -54,7 +54,7 @@ def parse_claim(request: Request) -> Claim | None:
         raise InvalidRequest(
             f"{header_names.LEASE}: {text!r} does not have the form NAME=TOKEN (a lease's name and fencing token)"
         )
-    if request.need is Need.ADMIN:
+    if request.required_access is RequiredAccess.ADMIN:
         raise InvalidRequest(
             f"{header_names.LEASE} is not supported on this route: cluster administration cannot be fenced by a lease"
         )

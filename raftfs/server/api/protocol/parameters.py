@@ -6,18 +6,18 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.http import header_names
-from raftfs.http.request import FLAG as FLAG
+from raftfs.http.request import FLAG_SCHEMA as FLAG_SCHEMA
 from raftfs.http.request import Schema
 from raftfs.limits import REVISIONS_MAX
 from raftfs.net.headers import ENTRY_HEADERS
 from raftfs.server.api.protocol.operations import Parameter
 
 
-def whole(low: int = 0, high: int = REVISIONS_MAX, default: int | None = None) -> Schema:
+def int_schema(low: int = 0, high: int = REVISIONS_MAX, default: int | None = None) -> Schema:
     return {"type": "integer", "minimum": low, "maximum": high} | ({} if default is None else {"default": default})
 
 
-def choice(*values: str) -> Schema:
+def enum_schema(*values: str) -> Schema:
     """Return the JSON schema of a string enum whose default is the first value."""
     return {"type": "string", "enum": list(values), "default": values[0]}
 
@@ -27,46 +27,46 @@ CONSISTENCY: Final = Parameter(
     "consistency",
     "The consistency level of the read. `linearizable` sees every completed write, `bounded` can be up to "
     "`max_staleness` seconds out of date, and `stale` returns the node's local state.",
-    choice("linearizable", "bounded", "stale"),
+    enum_schema("linearizable", "bounded", "stale"),
 )
 MAX_STALENESS: Final = Parameter(
     "max_staleness", "With `consistency=bounded`, the maximum staleness in seconds.",
     {"type": "number", "minimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX, "default": 10},
 )  # fmt: skip
-REVISION_AT: Final = Parameter("revision", "Read the file tree as it was at this revision.", whole())
-FRESHNESS: Final = (CONSISTENCY, MAX_STALENESS)
-READ: Final = (*FRESHNESS, REVISION_AT)
+AT_REVISION: Final = Parameter("revision", "Read the file tree as it was at this revision.", int_schema())
+FRESHNESS_QUERY: Final = (CONSISTENCY, MAX_STALENESS)
+READ_QUERY: Final = (*FRESHNESS_QUERY, AT_REVISION)
 
 PUBLIC: Final = Parameter(
-    "public", "Succeed only if the path is publicly readable, even if the request has an access token.", FLAG
+    "public", "Succeed only if the path is publicly readable, even if the request has an access token.", FLAG_SCHEMA
 )
 
 ACK: Final = Parameter(
     "ack",
     "Respond once the write is durable on a majority of the members (`quorum`) or on every member (`all`).",
-    choice("quorum", "all"),
+    enum_schema("quorum", "all"),
 )
 FORWARD: Final = Parameter(
     "forward",
     "With `never`, redirect (307) to the node that must handle the request instead of forwarding it.",
-    choice("always", "never"),
+    enum_schema("always", "never"),
 )
-WRITE: Final = (ACK, FORWARD)
+WRITE_QUERY: Final = (ACK, FORWARD)
 
-PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG)
-RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG)
+PARENTS: Final = Parameter("parents", "Create missing parent directories.", FLAG_SCHEMA)
+RECURSIVE: Final = Parameter("recursive", "Include everything below the path.", FLAG_SCHEMA)
 FORCE: Final = Parameter(
     "force",
     "Do not wait until the other members have the member's chunks. Chunks that have no other replica are lost.",
-    FLAG,
+    FLAG_SCHEMA,
 )
 CURSOR: Final = Parameter("cursor", "The `next` value from the previous page.")
 LIMIT: Final = Parameter("limit", "The maximum number of entries per page.",
-                         whole(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT))  # fmt: skip
+                         int_schema(1, limits.PAGE_ENTRIES_MAX, limits.PAGE_ENTRIES_DEFAULT))  # fmt: skip
 
-UPLOAD_NAME: Final = {"type": "string", "pattern": f"^{header_names.UPLOAD_NAME.pattern}$"}
+UPLOAD_NAME_SCHEMA: Final = {"type": "string", "pattern": f"^{header_names.UPLOAD_NAME.pattern}$"}
 
-IN_PATHS: Final = {
+PATH_PARAMETERS: Final = {
     parameter.name: parameter
     for parameter in (
         Parameter(
@@ -81,7 +81,7 @@ IN_PATHS: Final = {
             {"type": "string", "minLength": 1},
         ),
         Parameter("id", "The member's ID.", {"type": "string", "minLength": 1}),
-        Parameter("upload", "The name of the upload, as returned in the `Location` header.", UPLOAD_NAME),
+        Parameter("upload", "The name of the upload, as returned in the `Location` header.", UPLOAD_NAME_SCHEMA),
     )
 }
 
@@ -90,16 +90,16 @@ TIMEOUT: Final = Parameter(
     header_names.TIMEOUT, "The request timeout in seconds.",
     {"type": "number", "exclusiveMinimum": 0, "maximum": limits.REQUEST_DEADLINE_S_MAX},
 )  # fmt: skip
-KEY: Final = Parameter(
+IDEMPOTENCY_KEY: Final = Parameter(
     header_names.IDEMPOTENCY_KEY,
     "A unique key for this write. A write that is retried with the same key is applied only once.",
     {"type": "string", "pattern": f"^[!-~]([ -~]{{0,{limits.IDEMPOTENCY_KEY_BYTES_MAX - 2}}}[!-~])?$"},
 )
-IF_VERSION: Final = Parameter("If-Match", "Proceed only if the current version has this ETag.")
+IF_MATCH: Final = Parameter("If-Match", "Proceed only if the current version has this ETag.")
 IF_ABSENT: Final = Parameter(
     "If-None-Match", "Proceed only if the path does not exist.", {"type": "string", "const": "*"}
 )
-CONDITIONS: Final = (
+READ_CONDITIONS: Final = (
     Parameter("If-Match", "Proceed only if the entry has one of these ETags; `*` matches any existing entry."),
     Parameter("If-None-Match", "Proceed only if the entry has none of these ETags."),
     Parameter("If-Modified-Since", "Proceed only if the entry was modified after this date."),
@@ -118,27 +118,27 @@ ETAG: Final = Parameter(
     {"type": "string", "pattern": '^"r[0-9]+"$'},
     required=True,
 )
-REVISION: Final = Parameter(header_names.REVISION, "The revision that was read, or that the write created.", whole(),
+REVISION: Final = Parameter(header_names.REVISION, "The revision that was read, or that the write created.", int_schema(),
                             required=True)  # fmt: skip
 REPLAYED: Final = Parameter(
     header_names.REPLAYED, "`true` if an earlier request with the same idempotency key already applied the write."
 )
 STALE: Final = Parameter(header_names.STALE, "`true` if the response may be out of date.")
-AGE: Final = Parameter(
+AGE_MS: Final = Parameter(
     header_names.AGE_MS,
     "For a response that may be stale, the number of milliseconds since the node was last known to be up to date.",
-    whole(),
+    int_schema(),
 )
-TYPE: Final = Parameter(
+ENTRY_TYPE: Final = Parameter(
     header_names.ENTRY_TYPE,
     "Whether the entry is a file or a directory.",
     {"enum": ["file", "directory"]},
     required=True,
 )
-SHOWN: Final = (REVISION, STALE, AGE)
-_ENTRY: Final = tuple(
-    Parameter(name, f"The `{field}` field of the `Entry`.", whole(), required=True)
+READ_HEADERS: Final = (REVISION, STALE, AGE_MS)
+_ENTRY_FIELD_HEADERS: Final = tuple(
+    Parameter(name, f"The `{field}` field of the `Entry`.", int_schema(), required=True)
     for field, name in ENTRY_HEADERS.items()
 )
-FILE: Final = (ETAG, TYPE, *_ENTRY, *SHOWN)
-CHANGED: Final = (ETAG, REVISION, REPLAYED)
+STAT_HEADERS: Final = (ETAG, ENTRY_TYPE, *_ENTRY_FIELD_HEADERS, *READ_HEADERS)
+WRITE_HEADERS: Final = (ETAG, REVISION, REPLAYED)

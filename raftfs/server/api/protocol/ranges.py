@@ -8,8 +8,8 @@ from typing import Final
 from raftfs.errors import InvalidRequest, RangeNotSatisfiable
 from raftfs.limits import HEADER_DIGITS_MAX
 
-_NUMBER: Final = f"([0-9]{{1,{HEADER_DIGITS_MAX}}})"
-_SPEC: Final = re.compile(rf"[ \t]*(?:{_NUMBER}-{_NUMBER}?|-{_NUMBER})[ \t]*")
+_OFFSET_PATTERN: Final = f"([0-9]{{1,{HEADER_DIGITS_MAX}}})"
+_RANGE_SPEC: Final = re.compile(rf"[ \t]*(?:{_OFFSET_PATTERN}-{_OFFSET_PATTERN}?|-{_OFFSET_PATTERN})[ \t]*")
 
 
 def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
@@ -25,7 +25,7 @@ def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
         raise InvalidRequest(f"Range: {text!r} does not have the form bytes=0-99, bytes=100- or bytes=-100")
     if unit.strip().lower() != "bytes":
         return None
-    ranges = [_parse_spec(spec, text) for spec in specs.split(",") if spec.strip()]
+    ranges = [_parse_range_spec(spec, text) for spec in specs.split(",") if spec.strip()]
     if not ranges:
         raise InvalidRequest(f"Range: {text!r} does not specify a range")
     if len(ranges) > 1:
@@ -42,9 +42,9 @@ def parse_range(text: str | None, size: int) -> tuple[int, int] | None:
     return start, size if last is None else min(last + 1, size)
 
 
-def _parse_spec(spec: str, text: str) -> tuple[int | None, int | None]:
+def _parse_range_spec(spec: str, text: str) -> tuple[int | None, int | None]:
     """Return (first, last) of one range. For a suffix range, ``first`` is None and ``last`` is its length."""
-    match = _SPEC.fullmatch(spec)
+    match = _RANGE_SPEC.fullmatch(spec)
     if match is None:
         raise InvalidRequest(
             f"Range: {text!r} contains {spec.strip()!r}, which does not have the form 0-99, 100- or -100"

@@ -16,66 +16,66 @@ from collections.abc import Callable
 from typing import Final
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.raft_state import RaftContext
 
-_TRY_SPREAD_S: Final = 0.005  # keeps followers that lost the same leader from requesting simultaneously
-_TRY_AGAIN_S: Final = 0.1  # lets any election finish before this member requests pre-votes again
+_PRE_VOTE_JITTER_S: Final = 0.005  # keeps followers that lost the same leader from requesting simultaneously
+_PRE_VOTE_RETRY_S: Final = 0.1  # lets any election finish before this member requests pre-votes again
 
 
 class Elections:
     """The election timer and the state of pre-votes. The only voter of a cluster elects itself immediately.
     ``start_election`` starts a real election at the next tick."""
 
-    def __init__(self, context: Context, begin: Callable[[], None]) -> None:
-        self._state, self._times, self._emit, self._clock, self._rng, self._lateness = context
-        self._begin = begin
-        self.votes = True  # whether this member grants votes and pre-votes
-        self.stands = True  # whether it requests them
-        self.heard_s: dict[str, float] = {}
+    def __init__(self, context: RaftContext, start_election: Callable[[], None]) -> None:
+        self._state, self._times, self._emit, self._clock, self._rng, self._adaptive_timeout = context
+        self._start_election = start_election
+        self.may_vote = True  # whether this member grants votes and pre-votes
+        self.may_campaign = True  # whether it requests them
+        self.last_heard_s: dict[str, float] = {}
         """member → arrival time of its last message"""
-        self._lost: set[str] = set()  # members that closed their connection and have been silent since
-        self._asked_term = 0  # the term for which pre-votes are being collected, or 0
-        self._granted: set[str] = set()  # members that granted a pre-vote for that term
-        self._postponed: dict[str, tuple[m.PreVote, float]] = {}
+        self._disconnected: set[str] = set()  # members that closed their connection and have been silent since
+        self._pre_vote_term = 0  # the term for which pre-votes are being collected, or 0
+        self._granted_by: set[str] = set()  # members that granted a pre-vote for that term
+        self._postponed_pre_votes: dict[str, tuple[m.PreVote, float]] = {}
         """member → (pre-vote request postponed because the leader was still alive, arrival time)"""
-        self._quiet_since_s = self._clock()  # when this member last campaigned, voted, led or was ineligible
-        self._timeout_s = self._draw_timeout() if self._state.peers else 0.0  # a sole voter need not wait
-        self._next_try_s: float | None = None  # set when the leader's connection is lost
+        self._timer_reset_s = self._clock()  # when this member last campaigned, voted, led or was ineligible
+        self._timeout_s = self._random_timeout_s() if self._state.peers else 0.0  # a sole voter need not wait
+        self._next_pre_vote_s: float | None = None  # set when the leader's connection is lost
 
-    def _draw_timeout(self) -> float:
+    def _random_timeout_s(self) -> float:
         return self._rng.uniform(self._times.election_timeout_ms_min, self._times.election_timeout_ms_max) / 1000
 
     # --- signs of a live leader ----------------------------------------------------------------------------------
 
-    def heard_leader(self, peer: str, term: int) -> None:
+    def record_leader_contact(self, peer: str, term: int) -> None:
         """Record an append from ``peer``, the leader of ``term``, and adapt the timeout to how late it arrived."""
         state, now_s = self._state, self._clock()
         if (peer, term) == (state.leader_id, state.term):
-            self._lateness.note(now_s - state.leader_heard_s - self._times.heartbeat_ms / 1000)
+            self._adaptive_timeout.record_delay(now_s - state.leader_heard_s - self._times.heartbeat_ms / 1000)
         state.leader_heard_s = now_s
 
-    def heard(self, peer: str) -> None:
-        self._lost.discard(peer)
-        self.heard_s[peer] = self._clock()
+    def record_contact(self, peer: str) -> None:
+        self._disconnected.discard(peer)
+        self.last_heard_s[peer] = self._clock()
 
-    def majority_heard_s(self) -> float:
+    def majority_contact_s(self) -> float:
         """Return the latest time since which this node has heard from a majority of voters, counting itself."""
         needed = self._state.majority - 1
-        times = sorted((self.heard_s.get(peer, float("-inf")) for peer in self._state.peers), reverse=True)
+        times = sorted((self.last_heard_s.get(peer, float("-inf")) for peer in self._state.peers), reverse=True)
         return times[needed - 1] if needed else self._clock()
 
-    def lost(self, peer: str) -> None:
+    def on_connection_lost(self, peer: str) -> None:
         """Record that ``peer`` closed its connection. If it was the leader, schedule a request for pre-votes."""
-        self._lost.add(peer)
+        self._disconnected.add(peer)
         if peer == self._state.leader_id and not self._state.is_leader:
-            self._next_try_s = self._clock() + self._rng.uniform(0, _TRY_SPREAD_S)
+            self._next_pre_vote_s = self._clock() + self._rng.uniform(0, _PRE_VOTE_JITTER_S)
 
-    def _follows_live_leader(self) -> bool:
+    def _has_live_leader(self) -> bool:
         """Return True if this node leads, or has heard from a connected leader within the minimum election timeout."""
         if self._state.is_leader:
             return True
         leader = self._state.leader_id
-        if leader is None or leader in self._lost:
+        if leader is None or leader in self._disconnected:
             return False
         return self._clock() - self._state.leader_heard_s < self._times.election_timeout_ms_min / 1000
 
@@ -84,57 +84,59 @@ class Elections:
     def tick(self) -> None:
         """Request pre-votes if the election timeout has expired, and grant a postponed one if the leader is lost."""
         now_s = self._clock()
-        if self._follows_live_leader():
-            self._asked_term = 0
-        elif self._postponed:
+        if self._has_live_leader():
+            self._pre_vote_term = 0
+        elif self._postponed_pre_votes:
             self._grant_postponed(now_s)
-        if self._state.is_leader or not self.stands:
-            self._quiet_since_s, self._next_try_s, self._asked_term = now_s, None, 0
+        if self._state.is_leader or not self.may_campaign:
+            self._timer_reset_s, self._next_pre_vote_s, self._pre_vote_term = now_s, None, 0
             return
-        if self._next_try_s is not None and now_s >= self._next_try_s:
-            self._next_try_s = None
-            if not self._follows_live_leader():
-                self._ask(now_s)
-                self._delay_next_try(now_s)
-        elif now_s - max(self._quiet_since_s, self._state.leader_heard_s) > self._lateness.allow(self._timeout_s):
-            self._ask(now_s)
+        if self._next_pre_vote_s is not None and now_s >= self._next_pre_vote_s:
+            self._next_pre_vote_s = None
+            if not self._has_live_leader():
+                self._request_pre_votes(now_s)
+                self._delay_next_pre_vote(now_s)
+        elif now_s - max(self._timer_reset_s, self._state.leader_heard_s) > self._adaptive_timeout.adjusted_s(
+            self._timeout_s
+        ):
+            self._request_pre_votes(now_s)
 
-    def _delay_next_try(self, now_s: float) -> None:
+    def _delay_next_pre_vote(self, now_s: float) -> None:
         """Give an election that may be in progress time to finish before requesting pre-votes again."""
-        self._next_try_s = now_s + _TRY_AGAIN_S * (1 + self._rng.random())
+        self._next_pre_vote_s = now_s + _PRE_VOTE_RETRY_S * (1 + self._rng.random())
 
     @property
-    def due_s(self) -> float:
+    def next_deadline_s(self) -> float:
         """The time at which ``tick`` must be called even if no message arrives."""
         if self._state.is_leader:
             return float("inf")
         heard_s, due_s = self._state.leader_heard_s, float("inf")
-        if self._postponed:
+        if self._postponed_pre_votes:
             due_s = heard_s + self._times.election_timeout_ms_min / 1000
-        if self.stands:
-            due_s = min(due_s, max(self._quiet_since_s, heard_s) + self._lateness.allow(self._timeout_s))
-            if self._next_try_s is not None:
-                due_s = min(due_s, self._next_try_s)
+        if self.may_campaign:
+            due_s = min(due_s, max(self._timer_reset_s, heard_s) + self._adaptive_timeout.adjusted_s(self._timeout_s))
+            if self._next_pre_vote_s is not None:
+                due_s = min(due_s, self._next_pre_vote_s)
         return due_s
 
-    def _ask(self, now_s: float) -> None:
-        self._quiet_since_s, self._timeout_s = now_s, self._draw_timeout()
-        self._asked_term = self._state.term + 1
-        self._granted = set()
+    def _request_pre_votes(self, now_s: float) -> None:
+        self._timer_reset_s, self._timeout_s = now_s, self._random_timeout_s()
+        self._pre_vote_term = self._state.term + 1
+        self._granted_by = set()
         last_term, last_index = self._state.last_entry
         for peer in self._state.peers:
-            self._emit(peer, m.PreVote(self._asked_term, last_index, last_term))
-        self._begin_if_granted()
+            self._emit(peer, m.PreVote(self._pre_vote_term, last_index, last_term))
+        self._start_if_granted()
 
     def receive_grant(self, peer: str, message: m.PreVoteGrant) -> None:
-        if peer in self._state.peers and message.term == self._asked_term == self._state.term + 1:
-            self._granted.add(peer)
-            self._begin_if_granted()
+        if peer in self._state.peers and message.term == self._pre_vote_term == self._state.term + 1:
+            self._granted_by.add(peer)
+            self._start_if_granted()
 
-    def _begin_if_granted(self) -> None:
-        if not self._follows_live_leader() and len(self._granted & self._state.peers) + 1 >= self._state.majority:
-            self._asked_term = 0
-            self._begin()
+    def _start_if_granted(self) -> None:
+        if not self._has_live_leader() and len(self._granted_by & self._state.peers) + 1 >= self._state.majority:
+            self._pre_vote_term = 0
+            self._start_election()
 
     # --- as a voter ----------------------------------------------------------------------------------------------
 
@@ -143,45 +145,45 @@ class Elections:
         if message.term <= self._state.term:
             self._emit(peer, m.StaleTerm(self._state.term))
             return
-        if not self.votes:
+        if not self.may_vote:
             return
-        if self._follows_live_leader():
-            self._postponed[peer] = message, self._clock()
-        elif self._may_lead(peer, message):
+        if self._has_live_leader():
+            self._postponed_pre_votes[peer] = message, self._clock()
+        elif self._deserves_pre_vote(peer, message):
             self._grant(peer, message)
 
-    def _may_lead(self, peer: str, message: m.PreVote) -> bool:
+    def _deserves_pre_vote(self, peer: str, message: m.PreVote) -> bool:
         """Return True if the log of ``peer`` is newer than this member's, or equally new and ``peer`` wins the tie."""
         theirs, ours = (message.last_log_term, message.last_log_index), self._state.last_entry
         # If both campaign at the same time with equal logs, the lower id must yield, or the votes split.
-        return theirs > ours or (theirs == ours and not (self._asked_term and peer < self._state.me))
+        return theirs > ours or (theirs == ours and not (self._pre_vote_term and peer < self._state.me))
 
     def _grant(self, peer: str, message: m.PreVote) -> None:
-        self._asked_term = 0
-        self.voted()
+        self._pre_vote_term = 0
+        self.record_vote_granted()
         self._emit(peer, m.PreVoteGrant(message.term))
 
     def _grant_postponed(self, now_s: float) -> None:
         """After losing the leader, grant a pre-vote to the recent requester with the newest log."""
         recent_s = now_s - self._times.election_timeout_ms_min / 1000
-        asked = [
+        requests = [
             ((message.last_log_term, message.last_log_index, peer), message)
-            for peer, (message, asked_s) in self._postponed.items()
-            if asked_s >= recent_s and message.term > self._state.term and self._may_lead(peer, message)
+            for peer, (message, asked_s) in self._postponed_pre_votes.items()
+            if asked_s >= recent_s and message.term > self._state.term and self._deserves_pre_vote(peer, message)
         ]
-        self._postponed.clear()
-        if asked:
-            (_, _, peer), message = max(asked, key=lambda one: one[0])
+        self._postponed_pre_votes.clear()
+        if requests:
+            (_, _, peer), message = max(requests, key=lambda one: one[0])
             self._grant(peer, message)
 
-    def refuses(self, message: m.VoteRequest) -> bool:
+    def ignores_vote_request(self, message: m.VoteRequest) -> bool:
         """Return True if this member may not vote, or follows a live leader that did not request the election."""
-        if not self.votes:
+        if not self.may_vote:
             return True
-        return self._follows_live_leader() and not self._state.is_leader and not message.transfer
+        return self._has_live_leader() and not self._state.is_leader and not message.transfer
 
-    def voted(self) -> None:
+    def record_vote_granted(self) -> None:
         """Restart the election timer after granting a vote or pre-vote, so that the election has time to finish."""
-        self._quiet_since_s = now_s = self._clock()
-        if self._next_try_s is not None:
-            self._delay_next_try(now_s)
+        self._timer_reset_s = now_s = self._clock()
+        if self._next_pre_vote_s is not None:
+            self._delay_next_pre_vote(now_s)

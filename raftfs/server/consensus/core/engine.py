@@ -19,12 +19,12 @@ from pysyncobj.transport import Transport
 
 from raftfs.errors import ConfigError
 from raftfs.server.consensus.log.journal import Journal
-from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.raft_state import RaftContext
 from raftfs.settings import RaftTimes
 
-VERSION: Final = "0.3.17"
+PYSYNCOBJ_VERSION: Final = "0.3.17"
 
-NAMES: Final = {
+PRIVATE_NAMES: Final = {
     "_getLeader": "the leader, as far as this node knows",
     "_isLeader": "True if this node leads",
     "_SyncObj__doChangeCluster": "adds and removes one voting member, at once",
@@ -34,20 +34,20 @@ NAMES: Final = {
 }
 """The private names of PySyncObj that this module uses, each with its purpose."""
 
-_OF_INSTANCES: Final = {
+_INSTANCE_ATTRIBUTES: Final = {
     "_poller",
     "_SyncObj__lastResponseTime",
     "_SyncObj__raftLastApplied",
 }  # set in PySyncObj's constructor, so not found on the class
 
 _FOREVER_S: Final = 3e8
-_building = threading.Lock()
+_journal_factory_lock = threading.Lock()
 
 # PySyncObj has no snapshots here, and logs an error whenever a member needs one. ``raft`` handles that case.
 logging.getLogger("pysyncobj.serializer").setLevel(logging.CRITICAL)
 
 
-class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
+class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     """PySyncObj without its network, timers and files.
 
     Every call copies PySyncObj's term, leader, last entry and commit index to ``context.state``. During a call,
@@ -57,21 +57,21 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
 
     ready = True
 
-    def __init__(self, context: Context, journal: Journal, send: Callable[[str, dict[str, Any]], None]) -> None:
-        _check_installed()
+    def __init__(self, context: RaftContext, journal: Journal, send: Callable[[str, dict[str, Any]], None]) -> None:
+        _check_pysyncobj()
         super().__init__(None, None, [])
         self._context, self._state, self._journal, self._send = context, context.state, journal, send
-        with _journal_instead(journal):
-            others, conf = [Node(peer) for peer in self._state.peers], _conf(context.times)
+        with _patch_journal_factory(journal):
+            others, conf = [Node(peer) for peer in self._state.peers], _pysyncobj_config(context.times)
             self._raft = SyncObj(Node(self._state.me), others, conf=conf, transport=self)
         self._conf = conf  # PySyncObj keeps reading this object
         conf.appendEntriesPeriod = _FOREVER_S  # ``raft`` sends entries and heartbeats
         self._raft._poller = _IdlePoller()
         for peer in others:  # PySyncObj starts no election without a connection, so report all as connected
             self._onNodeConnected(peer)
-        self._read()
+        self._refresh_state()
 
-    def _read(self) -> None:
+    def _refresh_state(self) -> None:
         raft, state, journal = self._raft, self._state, self._journal
         leader = raft._getLeader()
         state.term, state.is_leader, state.commit_index = raft.raftCurrentTerm, raft._isLeader(), raft.raftCommitIndex
@@ -87,42 +87,42 @@ class Engine(Transport):  # type: ignore[misc]  # PySyncObj has no types
     def deliver(self, peer: str, **message: Any) -> None:
         """Deliver a message from ``peer``, given in PySyncObj's own fields."""
         self._onMessageReceived(Node(peer), message)
-        self._read()
+        self._refresh_state()
 
     def tick(self) -> None:
         """Let PySyncObj advance the commit index, start a due election, or step down if it has no quorum."""
-        self._conf.leaderFallbackTimeout = self._context.longest_s
+        self._conf.leaderFallbackTimeout = self._context.contact_timeout_s
         self._raft._SyncObj__raftLastApplied = self._raft.raftCommitIndex
         self._raft.doTick(0.0)
-        self._read()
+        self._refresh_state()
 
-    def slept(self, seconds: float) -> None:
+    def discount_stall(self, seconds: float) -> None:
         """Exclude ``seconds``, during which this process was stalled, from the time that followers have been silent."""
-        answered_s, now_s = self._raft._SyncObj__lastResponseTime, self._context.clock()
-        for node in answered_s:
-            answered_s[node] = min(answered_s[node] + seconds, now_s)
+        responded_s, now_s = self._raft._SyncObj__lastResponseTime, self._context.clock()
+        for node in responded_s:
+            responded_s[node] = min(responded_s[node] + seconds, now_s)
 
-    def heard(self, peer: str) -> None:
+    def mark_responsive(self, peer: str) -> None:
         """As leader, count ``peer`` as responsive although it has acknowledged nothing new."""
-        answered_s = self._raft._SyncObj__lastResponseTime
-        if Node(peer) in answered_s:
-            answered_s[Node(peer)] = self._context.clock()
+        responded_s = self._raft._SyncObj__lastResponseTime
+        if Node(peer) in responded_s:
+            responded_s[Node(peer)] = self._context.clock()
 
     def append(self, data: bytes) -> int:
         """As leader, append an entry and return its index. PySyncObj's queue is not needed: it counts every entry."""
         self._journal.add(data, self._journal.last_index + 1, self._state.term)
-        self._read()
+        self._refresh_state()
         return self._state.last_index
 
-    def begin_election(self) -> None:
+    def start_election(self) -> None:
         """Start an election at the next tick, by sending PySyncObj a TimeoutNow on behalf of its last known leader."""
         self._onMessageReceived(self._raft._getLeader(), {"type": "timeout_now", "term": self._state.term})
 
     def change_peers(self, peers: frozenset[str]) -> None:
         """Set the other voting members."""
-        for gone in self._state.peers - peers:
-            self._raft._SyncObj__doChangeCluster(("rem", gone, Node(gone)))
-            self._onNodeDisconnected(Node(gone))
+        for removed in self._state.peers - peers:
+            self._raft._SyncObj__doChangeCluster(("rem", removed, Node(removed)))
+            self._onNodeDisconnected(Node(removed))
         for new in peers - self._state.peers:
             self._raft._SyncObj__doChangeCluster(("add", new, Node(new)))
             self._onNodeConnected(Node(new))
@@ -141,7 +141,7 @@ class _IdlePoller:
 
 
 @contextmanager
-def engine_time(clock: Callable[[], float]) -> Iterator[None]:
+def patch_engine_clock(clock: Callable[[], float]) -> Iterator[None]:
     """Temporarily make PySyncObj use ``clock`` (monotonic seconds) throughout the process."""
     original: Any = syncobj.monotonicTime
     syncobj.monotonicTime = clock
@@ -151,7 +151,7 @@ def engine_time(clock: Callable[[], float]) -> Iterator[None]:
         syncobj.monotonicTime = original
 
 
-def _conf(times: RaftTimes) -> SyncObjConf:
+def _pysyncobj_config(times: RaftTimes) -> SyncObjConf:
     return SyncObjConf(
         autoTick=False,
         # These never expire: ``elections`` starts all elections.
@@ -168,10 +168,10 @@ def _conf(times: RaftTimes) -> SyncObjConf:
 
 
 @contextmanager
-def _journal_instead(journal: Journal) -> Iterator[None]:
+def _patch_journal_factory(journal: Journal) -> Iterator[None]:
     """Temporarily make PySyncObj's module-level journal factory, which its constructor calls, return ``journal``. The
     lock is needed because several nodes in one process may start in separate threads."""
-    with _building:
+    with _journal_factory_lock:
         original: Any = syncobj.createJournal
         syncobj.createJournal = lambda _file: journal
         try:
@@ -181,10 +181,10 @@ def _journal_instead(journal: Journal) -> Iterator[None]:
 
 
 @cache
-def _check_installed() -> None:
-    missing = [name for name in NAMES if name not in _OF_INSTANCES and not hasattr(SyncObj, name)]
-    if version.VERSION != VERSION or missing:
+def _check_pysyncobj() -> None:
+    missing = [name for name in PRIVATE_NAMES if name not in _INSTANCE_ATTRIBUTES and not hasattr(SyncObj, name)]
+    if version.VERSION != PYSYNCOBJ_VERSION or missing:
         raise ConfigError(
-            f"raftfs needs pysyncobj {VERSION}, found {version.VERSION}{f' without {missing}' if missing else ''}; "
-            f"run: pip install pysyncobj=={VERSION}"
+            f"raftfs needs pysyncobj {PYSYNCOBJ_VERSION}, found {version.VERSION}{f' without {missing}' if missing else ''}; "
+            f"run: pip install pysyncobj=={PYSYNCOBJ_VERSION}"
         )

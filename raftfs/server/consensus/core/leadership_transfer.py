@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.raft_state import RaftContext
 
 
-class HandOver:
+class LeadershipTransfer:
     """One leadership transfer, which may try several voters. Each attempt pauses proposals for at most the minimum
     election timeout.
 
@@ -21,17 +21,21 @@ class HandOver:
     """
 
     def __init__(
-        self, context: Context, successors: Callable[[int], list[str]], ask: Callable[[str], None], to: str | None
+        self,
+        context: RaftContext,
+        successors: Callable[[int], list[str]],
+        notify: Callable[[str], None],
+        to: str | None,
     ) -> None:
         self._state, self._clock, self._successors = context.state, context.clock, successors
-        self._ask, self._to = ask, to
-        self._patience_s = context.times.election_timeout_ms_min / 1000
-        self._paused_until_s = self._next_try_s = float("-inf")
-        self._asked: set[str] = set()
-        self._has_asked = False  # whether a successor was notified in the current attempt
+        self._notify_successor, self._target = notify, to
+        self._attempt_timeout_s = context.times.election_timeout_ms_min / 1000
+        self._paused_until_s = self._next_attempt_s = float("-inf")
+        self._tried_voters: set[str] = set()
+        self._has_notified = False  # whether a successor was notified in the current attempt
 
     def __repr__(self) -> str:
-        return f"<HandOver to {self._to or 'any voter'}, asked {sorted(self._asked)}>"
+        return f"<LeadershipTransfer to {self._target or 'any voter'}, asked {sorted(self._tried_voters)}>"
 
     @property
     def pauses_proposals(self) -> bool:
@@ -40,16 +44,19 @@ class HandOver:
     def tick(self) -> None:
         """As leader, start an attempt if a successor is ready, and notify the successor once the log is committed."""
         now_s, last = self._clock(), self._state.last_index
-        if now_s >= self._next_try_s and self._choose_successor(self._state.commit_index) is not None:
-            self._paused_until_s, self._next_try_s = now_s + self._patience_s, now_s + 2 * self._patience_s
-            self._has_asked = False
-        can_ask = self.pauses_proposals and not self._has_asked and self._state.commit_index == last
-        if can_ask and (to := self._choose_successor(last)):
-            self._has_asked = True
-            self._asked.add(to)
-            self._ask(to)
+        if now_s >= self._next_attempt_s and self._choose_successor(self._state.commit_index) is not None:
+            self._paused_until_s, self._next_attempt_s = (
+                now_s + self._attempt_timeout_s,
+                now_s + 2 * self._attempt_timeout_s,
+            )
+            self._has_notified = False
+        can_notify = self.pauses_proposals and not self._has_notified and self._state.commit_index == last
+        if can_notify and (to := self._choose_successor(last)):
+            self._has_notified = True
+            self._tried_voters.add(to)
+            self._notify_successor(to)
 
     def _choose_successor(self, index: int) -> str | None:
         """Return the best successor that has the log up to ``index``, preferring voters not tried before."""
-        able = [name for name in self._successors(index) if self._to in (None, name)]
-        return min(able, key=self._asked.__contains__, default=None)
+        candidates = [name for name in self._successors(index) if self._target in (None, name)]
+        return min(candidates, key=self._tried_voters.__contains__, default=None)

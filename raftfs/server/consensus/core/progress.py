@@ -9,7 +9,7 @@ import msgspec
 
 from raftfs.limits import PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_IN_FLIGHT_MAX
 
-State = Literal["probe", "replicate", "snapshot"]
+ReplicationMode = Literal["probe", "replicate", "snapshot"]
 """How the leader replicates to a follower.
 
 ``probe``: send empty appends to find out whether the follower has the first entry of the leader's log. ``replicate``:
@@ -17,7 +17,7 @@ send entries. ``snapshot``: like ``probe``, but the follower is known to lack th
 """
 
 
-class Progress(msgspec.Struct):
+class FollowerProgress(msgspec.Struct):
     """Replication progress over one connection to one peer in ``term``. ``0 <= match_index <= sent_index``."""
 
     term: int
@@ -25,7 +25,7 @@ class Progress(msgspec.Struct):
     """the last index that the peer will have if everything sent arrives and matches"""
     bytes_max: int = PEER_BYTES_IN_FLIGHT_MAX
     """entries are sent while fewer bytes than this are unacknowledged, so the last entry may exceed the limit"""
-    state: State = "replicate"
+    state: ReplicationMode = "replicate"
     match_index: int = 0
     """the peer's durable log matches the leader's up to this index"""
     counts: bool = True
@@ -60,7 +60,7 @@ class Progress(msgspec.Struct):
     def become_probe(self, first_index: int) -> None:
         """Send no entries until the peer confirms that it has ``first_index``, the leader's first entry: it may lack
         entries that were compacted. An acknowledgement of entries still in flight also serves as confirmation."""
-        state: State = "snapshot" if self.state == "snapshot" else "probe"
+        state: ReplicationMode = "snapshot" if self.state == "snapshot" else "probe"
         self.become_replicate(first_index)
         self.state = state
 
@@ -70,16 +70,16 @@ class Progress(msgspec.Struct):
         self.state = "snapshot"
 
     @property
-    def has_room(self) -> bool:
-        room = self._unacked_bytes < self.bytes_max and len(self._unacked) < PEER_ENTRIES_IN_FLIGHT_MAX
-        return room and self.state == "replicate"
+    def can_send_entry(self) -> bool:
+        below_limits = self._unacked_bytes < self.bytes_max and len(self._unacked) < PEER_ENTRIES_IN_FLIGHT_MAX
+        return below_limits and self.state == "replicate"
 
-    def sent(self, index: int, size: int) -> None:
+    def record_sent(self, index: int, size: int) -> None:
         self.sent_index = index
         self._unacked.append((index, size))
         self._unacked_bytes += size
 
-    def acknowledged(self, match_index: int) -> None:
+    def record_ack(self, match_index: int) -> None:
         """Record that the peer's durable log matches the leader's up to ``match_index``."""
         self.state = "replicate"
         self.match_index = max(self.match_index, match_index)

@@ -17,10 +17,10 @@ import msgspec
 
 from raftfs import limits
 from raftfs.errors import NotLeader, Outcome, Overloaded, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.net.overload import Backlog
+from raftfs.net.overload import LoadShedder
 from raftfs.server.consensus.log.entries import encode_batch
 
-_DEADLINE_PAUSE_S: Final = 0.01  # minimum time between two scans for expired proposals
+_EXPIRY_INTERVAL_S: Final = 0.01  # minimum time between two scans for expired proposals
 
 
 class _Proposal(msgspec.Struct, eq=False):
@@ -34,7 +34,7 @@ class _Proposal(msgspec.Struct, eq=False):
     proposed: bool = False
 
 
-class Proposals:
+class ProposalQueue:
     """This node's unresolved proposals. ``append(data)`` appends a log entry and returns its (index, term), or None if
     this node is not the leader."""
 
@@ -44,16 +44,16 @@ class Proposals:
         self._waiting_bytes = 0  # total size of their commands
         # index → [(term, proposals of that entry)]. An index has several entries if this node lost the leadership and
         # regained it. Which of them is in the log is known only when the index is applied.
-        self._open: dict[int, list[tuple[int, list[_Proposal]]]] = {}
-        self._open_count = 0  # number of proposals in ``_in_log``
-        self._backlog = Backlog()
+        self._in_log: dict[int, list[tuple[int, list[_Proposal]]]] = {}
+        self._in_log_count = 0  # number of proposals in ``_in_log``
+        self._load_shedder = LoadShedder()
         self._loop: asyncio.AbstractEventLoop | None = None  # set by the first proposal
         # One timer for the earliest deadline: most writes finish long before theirs, and a timer each would be costly.
         self._timer: asyncio.TimerHandle | None = None
         self._timer_due_s = float("inf")
 
     def __repr__(self) -> str:
-        return f"<Proposals, {len(self._waiting)} waiting, {self._open_count} in the log>"
+        return f"<ProposalQueue, {len(self._waiting)} waiting, {self._in_log_count} in the log>"
 
     @property
     def has_waiting(self) -> bool:
@@ -74,9 +74,9 @@ class Proposals:
             loop = self._loop = asyncio.get_running_loop()  # cached: each call costs a getpid system call
         now_s = loop.time()
         if (
-            len(self._waiting) + self._open_count >= limits.PROPOSALS_WAITING_MAX
+            len(self._waiting) + self._in_log_count >= limits.PROPOSALS_WAITING_MAX
             or self._waiting_bytes + len(command) > limits.PROPOSALS_WAITING_BYTES_MAX
-            or (self._open_count and self._backlog.is_too_long(timeout_s, now_s))
+            or (self._in_log_count and self._load_shedder.should_shed(timeout_s, now_s))
         ):
             raise Overloaded(
                 "too many writes are queued; try again later",
@@ -87,26 +87,26 @@ class Proposals:
         self._waiting.append(_Proposal(command, future, now_s, ends_s))
         self._waiting_bytes += len(command)
         if ends_s < self._timer_due_s:
-            self._wake_at(ends_s)
+            self._schedule_expiry(ends_s)
         wake()
         return future
 
-    async def submit_alone(
-        self, place: Callable[[], tuple[int, int] | None], wake: Callable[[], None], *, timeout_s: float
+    async def submit_entry(
+        self, append: Callable[[], tuple[int, int] | None], wake: Callable[[], None], *, timeout_s: float
     ) -> None:
         """Append a separate entry with ``append``, which returns (index, term) or None, and wait until it is applied.
 
         Raises the errors of ``append``, NotLeader, Unavailable (another leader replaced the entry) or UnknownOutcome.
         """
-        placed = place()
-        if placed is None:
+        entry_id = append()
+        if entry_id is None:
             raise NotLeader("this node is not the leader", outcome="not_applied")
         loop = asyncio.get_running_loop()
         now_s = loop.time()
         proposal = _Proposal(b"", loop.create_future(), now_s, now_s + timeout_s)
-        self._note_proposed([proposal], placed)
+        self._mark_proposed([proposal], entry_id)
         if proposal.ends_s < self._timer_due_s:
-            self._wake_at(proposal.ends_s)
+            self._schedule_expiry(proposal.ends_s)
         wake()
         await proposal.future
 
@@ -117,20 +117,22 @@ class Proposals:
             batch = self._next_batch()
             if not batch:
                 continue
-            place = self._append(encode_batch([proposal.command for proposal in batch]))
-            if place is None:
-                _fail(batch, NotLeader, "this node lost the leadership before the write was proposed", "not_applied")
-                self.refuse_waiting()
+            entry_id = self._append(encode_batch([proposal.command for proposal in batch]))
+            if entry_id is None:
+                _fail_batch(
+                    batch, NotLeader, "this node lost the leadership before the write was proposed", "not_applied"
+                )
+                self.reject_waiting()
                 return
-            self._note_proposed(batch, place)
+            self._mark_proposed(batch, entry_id)
             in_flight += 1
 
-    def _note_proposed(self, batch: list[_Proposal], place: tuple[int, int]) -> None:
-        index, term = place
+    def _mark_proposed(self, batch: list[_Proposal], entry_id: tuple[int, int]) -> None:
+        index, term = entry_id
         for proposal in batch:
             proposal.proposed = True
-        self._open.setdefault(index, []).append((term, batch))
-        self._open_count += len(batch)
+        self._in_log.setdefault(index, []).append((term, batch))
+        self._in_log_count += len(batch)
 
     def _should_propose(self, in_flight: int) -> bool:
         """Return True if the next entry should be created now. Every entry costs each member an fsync, messages and a
@@ -138,7 +140,7 @@ class Proposals:
         it is full or as many commands are waiting as are in flight."""
         if not 0 < in_flight < limits.ENTRIES_IN_FLIGHT_MAX:
             return in_flight == 0
-        return len(self._waiting) >= self._open_count or self._waiting_bytes >= limits.ENTRY_BYTES_MAX
+        return len(self._waiting) >= self._in_log_count or self._waiting_bytes >= limits.ENTRY_BYTES_MAX
 
     def _next_batch(self) -> list[_Proposal]:
         """Dequeue the proposals for one entry. The batch is empty if all waiting proposals have expired."""
@@ -152,77 +154,77 @@ class Proposals:
                 size += len(proposal.command)
         return batch
 
-    def applied(self, index: int, term: int, results: Sequence[Any]) -> None:
+    def on_applied(self, index: int, term: int, results: Sequence[Any]) -> None:
         """Resolve the proposals at ``index``, where an entry of ``term`` was applied."""
-        for proposed_term, batch in self._open.pop(index, ()):
-            self._open_count -= len(batch)
+        for proposed_term, batch in self._in_log.pop(index, ()):
+            self._in_log_count -= len(batch)
             if proposed_term != term:
-                _fail(
+                _fail_batch(
                     batch,
                     Unavailable,
                     "the write was not committed: a new leader replaced its entry in the Raft log",
                     "not_applied",
                 )
                 continue
-            self._backlog.note(batch[-1].since_s, asyncio.get_running_loop().time())
+            self._load_shedder.record_wait(batch[-1].since_s, asyncio.get_running_loop().time())
             for proposal, result in zip(batch, results, strict=True):
                 if not proposal.future.done():
                     proposal.future.set_result(result)
 
-    def refuse_waiting(self) -> None:
+    def reject_waiting(self) -> None:
         """Fail the proposals that are not in the log with NotLeader, so that callers can forward them to the leader."""
         batch = list(self._waiting)
         self._waiting.clear()
         self._waiting_bytes = 0
-        _fail(batch, NotLeader, "this node is not the leader", "not_applied")
+        _fail_batch(batch, NotLeader, "this node is not the leader", "not_applied")
 
     def close(self) -> None:
         """Fail all proposals because the node is stopping."""
-        self.refuse_waiting()
-        self.give_up("the node stopped")
+        self.reject_waiting()
+        self.abandon_in_flight("the node stopped")
         if self._timer is not None:
             self._timer.cancel()
 
-    def give_up(self, why: str) -> None:
+    def abandon_in_flight(self, why: str) -> None:
         """Fail the proposals in the log with UnknownOutcome, because this node will not learn their outcome soon."""
-        for entries in self._open.values():
+        for entries in self._in_log.values():
             for _, batch in entries:
-                _fail(batch, UnknownOutcome, f"{why} before the outcome of the write was known", "unknown")
-        self._open.clear()
-        self._open_count = 0
+                _fail_batch(batch, UnknownOutcome, f"{why} before the outcome of the write was known", "unknown")
+        self._in_log.clear()
+        self._in_log_count = 0
 
     # --- deadlines -----------------------------------------------------------------------------------------------
 
-    def _wake_at(self, due_s: float) -> None:
+    def _schedule_expiry(self, due_s: float) -> None:
         if self._timer is not None:
             self._timer.cancel()
         self._timer_due_s = due_s
-        self._timer = asyncio.get_running_loop().call_at(due_s, self._end_late)
+        self._timer = asyncio.get_running_loop().call_at(due_s, self._expire_overdue)
 
-    def _end_late(self) -> None:
+    def _expire_overdue(self) -> None:
         """Fail the proposals that are past their deadlines, and set the timer for the next deadline."""
         now_s, next_s = max(asyncio.get_running_loop().time(), self._timer_due_s), float("inf")
         self._timer, self._timer_due_s = None, next_s
-        in_log = (proposal for entries in self._open.values() for _, batch in entries for proposal in batch)
+        in_log = (proposal for entries in self._in_log.values() for _, batch in entries for proposal in batch)
         for proposal in chain(self._waiting, in_log):
             if proposal.future.done():
                 continue
             if proposal.ends_s > now_s:
                 next_s = min(next_s, proposal.ends_s)
             else:
-                proposal.future.set_exception(_past_deadline(proposal))
+                proposal.future.set_exception(_deadline_error(proposal))
         if next_s != float("inf"):
-            self._wake_at(max(next_s, now_s + _DEADLINE_PAUSE_S))
+            self._schedule_expiry(max(next_s, now_s + _EXPIRY_INTERVAL_S))
 
 
-def _past_deadline(proposal: _Proposal) -> RaftfsError:
+def _deadline_error(proposal: _Proposal) -> RaftfsError:
     timeout_s = proposal.ends_s - proposal.since_s
     if proposal.proposed:
         return UnknownOutcome(f"the write was proposed, but its outcome was not known within {timeout_s:g} s")
     return Unavailable(f"the write could not be proposed within {timeout_s:g} s", outcome="not_applied")
 
 
-def _fail(batch: Sequence[_Proposal], error: type[RaftfsError], detail: str, outcome: Outcome) -> None:
+def _fail_batch(batch: Sequence[_Proposal], error: type[RaftfsError], detail: str, outcome: Outcome) -> None:
     for proposal in batch:
         if not proposal.future.done():
             proposal.future.set_exception(error(detail, outcome=outcome))

@@ -22,17 +22,22 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.limits import APPEND_MESSAGE_BYTES_MAX, LATE_S_MIN, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_PART_MAX
-from raftfs.net.overload import Lateness
+from raftfs.net.overload import AdaptiveTimeout
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.elections import Elections
-from raftfs.server.consensus.core.engine import Engine
-from raftfs.server.consensus.core.progress import Progress
+from raftfs.server.consensus.core.engine import RaftEngine
+from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.read_index import ReadIndex
-from raftfs.server.consensus.disk_health import DiskWatch
-from raftfs.server.consensus.log.entries import COMMANDS, check_entries
+from raftfs.server.consensus.disk_health import DiskHealth
+from raftfs.server.consensus.log.entries import COMMANDS_TYPE, check_entries
 from raftfs.server.consensus.log.journal import Journal
-from raftfs.server.consensus.log.membership import Configuration, check_step, decode_configuration, encode_configuration
-from raftfs.server.consensus.raft_state import Context, RaftState
+from raftfs.server.consensus.log.membership import (
+    Configuration,
+    check_transition,
+    decode_configuration,
+    encode_configuration,
+)
+from raftfs.server.consensus.raft_state import RaftContext, RaftState
 from raftfs.server.consensus.recovery.positions import KnownPositions
 from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
 from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
@@ -40,15 +45,15 @@ from raftfs.settings import RaftTimes
 
 log = logging.getLogger(__name__)
 
-_SNAPSHOT_TOLD_AGAIN_S: Final = 1.0  # minimum time between SnapshotRequired messages to a follower
-_COMMIT_TOLD_AFTER_S: Final = 0.01  # how long a new commit index waits for entries to be sent with
+_SNAPSHOT_NOTICE_INTERVAL_S: Final = 1.0  # minimum time between SnapshotRequired messages to a follower
+_COMMIT_PIGGYBACK_WAIT_S: Final = 0.01  # how long a new commit index waits for entries to be sent with
 
 
 class SafetyViolation(Exception):
     """A state that Raft rules out. The node stops, because continuing could lose acknowledged writes."""
 
 
-class Hooks(msgspec.Struct, frozen=True):
+class RaftHooks(msgspec.Struct, frozen=True):
     """Callbacks through which ``Raft`` notifies and queries the rest of the member."""
 
     new_configuration: Callable[[int, Configuration], None] = lambda _index, _configuration: None
@@ -85,8 +90,8 @@ class Raft:
         clock: Callable[[], float],
         rng: Random,
         mark: RejoinMark,
-        hooks: Hooks = Hooks(),
-        bound_only: bool = False,
+        hooks: RaftHooks = RaftHooks(),
+        require_uuids: bool = False,
         positions: KnownPositions | None = None,
         elections: type[Elections] = Elections,
         rejoin: type[Rejoin] = Rejoin,
@@ -94,39 +99,39 @@ class Raft:
         rollback: type[RollbackDetector] = RollbackDetector,
     ) -> None:
         self.state = RaftState(me, base.voters - {me})
-        self.context = context = Context(self.state, times, emit, clock, rng, Lateness(clock))
+        self.context = context = RaftContext(self.state, times, emit, clock, rng, AdaptiveTimeout(clock))
         self.journal, self._emit, self._clock = journal, emit, clock
         self._heartbeat_s = times.heartbeat_ms / 1000
-        self._base, self._base_index, self._bound_only = base, base_index, bound_only
+        self._base_configuration, self._base_index, self._require_uuids = base, base_index, require_uuids
         # The newest configuration, committed or not, determines majorities.
         self.configuration, self.configuration_index = base, base_index
-        self._known_entry: tuple[int, bytes] | None = None
+        self._configuration_entry: tuple[int, bytes] | None = None
         """the journal's newest configuration when ``update_configuration`` last ran"""
         self._learners = frozenset[str]()  # only those that receive the log
         self._connected: set[str] = set()  # connected peers, members or not
-        self._progress: dict[str, Progress] = {}  # of the connected voters and learners
+        self._progress: dict[str, FollowerProgress] = {}  # of the connected voters and learners
         self._seq = 0  # sequence number of the last append that this process sent to any peer
         self._pending_ack: tuple[str, int, int, int] | None = None
         """(leader, term, seq, verified index) of an acknowledgement that is held until the entries are durable here"""
         self._votes: tuple[int, set[str]] = (0, set())  # term of this member's last election, and who voted for it
-        self._verified: tuple[int, int] = (0, 0)  # (term, index up to which the log matches its leader's)
+        self._verified_prefix: tuple[int, int] = (0, 0)  # (term, index up to which the log matches its leader's)
         # Adopting a term: do not send PySyncObj's vote. Transferring: the leader requested the next election.
-        self._adopting = self._transferring = False
+        self._is_adopting_term = self._is_transferring = False
         self.append_bytes_max, self.in_flight_bytes_max = APPEND_MESSAGE_BYTES_MAX, PEER_BYTES_IN_FLIGHT_MAX
         self.hooks = hooks
-        self._engine = Engine(context, journal, self._send)
-        self.elections = elections(context, self.begin_election)
+        self._engine = RaftEngine(context, journal, self._send_engine_message)
+        self.elections = elections(context, self.start_election)
         self.rejoin = rejoin(
             context, mark, verified_index=lambda: self.verified_index, adopt=self.adopt_term,
-            learned=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
+            known_voters=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
         )  # fmt: skip
         self.rollback = rollback(
             context, journal, positions or KnownPositions(me), self.rejoin,
             lambda: self._step_down(me, self.state.term + 1),
         )  # fmt: skip
         self.reads = reads(context._replace(emit=self._emit_read_message))
-        self.disk = DiskWatch(context, journal)
-        self._handed_over_s = float("-inf")  # when this leader last started a transfer because of its disk
+        self.disk = DiskHealth(context, journal)
+        self._last_transfer_s = float("-inf")  # when this leader last started a transfer because of its disk
         self._apply_configuration()
         self.update_configuration()
 
@@ -146,23 +151,23 @@ class Raft:
         """Process a message from another member; the order of the cases matters. Raises ProtocolViolation (close the
         connection) or SafetyViolation (stop this node)."""
         state = self.state
-        if isinstance(message, m.READS):  # they change neither term nor log, and prove no live leader
+        if isinstance(message, m.READ_INDEX_MESSAGES):  # they change neither term nor log, and prove no live leader
             return self.reads.step(peer, message)
-        self.elections.heard(peer)
+        self.elections.record_contact(peer)
         if isinstance(message, m.Append) and message.positions:
-            self.rollback.known.merge(message.positions)
+            self.rollback.known_positions.merge(message.positions)
         if self.rejoin.ignores(message):
             return None
         match message:
             case m.RejoinQuestion():
-                self.rejoin.receive_question(peer, message)
+                self.rejoin.receive_request(peer, message)
             case m.RejoinAnswer():
-                self.rejoin.receive_answer(peer, message)
+                self.rejoin.receive_response(peer, message)
             case m.PreVote():  # its term has not started yet, so the cases below do not apply
                 self.elections.receive_pre_vote(peer, message)
             case m.PreVoteGrant():
                 self.elections.receive_grant(peer, message)
-            case m.VoteRequest() if self.elections.refuses(message):
+            case m.VoteRequest() if self.elections.ignores_vote_request(message):
                 pass
             case m.Append() | m.VoteRequest() if message.term < state.term:
                 self._emit(peer, m.StaleTerm(state.term))
@@ -183,8 +188,8 @@ class Raft:
             case m.VoteGrant():
                 self._receive_vote(peer, message)
             case m.TimeoutNow() if (peer, message.term) == (state.leader_id, state.term) and self.is_voter:
-                self._transferring = True
-                self.begin_election()
+                self._is_transferring = True
+                self.start_election()
         return self.update_configuration()
 
     def tick(self, applied_index: int) -> None:
@@ -193,40 +198,40 @@ class Raft:
         if self.state.takes_part:
             self.elections.tick()
         self._engine.tick()
-        self._transferring = False
+        self._is_transferring = False
         for peer in self._progress:
-            self._note_position(peer)
+            self._record_position(peer)
         # Followers learn the commit index with the next entries, or in a message of its own if none follow soon.
-        self._replicate_all(_COMMIT_TOLD_AFTER_S if applied_index == self.state.last_index else float("inf"))
+        self._replicate_all(_COMMIT_PIGGYBACK_WAIT_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
         self.reads.tick()
 
-    def alive(self, peer: str) -> None:
+    def on_peer_alive(self, peer: str) -> None:
         """Count traffic with ``peer`` on a slow network as the heartbeat or acknowledgement queued behind it."""
         if self.state.is_leader:
             if (progress := self._progress.get(peer)) is not None and progress.counts:
-                self._engine.heard(peer)
+                self._engine.mark_responsive(peer)
         elif peer == self.state.leader_id:
-            self.elections.heard_leader(peer, self.state.term)
+            self.elections.record_leader_contact(peer, self.state.term)
 
-    def slept(self, seconds: float) -> None:
+    def discount_stall(self, seconds: float) -> None:
         """Exclude ``seconds``, during which this process got no CPU time, from the time that peers have been silent."""
         if seconds >= LATE_S_MIN:
             self.state.leader_heard_s = min(self.state.leader_heard_s + seconds, self._clock())
-            self._engine.slept(seconds)
+            self._engine.discount_stall(seconds)
 
     @property
-    def due_s(self) -> float:
+    def next_deadline_s(self) -> float:
         """The time at which a non-leader must call ``tick`` even if no message arrives."""
-        due_s = min(self.rejoin.due_s, self.reads.due_s)
-        return min(due_s, self.elections.due_s) if self.state.takes_part else due_s
+        due_s = min(self.rejoin.next_deadline_s, self.reads.next_deadline_s)
+        return min(due_s, self.elections.next_deadline_s) if self.state.takes_part else due_s
 
     def propose(self, data: bytes) -> tuple[int, int] | None:
         """Append and send an entry with a batch of commands. Return its (index, term), or None if this node is not the
         leader. Another leader may still replace the entry."""
         if not self.state.is_leader:
             return None
-        index = self._engine.append(bytes([COMMANDS]) + data)
+        index = self._engine.append(bytes([COMMANDS_TYPE]) + data)
         self._replicate_all()
         return index, self.state.term
 
@@ -238,7 +243,7 @@ class Raft:
         return self.state.me in self.configuration.voters
 
     @property
-    def safe_index(self) -> int:
+    def safe_apply_index(self) -> int:
         """The last index that may be applied: committed, and durable here, so that the state machine never contains an
         entry that the log loses in a crash."""
         return min(self.state.commit_index, self.journal.durable_index)
@@ -246,7 +251,7 @@ class Raft:
     @property
     def verified_index(self) -> int:
         """The index up to which this log is durable and matches the current leader's; 0 if unknown."""
-        term, index = self._verified
+        term, index = self._verified_prefix
         return min(index, self.journal.durable_index) if term == self.state.term else 0
 
     def match_index(self, peer: str) -> int | None:
@@ -254,28 +259,28 @@ class Raft:
         progress = self._progress.get(peer)
         return None if progress is None or progress.term != self.state.term else progress.match_index
 
-    def counted_index(self, peer: str) -> int:
+    def quorum_match_index(self, peer: str) -> int:
         """Like ``match_index``, but return 0 if ``peer`` is disconnected or excluded from majorities by a rejoin."""
         progress = self._progress.get(peer)
         return self.match_index(peer) or 0 if progress is not None and progress.counts else 0
 
     # --- members and connections ---------------------------------------------------------------------------------
 
-    def connected(self, peer: str) -> None:
+    def on_connected(self, peer: str) -> None:
         self._connected.add(peer)
-        self._begin_replication(peer)
+        self._start_replication(peer)
 
-    def disconnected(self, peer: str) -> None:
+    def on_disconnected(self, peer: str) -> None:
         """Stop sending to ``peer``. Messages in flight may be lost."""
         self._connected.discard(peer)
-        self._end_replication(peer)
+        self._stop_replication(peer)
 
-    def change(self, new: Configuration) -> tuple[int, int] | None:
+    def propose_configuration(self, new: Configuration) -> tuple[int, int] | None:
         """Append a configuration entry, as ``propose`` does for commands. It determines majorities immediately, before
         it is committed. Raises ValueError if the change is not allowed now."""
         if not self.state.is_leader:
             return None
-        self.check_change(new)
+        self.check_configuration_change(new)
         index = self._engine.append(encode_configuration(new))
         # A removed member must not receive this entry. It would stop campaigning, and with its longer log would deny
         # other candidates its vote, which is needed until the change is committed.
@@ -283,13 +288,13 @@ class Raft:
         self._replicate_all()
         return index, self.state.term
 
-    def check_change(self, new: Configuration) -> None:
+    def check_configuration_change(self, new: Configuration) -> None:
         """Raise ValueError if this leader may not propose ``new`` now.
 
         The previous change and an entry of this term must be committed first. Otherwise two leaders could change one
         configuration into two with disjoint majorities (Ongaro, raft-dev, July 2015).
         """
-        check_step(self.configuration, new)
+        check_transition(self.configuration, new)
         if not self.state.leads_with_committed_term:
             raise ValueError("the leader was just elected and cannot change the membership yet; try again")
         if self.configuration_index > self.state.commit_index:
@@ -300,11 +305,11 @@ class Raft:
     def update_configuration(self) -> None:
         """Switch to the newest configuration in the log, or else to ``base``. Call after each change of the log."""
         newest = self.journal.configuration
-        if newest is self._known_entry:
+        if newest is self._configuration_entry:
             return
-        self._known_entry = newest
+        self._configuration_entry = newest
         if newest is None or newest[0] <= self._base_index:
-            self.configuration, self.configuration_index = self._base, self._base_index
+            self.configuration, self.configuration_index = self._base_configuration, self._base_index
         else:
             self.configuration, self.configuration_index = decode_configuration(newest[1]), newest[0]
         self._apply_configuration()
@@ -314,44 +319,44 @@ class Raft:
         me = self.state.me
         learners = frozenset(
             member.id for member in self.configuration.members
-            if not member.voter and member.id != me and (member.uuid or not self._bound_only)
+            if not member.voter and member.id != me and (member.uuid or not self._require_uuids)
         )  # fmt: skip
         self._change_peers(self.configuration.voters - {me}, learners)
-        self.rollback.follow(self.configuration, bound_only=self._bound_only)
+        self.rollback.set_configuration(self.configuration, require_uuids=self._require_uuids)
 
     def _change_peers(self, voters: frozenset[str], learners: frozenset[str]) -> None:
         """Set the voters and learners to replicate to. A member whose role changes starts with fresh progress: its
         acknowledgements as a learner do not count for it as a voter."""
-        moved = (voters ^ self.state.peers) | (learners ^ self._learners)
-        for peer in moved:
-            self._end_replication(peer)
+        changed = (voters ^ self.state.peers) | (learners ^ self._learners)
+        for peer in changed:
+            self._stop_replication(peer)
         self._engine.change_peers(voters)
         self._learners = learners
-        for peer in moved & self._connected:
-            self._begin_replication(peer)
+        for peer in changed & self._connected:
+            self._start_replication(peer)
 
-    def _begin_replication(self, peer: str) -> None:
+    def _start_replication(self, peer: str) -> None:
         if peer in self.state.peers or peer in self._learners:
-            self._progress[peer] = Progress(self.state.term, self.state.last_index, self.in_flight_bytes_max)
+            self._progress[peer] = FollowerProgress(self.state.term, self.state.last_index, self.in_flight_bytes_max)
 
-    def _end_replication(self, peer: str) -> None:
-        self._note_position(peer)
-        self.rollback.disconnected(peer)
+    def _stop_replication(self, peer: str) -> None:
+        self._record_position(peer)
+        self.rollback.on_disconnected(peer)
         self._progress.pop(peer, None)
         if self._pending_ack is not None and self._pending_ack[0] == peer:
             self._pending_ack = None
 
-    def _note_position(self, peer: str) -> None:
+    def _record_position(self, peer: str) -> None:
         """As leader, record the log position that ``peer`` has acknowledged."""
         if self.state.is_leader:
-            self.rollback.note_match(peer, self.match_index(peer) or 0)
+            self.rollback.record_match(peer, self.match_index(peer) or 0)
 
     # --- elections and leadership --------------------------------------------------------------------------------
 
-    def begin_election(self) -> None:
+    def start_election(self) -> None:
         """Start an election at the next tick, unless there are other voters and none is connected."""
         if self._progress or not self.state.peers:
-            self._engine.begin_election()
+            self._engine.start_election()
 
     def _step_down(self, peer: str, term: int) -> None:
         """Adopt a newer term reported by ``peer``. PySyncObj is sent a vote request that it cannot grant, because no
@@ -361,76 +366,80 @@ class Raft:
     def adopt_term(self, term: int) -> None:
         """Enter ``term`` and vote for this node, so that no other member can get the vote. PySyncObj is sent a vote
         request from this node with the longest possible log, which it grants unless it has voted in that term."""
-        self._adopting = True
+        self._is_adopting_term = True
         me, longest = self.state.me, 2**63
         self._engine.deliver(me, type="request_vote", term=term, last_log_index=longest, last_log_term=longest)
-        self._adopting = False
+        self._is_adopting_term = False
 
     def _receive_vote(self, peer: str, message: m.VoteGrant) -> None:
         """Forward at most one vote per member and term to PySyncObj, which would count duplicates."""
         term, voters = self._votes
         if message.term == term and peer in self.state.peers and peer not in voters:
             voters.add(peer)
-            self.rollback.note_vote(peer)
+            self.rollback.record_vote(peer)
             self._engine.deliver(peer, type="response_vote", term=term)
             self._replicate_all()  # in case this vote won the election
 
     def successors(self, index: int) -> list[str]:
         """As leader, return the voters whose logs are durable up to ``index``, longest log first. Ties go to the member
         that was heard from most recently, because the others may be frozen."""
-        able = [peer for peer in sorted(self.state.peers) if self.counted_index(peer) >= index]
-        heard_s = self.elections.heard_s
-        return sorted(able, key=lambda peer: (self.counted_index(peer), heard_s.get(peer, 0.0)), reverse=True)
+        candidates = [peer for peer in sorted(self.state.peers) if self.quorum_match_index(peer) >= index]
+        heard_s = self.elections.last_heard_s
+        return sorted(
+            candidates, key=lambda peer: (self.quorum_match_index(peer), heard_s.get(peer, 0.0)), reverse=True
+        )
 
-    def hand_over(self, to: str) -> None:
+    def send_timeout_now(self, to: str) -> None:
         """As leader, tell the voter ``to`` to start an election immediately."""
         self._emit(to, m.TimeoutNow(self.state.term))
 
     def _check_disk(self) -> None:
         """While this node's disk is full or stalled, do not campaign, and as leader transfer the leadership."""
         state = self.state
-        self.disk.tick(self._durable_on_others() if state.is_leader else 0)
-        self.elections.stands = self.elections.votes and self.is_voter and self.disk.may_lead and self.rejoin.may_stand
-        due = self._clock() - self._handed_over_s >= self.disk.patience_s
-        if state.is_leader and state.peers and due and (self.disk.full or self.disk.should_yield):
-            self._handed_over_s = self._clock()
+        self.disk.tick(self._others_durable_index() if state.is_leader else 0)
+        self.elections.may_campaign = (
+            self.elections.may_vote and self.is_voter and self.disk.may_lead and self.rejoin.may_campaign
+        )
+        due = self._clock() - self._last_transfer_s >= self.disk.stall_timeout_s
+        if state.is_leader and state.peers and due and (self.disk.is_full or self.disk.should_step_down):
+            self._last_transfer_s = self._clock()
             # Entries that wait for a stalled disk may exist on no other member, so the successor need not have them.
-            if able := self.successors(state.commit_index if self.disk.should_yield else state.last_index):
+            if candidates := self.successors(state.commit_index if self.disk.should_step_down else state.last_index):
                 log.warning(
                     "this node's disk is full, or slower than those of the other members: transferring the "
                     "leadership to %s",
-                    able[0],
+                    candidates[0],
                 )
-                self.hand_over(able[0])
+                self.send_timeout_now(candidates[0])
 
-    def _durable_on_others(self) -> int:
+    def _others_durable_index(self) -> int:
         """Return the index up to which the log is durable on a majority that excludes this node; 0 if there is none."""
-        matches = sorted(map(self.counted_index, self.state.peers), reverse=True)
+        matches = sorted(map(self.quorum_match_index, self.state.peers), reverse=True)
         return matches[self.state.majority - 1] if self.state.majority <= len(matches) else 0
 
     # --- PySyncObj's messages ------------------------------------------------------------------------------------
 
-    def _send(self, peer: str, message: dict[str, Any]) -> None:
+    def _send_engine_message(self, peer: str, message: dict[str, Any]) -> None:
         """Send PySyncObj's vote requests and votes. Drop its other messages, which this class generates itself.
         PySyncObj is in the middle of a call here, so ``state`` is out of date."""
         kind = message["type"]
         if kind == "request_vote":
             self._votes = (message["term"], set())
             last = message["last_log_index"], message["last_log_term"]
-            self._emit(peer, m.VoteRequest(message["term"], *last, self._transferring))
-        elif kind == "response_vote" and not self._adopting:
+            self._emit(peer, m.VoteRequest(message["term"], *last, self._is_transferring))
+        elif kind == "response_vote" and not self._is_adopting_term:
             # PySyncObj has already written term and vote through the journal, which fsyncs them.
             self._emit(peer, m.VoteGrant(message["term"]))
-            self.elections.voted()
+            self.elections.record_vote_granted()
 
     # --- the leader's side: sending ------------------------------------------------------------------------------
 
-    def _replicate_all(self, tell_after_s: float = float("inf")) -> None:
+    def _replicate_all(self, commit_wait_s: float = float("inf")) -> None:
         if self.state.is_leader:
             for peer, progress in self._progress.items():
-                self._replicate(peer, progress, tell_after_s)
+                self._replicate(peer, progress, commit_wait_s)
 
-    def _replicate(self, peer: str, progress: Progress, tell_after_s: float = float("inf")) -> None:
+    def _replicate(self, peer: str, progress: FollowerProgress, commit_wait_s: float = float("inf")) -> None:
         """Send a follower the entries that it lacks, within the in-flight limits. Send an empty append if a heartbeat
         is due, or if the commit index has advanced and nothing was sent for ``commit_wait_s``."""
         state, first = self.state, self.journal.first_index
@@ -440,40 +449,42 @@ class Raft:
             progress.become_probe(first)  # the log was compacted while the follower was silent
         # PySyncObj commits a sole voter's entries before they are durable. Learners must not apply them yet (rule 1).
         commit = self._cap_at_durable(state.commit_index)
-        while progress.has_room and progress.sent_index < state.last_index:
+        while progress.can_send_entry and progress.sent_index < state.last_index:
             prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
             if size_max <= 0:
                 break
             self._emit_append(peer, progress, prev, commit, self._take_entries(progress, size_max))
         quiet_s = self._clock() - progress.sent_at_s
-        if quiet_s >= 0.9 * self._heartbeat_s or (quiet_s >= tell_after_s and commit > progress.commit_sent):
+        if quiet_s >= 0.9 * self._heartbeat_s or (quiet_s >= commit_wait_s and commit > progress.commit_sent):
             self._emit_append(peer, progress, progress.sent_index, commit, [])
 
-    def _emit_append(self, peer: str, progress: Progress, prev: int, commit: int, taken: list[m.WireEntry]) -> None:
+    def _emit_append(
+        self, peer: str, progress: FollowerProgress, prev: int, commit: int, taken: list[m.WireEntry]
+    ) -> None:
         self._seq += 1
         progress.sent_at_s, progress.commit_sent = self._clock(), commit
         if prev == self.journal.first_index:
             progress.first_seq = self._seq
-        known = self.rollback.to_send(peer, with_entries=bool(taken))
+        known = self.rollback.positions_to_send(peer, with_entries=bool(taken))
         self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
-    def _take_entries(self, progress: Progress, size_max: int) -> list[m.WireEntry]:
+    def _take_entries(self, progress: FollowerProgress, size_max: int) -> list[m.WireEntry]:
         """Return a few entries for the next message (disk reads block the loop), and count them as sent."""
         taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
         for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
-            if not progress.has_room or size >= size_max:
+            if not progress.can_send_entry or size >= size_max:
                 break
             data = self.journal.data(index)
             taken.append(m.WireEntry(self.journal.term(index), data))
             size += len(data)
-            progress.sent(index, len(data))
+            progress.record_sent(index, len(data))
         return taken
 
     def _emit_read_message(self, peer: str, message: m.Message) -> None:
         """Send a ReadIndex message. Precede a response with the commit index, because the follower cannot apply the
         entry at the read index until it knows that the entry is committed."""
         if isinstance(message, m.ReadIndexAnswer) and self.state.is_leader and peer in self._progress:
-            self._replicate(peer, self._progress[peer], tell_after_s=0.0)
+            self._replicate(peer, self._progress[peer], commit_wait_s=0.0)
         self._emit(peer, message)
 
     # --- the follower's side: entries ----------------------------------------------------------------------------
@@ -482,25 +493,25 @@ class Raft:
         if message.term == self.state.term and self.state.is_leader:
             raise SafetyViolation(f"both {peer} and this node are the leader of term {message.term}")
         self._check_entries(message)
-        self.elections.heard_leader(peer, message.term)
+        self.elections.record_leader_contact(peer, message.term)
         self.hooks.commit_index_heard(message.term, message.commit_index)
         prev, entries = message.prev_index, message.entries
         if prev < (first := self.journal.first_index):
             # All entries up to our first one are applied, so they match every leader's and can be skipped.
             prev, entries = first, entries[first - prev :]
-        elif not self._matches(prev, message.prev_term):
-            self._refuse_append(peer, message)
+        elif not self._has_entry(prev, message.prev_term):
+            self._reject_append(peer, message)
             return
-        prev, entries = self._skip_known(prev, entries)
+        prev, entries = self._skip_known_entries(prev, entries)
         verified = prev + len(entries)
-        self._follow_leader(peer, message, verified, entries)
+        self._deliver_append(peer, message, verified, entries)
         self._acknowledge(peer, message, verified)
 
     def _check_entries(self, message: m.Append) -> None:
         """Rule 9: reject entries that no leader can have written. A separate method, so that tests can disable it."""
         check_entries(message)
 
-    def _matches(self, index: int, term: int) -> bool:
+    def _has_entry(self, index: int, term: int) -> bool:
         """Return True if this log has an entry of ``term`` at ``index``. Raises SafetyViolation if a committed entry
         differs, because every leader has all committed entries (leader completeness)."""
         if index > self.journal.last_index:
@@ -514,7 +525,7 @@ class Raft:
             )
         return False
 
-    def _refuse_append(self, peer: str, message: m.Append) -> None:
+    def _reject_append(self, peer: str, message: m.Append) -> None:
         """Reject an append that does not match this log, with a hint of where the two logs may still match."""
         last = self.journal.last_index
         if message.prev_index > last:
@@ -522,19 +533,19 @@ class Raft:
         else:
             # All entries of that term may differ: skip them together instead of one per round trip.
             hint = max(self.journal.first_index_of_term(message.prev_index) - 1, self.state.commit_index)
-        self._follow_leader(peer, message, 0, [])
+        self._deliver_append(peer, message, 0, [])
         self._emit_ack(peer, message.term, message.seq, max(1, hint), reset=True)
 
-    def _skip_known(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
+    def _skip_known_entries(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
         """Rule 2: skip the entries that this log already has, up to the first that conflicts or is new."""
-        kept = 0
+        known = 0
         for entry in entries:
-            if not self._matches(prev + kept + 1, entry.term):
+            if not self._has_entry(prev + known + 1, entry.term):
                 break
-            kept += 1
-        return prev + kept, entries[kept:]
+            known += 1
+        return prev + known, entries[known:]
 
-    def _follow_leader(self, peer: str, append: m.Append, verified: int, entries: list[m.WireEntry]) -> None:
+    def _deliver_append(self, peer: str, append: m.Append, verified: int, entries: list[m.WireEntry]) -> None:
         """Let PySyncObj adopt the leader and its commit index and write ``entries``, which end at index ``verified``.
         An empty append must name the end of this log, because PySyncObj deletes every entry after the one named."""
         prev = verified - len(entries) if entries else self.journal.last_index
@@ -556,8 +567,8 @@ class Raft:
         """Rules 1 and 3: acknowledge entries that are verified against this leader, once they are durable here."""
         if self.journal.last_index < verified:
             raise SafetyViolation(f"PySyncObj did not accept the entries up to index {verified}")
-        known_in, known = self._verified
-        self._verified = (append.term, max(known, verified) if known_in == append.term else verified)
+        known_in, known = self._verified_prefix
+        self._verified_prefix = (append.term, max(known, verified) if known_in == append.term else verified)
         durable = self._cap_at_durable(verified)
         if durable < verified:
             self._pending_ack = peer, append.term, append.seq, verified
@@ -584,14 +595,14 @@ class Raft:
         if message.reset:
             self._receive_reset(peer, progress, message)
         else:
-            progress.acknowledged(message.match_index)
+            progress.record_ack(message.match_index)
         if message.counts:
             # A rejoining member's acknowledgements are hidden from PySyncObj: they count for neither commit nor quorum.
             self._count_ack(peer, progress)
         if self.state.is_leader:
             self._replicate(peer, progress)
 
-    def _receive_reset(self, peer: str, progress: Progress, message: m.AppendAck) -> None:
+    def _receive_reset(self, peer: str, progress: FollowerProgress, message: m.AppendAck) -> None:
         """Handle a rejected append: back up to where the logs may match, or tell the peer to fetch a state snapshot."""
         if message.seq < progress.reset_floor:
             return
@@ -606,13 +617,13 @@ class Raft:
         else:
             # The peer lacks our first entry, which is committed, so none of its entries from there on is committed.
             progress.become_snapshot(first)
-            if self._clock() - progress.snapshot_told_s >= _SNAPSHOT_TOLD_AGAIN_S:
+            if self._clock() - progress.snapshot_told_s >= _SNAPSHOT_NOTICE_INTERVAL_S:
                 progress.snapshot_told_s = self._clock()
                 self._emit(peer, m.SnapshotRequired(progress.term, first))
             return
         progress.reset_floor = self._seq + 1
 
-    def _count_ack(self, peer: str, progress: Progress) -> None:
+    def _count_ack(self, peer: str, progress: FollowerProgress) -> None:
         """Rule 1: report a follower's progress to PySyncObj only up to this node's durable index, because PySyncObj
         counts the leader's own entries immediately."""
         if peer in self.state.peers:

@@ -12,74 +12,74 @@ from collections.abc import Callable
 import msgspec
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.raft_state import RaftContext
 
-Callback = Callable[[int | None], None]
+ReadIndexCallback = Callable[[int | None], None]
 """Receives the read index, or None if no leader could provide one."""
 
 
-class _Round(msgspec.Struct):
+class _ConfirmationRound(msgspec.Struct):
     """A commit index that the leader holds back until a majority has confirmed that there is no newer leader."""
 
     number: int
     term: int
     index: int
     sent_at_s: float
-    callbacks: list[Callback]
+    callbacks: list[ReadIndexCallback]
     confirmed_by: set[str] = msgspec.field(default_factory=set)
 
 
-class _Question(msgspec.Struct):
+class _PendingRequest(msgspec.Struct):
     """A follower's request for a read index that awaits the leader's response."""
 
     number: int
     leader: str
     sent_at_s: float
-    callbacks: list[Callback]
+    callbacks: list[ReadIndexCallback]
 
 
 class ReadIndex:
     """The leader's and the follower's side of ReadIndex. At most one round and one request are pending at a time."""
 
-    def __init__(self, context: Context) -> None:
+    def __init__(self, context: RaftContext) -> None:
         self._state, _, self._emit, self._clock, _, _ = context
-        self._patience_s = context.patience_s
+        self._retry_interval_s = context.retry_interval_s
         # Numbers increase across restarts, so a late response to an earlier process never matches a current request.
-        self._number = int(self._clock() * 1e9)
-        self._waiting: list[Callback] = []  # reads that arrived after the pending round or request
-        self._round: _Round | None = None  # only on the leader
-        self._question: _Question | None = None  # only on a follower
+        self._last_number = int(self._clock() * 1e9)
+        self._waiting: list[ReadIndexCallback] = []  # reads that arrived after the pending round or request
+        self._round: _ConfirmationRound | None = None  # only on the leader
+        self._pending_request: _PendingRequest | None = None  # only on a follower
 
     def __repr__(self) -> str:
-        return f"<ReadIndex, {self._round or self._question}, {len(self._waiting)} reads after it>"
+        return f"<ReadIndex, {self._round or self._pending_request}, {len(self._waiting)} reads after it>"
 
-    def ask(self, callback: Callback) -> None:
+    def request(self, callback: ReadIndexCallback) -> None:
         """Request a read index (at least the current commit index) for ``callback``, starting at the next ``tick``."""
         self._waiting.append(callback)
 
     def tick(self) -> None:
         """Start a round or request for waiting reads. Fail it if its leader is gone; retry it if it is overdue."""
-        self._end_or_repeat_round()
-        self._end_or_repeat_question()
+        self._fail_or_retry_round()
+        self._fail_or_retry_request()
         if not self._waiting:
             return
         if self._state.is_leader:
             if self._round is None and self._state.leads_with_committed_term:
-                self._begin_round()
-        elif self._question is None:
-            self._ask_leader()
+                self._start_round()
+        elif self._pending_request is None:
+            self._send_request()
 
     @property
-    def due_s(self) -> float:
+    def next_deadline_s(self) -> float:
         """The time at which ``tick`` must be called even if no response arrives."""
-        asked = self._question if self._round is None else self._round
-        return float("inf") if asked is None else asked.sent_at_s + self._patience_s
+        pending = self._pending_request if self._round is None else self._round
+        return float("inf") if pending is None else pending.sent_at_s + self._retry_interval_s
 
     def close(self) -> None:
         """Complete all waiting callbacks with None."""
-        for callbacks in (self._waiting, *(x.callbacks for x in (self._round, self._question) if x is not None)):
-            _answer(callbacks, None)
-        self._waiting, self._round, self._question = [], None, None
+        for callbacks in (self._waiting, *(x.callbacks for x in (self._round, self._pending_request) if x is not None)):
+            _run_callbacks(callbacks, None)
+        self._waiting, self._round, self._pending_request = [], None, None
 
     def step(self, peer: str, message: m.Message) -> None:
         """Process one of the four ReadIndex messages."""
@@ -91,31 +91,33 @@ class ReadIndex:
             case m.ReadIndexRequest():
                 self.receive_request(peer, message)
             case m.ReadIndexAnswer():
-                self.receive_answer(peer, message)
+                self.receive_response(peer, message)
 
     # --- leader --------------------------------------------------------------------------------------------------
 
-    def _begin_round(self) -> None:
-        self._number += 1
+    def _start_round(self) -> None:
+        self._last_number += 1
         callbacks, self._waiting = self._waiting, []
-        self._round = _Round(self._number, self._state.term, self._state.commit_index, self._clock(), callbacks)
+        self._round = _ConfirmationRound(
+            self._last_number, self._state.term, self._state.commit_index, self._clock(), callbacks
+        )
         for peer in self._state.peers:
-            self._emit(peer, m.Probe(self._state.term, self._number))
-        self._finish_round()
+            self._emit(peer, m.Probe(self._state.term, self._last_number))
+        self._finish_if_confirmed()
 
-    def _end_or_repeat_round(self) -> None:
+    def _fail_or_retry_round(self) -> None:
         current = self._round
         if current is None:
             return
         if not self._state.is_leader or self._state.term != current.term:
             self._round = None
-            _answer(current.callbacks, None)
-        elif self._clock() - current.sent_at_s > self._patience_s:
+            _run_callbacks(current.callbacks, None)
+        elif self._clock() - current.sent_at_s > self._retry_interval_s:
             # Probes can be lost with their connections. A response to a repeated probe is equally valid.
             current.sent_at_s = self._clock()
             for peer in self._state.peers - current.confirmed_by:
                 self._emit(peer, m.Probe(current.term, current.number))
-            self._finish_round()  # the missing confirmations may belong to members that have since been removed
+            self._finish_if_confirmed()  # the missing confirmations may belong to members that have since been removed
 
     def receive_probe(self, peer: str, message: m.Probe) -> None:
         """Confirm a leader's probe, unless this member knows a newer term, in which another leader may have been
@@ -133,16 +135,16 @@ class ReadIndex:
             return
         if peer in self._state.peers:
             current.confirmed_by.add(peer)
-        self._finish_round()
+        self._finish_if_confirmed()
 
-    def _finish_round(self) -> None:
+    def _finish_if_confirmed(self) -> None:
         current = self._round
         assert current is not None
         if len(current.confirmed_by & self._state.peers) + 1 < self._state.majority:
             return
         self._round = None
         still_leads = self._state.is_leader and self._state.term == current.term
-        _answer(current.callbacks, current.index if still_leads else None)
+        _run_callbacks(current.callbacks, current.index if still_leads else None)
         self.tick()
 
     def receive_request(self, peer: str, message: m.ReadIndexRequest) -> None:
@@ -150,42 +152,42 @@ class ReadIndex:
         if not self._state.is_leader:
             self._emit(peer, m.ReadIndexAnswer(self._state.term, message.number, None))
             return
-        self.ask(lambda index: self._emit(peer, m.ReadIndexAnswer(self._state.term, message.number, index)))
+        self.request(lambda index: self._emit(peer, m.ReadIndexAnswer(self._state.term, message.number, index)))
         self.tick()
 
     # --- follower ------------------------------------------------------------------------------------------------
 
-    def _ask_leader(self) -> None:
+    def _send_request(self) -> None:
         leader = self._state.leader_id
         callbacks, self._waiting = self._waiting, []
         if leader is None or leader == self._state.me:
-            _answer(callbacks, None)
+            _run_callbacks(callbacks, None)
             return
-        self._number += 1
-        self._question = _Question(self._number, leader, self._clock(), callbacks)
-        self._emit(leader, m.ReadIndexRequest(self._state.term, self._number))
+        self._last_number += 1
+        self._pending_request = _PendingRequest(self._last_number, leader, self._clock(), callbacks)
+        self._emit(leader, m.ReadIndexRequest(self._state.term, self._last_number))
 
-    def _end_or_repeat_question(self) -> None:
-        question, late_s = self._question, self._clock() - self._patience_s
-        if question is None or (self._state.leader_id == question.leader and question.sent_at_s >= late_s):
+    def _fail_or_retry_request(self) -> None:
+        request, late_s = self._pending_request, self._clock() - self._retry_interval_s
+        if request is None or (self._state.leader_id == request.leader and request.sent_at_s >= late_s):
             return
-        if self._state.leader_id == question.leader and self._state.leader_heard_s >= late_s:
+        if self._state.leader_id == request.leader and self._state.leader_heard_s >= late_s:
             # The leader is alive but may be distant. Reuse the number, so that its first response still counts.
-            question.sent_at_s = self._clock()
-            self._emit(question.leader, m.ReadIndexRequest(self._state.term, question.number))
+            request.sent_at_s = self._clock()
+            self._emit(request.leader, m.ReadIndexRequest(self._state.term, request.number))
         else:
-            self._question = None
-            _answer(question.callbacks, None)
+            self._pending_request = None
+            _run_callbacks(request.callbacks, None)
 
-    def receive_answer(self, peer: str, message: m.ReadIndexAnswer) -> None:
-        question = self._question
-        if question is None or (peer, message.number) != (question.leader, question.number):
+    def receive_response(self, peer: str, message: m.ReadIndexAnswer) -> None:
+        request = self._pending_request
+        if request is None or (peer, message.number) != (request.leader, request.number):
             return
-        self._question = None
-        _answer(question.callbacks, message.index)
+        self._pending_request = None
+        _run_callbacks(request.callbacks, message.index)
         self.tick()
 
 
-def _answer(callbacks: list[Callback], index: int | None) -> None:
+def _run_callbacks(callbacks: list[ReadIndexCallback], index: int | None) -> None:
     for callback in callbacks:
         callback(index)

@@ -10,20 +10,20 @@ import msgspec
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.journal import Journal
-from raftfs.server.consensus.log.membership import CONFIGURATION, decode_configuration
-from raftfs.server.consensus.log.segments import DATA_BYTES_MAX
+from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE, decode_configuration
+from raftfs.server.consensus.log.segments import ENTRY_DATA_BYTES_MAX
 
 NO_OP: Final = b"\x01"  # the entry that PySyncObj appends at the start of a term
-COMMANDS: Final = 0x10  # first byte of a command batch; PySyncObj does not know this type and ignores it
+COMMANDS_TYPE: Final = 0x10  # first byte of a command batch; PySyncObj does not know this type and ignores it
 _APPLY_ENTRIES_MAX: Final = 64  # per transaction; the byte limit below is approximate
 _APPLY_BYTES_MAX: Final = 4 * 1024 * 1024
 
-_COMMANDS: Final = bytes([COMMANDS])
+_COMMANDS_PREFIX: Final = bytes([COMMANDS_TYPE])
 _batch_decoder = msgspec.msgpack.Decoder(list[bytes])
 _batch_checker = msgspec.msgpack.Decoder(list[memoryview])  # validates the same format without copying
 
 
-class Entry(msgspec.Struct, frozen=True):
+class CommittedEntry(msgspec.Struct, frozen=True):
     """A decoded entry: its commands in order (none for a term's no-op), or an encoded configuration."""
 
     index: int
@@ -32,17 +32,17 @@ class Entry(msgspec.Struct, frozen=True):
     configuration: bytes | None = None
 
 
-def decode_entry(journal: Journal, index: int) -> Entry:
+def decode_entry(journal: Journal, index: int) -> CommittedEntry:
     """Read and decode the entry at ``index``. Raises CorruptData if it is corrupt on disk."""
     data = journal.data(index)
-    if data[0] == CONFIGURATION:
-        return Entry(index, journal.term(index), [], data)
-    return Entry(index, journal.term(index), [] if data == NO_OP else decode_batch(memoryview(data)[1:]))
+    if data[0] == CONFIGURATION_TYPE:
+        return CommittedEntry(index, journal.term(index), [], data)
+    return CommittedEntry(index, journal.term(index), [] if data == NO_OP else decode_batch(memoryview(data)[1:]))
 
 
-def decode_entries(journal: Journal, first: int, last: int) -> list[Entry]:
+def decode_entries(journal: Journal, first: int, last: int) -> list[CommittedEntry]:
     """Return the entries from ``first`` to ``last``, or a prefix of them if they are too many for one transaction."""
-    entries, size = list[Entry](), 0
+    entries, size = list[CommittedEntry](), 0
     for index in range(first, min(last, first + _APPLY_ENTRIES_MAX - 1) + 1):
         entry = decode_entry(journal, index)
         entries.append(entry)
@@ -79,12 +79,12 @@ def check_entries(message: m.Append) -> None:
 
 
 def _check_data(data: bytes) -> None:
-    if len(data) > DATA_BYTES_MAX:
+    if len(data) > ENTRY_DATA_BYTES_MAX:
         raise m.ProtocolViolation(
             f"an entry of {len(data)} bytes has an invalid size and could not be read back from the Raft log"
         )
     try:  # an entry that cannot be decoded would stop every member when it is applied
-        if data[:1] == _COMMANDS:
+        if data[:1] == _COMMANDS_PREFIX:
             _batch_checker.decode(memoryview(data)[1:])
         elif data != NO_OP:
             decode_configuration(data)

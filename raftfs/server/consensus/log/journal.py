@@ -28,21 +28,21 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.disk import fsync
-from raftfs.disk.space import no_room
+from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData
 from raftfs.limits import JOURNAL_PADDING_BYTES, JOURNAL_SEGMENT_BYTES, JOURNAL_TAIL_BYTES_MAX
 from raftfs.server.consensus.log import segments
-from raftfs.server.consensus.log.membership import CONFIGURATION
+from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE
 from raftfs.server.consensus.log.term_file import TermFile
 
-BEGUN: Final = "begun"
+BEGUN_FILE_NAME: Final = "begun"
 """Name of the empty file that records that the log once had a durable entry."""
 
 _INDEX_ENTRY_BYTES: Final = 4  # memory for an entry's offset
-_TAIL_ENTRY_BYTES: Final = 56  # memory for a cached entry in addition to its data
+_TAIL_OVERHEAD_BYTES: Final = 56  # memory for a cached entry in addition to its data
 
 
-class EntryData(msgspec.Struct, frozen=True):
+class LazyEntryData(msgspec.Struct, frozen=True):
     """An entry's bytes for PySyncObj, which rarely needs them. They are read only on access."""
 
     journal: Journal
@@ -58,11 +58,11 @@ class EntryData(msgspec.Struct, frozen=True):
         return self.journal.data(self.index)
 
 
-PyEntry = tuple[EntryData, int, int]
+PySyncObjEntry = tuple[LazyEntryData, int, int]
 """(data, index, term)"""
 
 
-class Flush(msgspec.Struct):
+class GroupCommit(msgspec.Struct):
     """Records that are written and fsynced together."""
 
     parts: list[tuple[int, int, list[bytes]]] = msgspec.field(default_factory=list)
@@ -89,19 +89,19 @@ class Journal:
         segment_bytes: int = JOURNAL_SEGMENT_BYTES,
         tail_bytes_max: int = JOURNAL_TAIL_BYTES_MAX,
         read_only: bool = False,
-        find_room: Callable[[], bool] = lambda: False,
+        reclaim_space: Callable[[], bool] = lambda: False,
     ) -> None:
         self._read_only = read_only
         if not read_only and not (directory / "term").exists():
             fsync.make_directory(directory)  # a power failure could lose its files until its name is durable
         self._directory = directory
-        self.find_room = find_room
+        self.reclaim_space = reclaim_space
         """called when the disk has no space for a vote; returns True if it freed some"""
-        self._has_begun = (directory / BEGUN).exists()
+        self._has_begun_file = (directory / BEGUN_FILE_NAME).exists()
         self._segment_bytes = segment_bytes
         self._tail_bytes_max = tail_bytes_max
         self._commit_floor = commit_floor
-        self._first = 1
+        self._first_index = 1
         self.last_index = 0
         """index of the last entry; 0 if the log is empty"""
         self._offsets = array("I")  # for each entry, the offset of its record in its segment
@@ -115,19 +115,19 @@ class Journal:
         self._tail_bytes = 0  # memory used by the tail
         self._fds: dict[int, int] = {}  # segment → its file descriptor
         self._fds_lock = threading.Lock()  # the writer thread and the loop both open segments
-        self._segment = 0  # number of the segment that receives the next record
-        self._offset = 0  # offset of the next record in that segment, counting unwritten records
-        self._damaged = 0  # segments up to it are deleted once the state machine has their entries
-        self._expired = 0  # likewise, for segments that contain erased data
-        self._synced = 0  # the active segment is known to be durable up to this offset
-        self._written = (0, 0)  # segment and offset where the last write ended
-        self._padded = 0  # offset where the zeros after the last write end
-        self._pending = Flush()  # records that no writer has taken yet
-        self._writing: Flush | None = None  # the write in progress
+        self._active_segment = 0  # number of the segment that receives the next record
+        self._append_offset = 0  # offset of the next record in that segment, counting unwritten records
+        self._last_corrupt_segment = 0  # segments up to it are deleted once the state machine has their entries
+        self._last_expired_segment = 0  # likewise, for segments that contain erased data
+        self._synced_offset = 0  # the active segment is known to be durable up to this offset
+        self._written_end = (0, 0)  # segment and offset where the last write ended
+        self._padding_end = 0  # offset where the zeros after the last write end
+        self._pending = GroupCommit()  # records that no writer has taken yet
+        self._writing: GroupCommit | None = None  # the write in progress
         self.durable_index = 0
         """entries up to this index survive a power failure; ``durable_index <= last_index``"""
         fresh = not any(directory.glob("*.segment"))
-        self._term_file = None if read_only else TermFile(directory / "term", may_begin=fresh)
+        self._term_file = None if read_only else TermFile(directory / "term", may_create=fresh)
         try:
             self._load()
         except BaseException:
@@ -135,15 +135,13 @@ class Journal:
             raise
 
     def __repr__(self) -> str:
-        return (
-            f"<Journal {self._directory}: entries {self._first} to {self.last_index}, durable to {self.durable_index}>"
-        )
+        return f"<Journal {self._directory}: entries {self._first_index} to {self.last_index}, durable to {self.durable_index}>"
 
     # --- reading -------------------------------------------------------------------------------------------------
 
     @property
     def first_index(self) -> int:
-        return self._first
+        return self._first_index
 
     @property
     def last_term(self) -> int:
@@ -151,15 +149,15 @@ class Journal:
 
     def term(self, index: int) -> int:
         """Return the term of the entry at ``index``. Raises IndexError if it is not in the log."""
-        if not self._first <= index <= self.last_index:
-            raise IndexError(f"index {index} is not in the log ({self._first} to {self.last_index})")
+        if not self._first_index <= index <= self.last_index:
+            raise IndexError(f"index {index} is not in the log ({self._first_index} to {self.last_index})")
         if index >= self._term_starts[-1]:
             return self._terms[-1]
         return self._terms[bisect_right(self._term_starts, index) - 1]
 
     def first_index_of_term(self, index: int) -> int:
         """Return the index of the first entry in the log that has the same term as the one at ``index``."""
-        return max(self._first, self._term_starts[bisect_right(self._term_starts, index) - 1])
+        return max(self._first_index, self._term_starts[bisect_right(self._term_starts, index) - 1])
 
     @property
     def term_runs(self) -> list[tuple[int, int]]:
@@ -174,15 +172,15 @@ class Journal:
     @property
     def segment_count(self) -> int:
         """Number of segments from the oldest to the active one."""
-        return self._segment - self._segments[0] + 1 if self._segments else 0
+        return self._active_segment - self._segments[0] + 1 if self._segments else 0
 
     @property
     def durable_files(self) -> list[tuple[Path, int | None]]:
         """(file, offset of its last durable record) for each segment with durable entries, oldest first. The offset is
         None for all but the newest segment, because they are fully durable."""
-        if not self._first <= self.durable_index <= self.last_index:
+        if not self._first_index <= self.durable_index <= self.last_index:
             return []
-        newest, last = self._segment_of(self.durable_index), self._offsets[self.durable_index - self._first]
+        newest, last = self._segment_of(self.durable_index), self._offsets[self.durable_index - self._first_index]
         numbers = range(self._segments[0], newest + 1)
         return [(segments.segment_path(self._directory, n), last if n == newest else None) for n in numbers]
 
@@ -190,90 +188,92 @@ class Journal:
         """Return the data of the entry at ``index`` from the cache or from disk. Raises CorruptData."""
         if index >= self._tail_first:
             return self._tail[index - self._tail_first]
-        number, offset = self._segment_of(index), self._offsets[index - self._first]
-        record = segments.read_record(self._fd(number), number, offset)
+        number, offset = self._segment_of(index), self._offsets[index - self._first_index]
+        record = segments.read_record(self._segment_fd(number), number, offset)
         if record is None or record.index != index:
             path = segments.segment_path(self._directory, number)
             raise CorruptData(f"{path}: the record at offset {offset} (index {index}) is corrupt")
         return bytes(record.data)
 
-    def py_entry(self, index: int) -> PyEntry:
-        return EntryData(self, index), index, self.term(index)
+    def pysyncobj_entry(self, index: int) -> PySyncObjEntry:
+        return LazyEntryData(self, index), index, self.term(index)
 
     # --- durability ----------------------------------------------------------------------------------------------
 
-    def take(self) -> Flush | None:
+    def take(self) -> GroupCommit | None:
         """Return all unwritten records for ``write``, or None if there are none or a write is in progress."""
         if self._writing is not None or not self._pending.parts:
             return None
-        self._writing, self._pending = self._pending, Flush(last_index=self._pending.last_index)
+        self._writing, self._pending = self._pending, GroupCommit(last_index=self._pending.last_index)
         return self._writing
 
-    def write(self, flush: Flush) -> None:
+    def write(self, flush: GroupCommit) -> None:
         """Write and fsync the records (blocking; any thread). After an OSError, none is durable; retrying is safe."""
         for number, offset, buffers in flush.parts:
             path, data = segments.segment_path(self._directory, number), b"".join(buffers)
-            if offset == 0 and self._cut_padding():
-                fsync.sync_data(self._fd(self._written[0]), segments.segment_path(self._directory, self._written[0]))
-            with fsync.writing(path):
-                fd = self._fd(number)
+            if offset == 0 and self._truncate_padding():
+                fsync.sync_data(
+                    self._segment_fd(self._written_end[0]), segments.segment_path(self._directory, self._written_end[0])
+                )
+            with fsync.guard_write(path):
+                fd = self._segment_fd(number)
                 fsync.write_all(fd, data, offset)
-                self._written = (number, offset + len(data))
-                self._pad(fd, offset + len(data), quick=len(data) <= JOURNAL_PADDING_BYTES // 4)
+                self._written_end = (number, offset + len(data))
+                self._write_padding(fd, offset + len(data), is_small=len(data) <= JOURNAL_PADDING_BYTES // 4)
             fsync.sync_data(fd, path)
             if offset == 0:
                 fsync.sync_directory(self._directory)
-        self._mark_begun()
+        self._create_begun_file()
 
-    def _pad(self, fd: int, end: int, *, quick: bool) -> None:
+    def _write_padding(self, fd: int, end: int, *, is_small: bool) -> None:
         """After a small write, preallocate zeros from ``end`` on for the next records to overwrite. An fsync of
         overwritten bytes costs one write, whereas an fsync of a grown file also costs a file system transaction, which
         serializes concurrent fsyncs."""
-        if end <= self._padded:
+        if end <= self._padding_end:
             return
-        self._padded = end
-        if quick and end < self._segment_bytes:
+        self._padding_end = end
+        if is_small and end < self._segment_bytes:
             padding = bytes(min(JOURNAL_PADDING_BYTES, self._segment_bytes - end))
             try:
                 fsync.write_all(fd, padding, end)
-                self._padded += len(padding)
+                self._padding_end += len(padding)
             except OSError as error:
-                if not no_room(error):
+                if not is_out_of_space(error):
                     raise
                 os.ftruncate(fd, end)  # the disk is full: leave the space for data
 
-    def _cut_padding(self) -> bool:
+    def _truncate_padding(self) -> bool:
         """Remove the zeros from the last written segment. Return True if there were any."""
-        (number, end), padded = self._written, self._padded
-        self._padded = 0
+        (number, end), padded = self._written_end, self._padding_end
+        self._padding_end = 0
         if padded > end:
-            os.ftruncate(self._fd(number), end)
+            os.ftruncate(self._segment_fd(number), end)
         return padded > end
 
-    def _mark_begun(self) -> None:
-        if not self._has_begun:
-            fsync.write_durably(self._directory / BEGUN, b"")
-            self._has_begun = True
+    def _create_begun_file(self) -> None:
+        if not self._has_begun_file:
+            fsync.write_durably(self._directory / BEGUN_FILE_NAME, b"")
+            self._has_begun_file = True
 
-    def complete(self, flush: Flush) -> None:
+    def mark_durable(self, flush: GroupCommit) -> None:
         """Advance ``durable_index`` after ``write`` has succeeded for ``flush``."""
         assert flush is self._writing
         self._writing = None
         self.durable_index = max(self.durable_index, flush.last_index)
-        if self._written[0] == self._segment:
-            self._synced = self._written[1]
-        self._evict()
+        if self._written_end[0] == self._active_segment:
+            self._synced_offset = self._written_end[1]
+        self._shrink_tail()
 
     def flush(self) -> None:
         """Make all entries durable (blocking)."""
         while (flush := self.take()) is not None:
             self.write(flush)
-            self.complete(flush)
+            self.mark_durable(flush)
 
     def close(self) -> None:
         """Close the files. Unwritten entries are lost, as in a crash."""
         with suppress(OSError):  # leftover zeros are harmless
-            self._cut_padding()
+            self._truncate_padding()
         for fd in self._fds.values():
             os.close(fd)
         self._fds.clear()
@@ -282,64 +282,67 @@ class Journal:
 
     # --- compaction ----------------------------------------------------------------------------------------------
 
-    def cut(self, *, keep_segments: int, below: int) -> list[Path]:
+    def compact(self, *, keep_segments: int, below: int) -> list[Path]:
         """Drop the oldest segments and return their files for ``delete_segments``. Retain the newest ``keep_segments``
         and all with an entry at or after ``below``. Earlier entries must be durable in the state machine."""
-        oldest, newest = self._segments[0], self._first_kept(keep_segments, below)
+        oldest, newest = self._segments[0], self._oldest_retained_segment(keep_segments, below)
         at = bisect_left(self._segments, newest)
         if at == 0:
             return []
-        del self._offsets[: self._segment_starts[at] - self._first]
-        self._first = self._segment_starts[at]
+        del self._offsets[: self._segment_starts[at] - self._first_index]
+        self._first_index = self._segment_starts[at]
         del self._segment_starts[:at]
         del self._segments[:at]
-        run = bisect_right(self._term_starts, self._first) - 1
+        run = bisect_right(self._term_starts, self._first_index) - 1
         del self._term_starts[:run]
         del self._terms[:run]
-        while self._tail_first < self._first:
+        while self._tail_first < self._first_index:
             self._evict_oldest()
         return [segments.segment_path(self._directory, number) for number in range(oldest, self._segments[0])]
 
-    def can_cut(self, *, keep_segments: int, below: int) -> bool:
+    def can_compact(self, *, keep_segments: int, below: int) -> bool:
         """Return True if ``compact`` with these arguments would drop a segment."""
-        return self._segments[0] < self._first_kept(keep_segments, below)
+        return self._segments[0] < self._oldest_retained_segment(keep_segments, below)
 
-    def _first_kept(self, keep_segments: int, below: int) -> int:
-        return min(max(self._segment - keep_segments, self._damaged, self._expired) + 1, self._segment_of(below))
+    def _oldest_retained_segment(self, keep_segments: int, below: int) -> int:
+        return min(
+            max(self._active_segment - keep_segments, self._last_corrupt_segment, self._last_expired_segment) + 1,
+            self._segment_of(below),
+        )
 
-    def end_segment(self, least_bytes: int) -> None:
+    def seal_segment(self, min_bytes: int) -> None:
         """Start a new segment with the next entry if the active segment has at least ``min_bytes``."""
-        if self._offset >= least_bytes:
-            self._offset = max(self._offset, self._segment_bytes)
+        if self._append_offset >= min_bytes:
+            self._append_offset = max(self._append_offset, self._segment_bytes)
 
-    def end_segment_of(self, index: int) -> int | None:
+    def seal_segment_of(self, index: int) -> int | None:
         """Stop appending to the segment that holds the entry ``index``. Return the first index in a later segment, or
         None if there is none yet."""
         at = bisect_right(self._segment_starts, index)
-        if self._segments[at - 1] == self._segment:
-            self.end_segment(0)
+        if self._segments[at - 1] == self._active_segment:
+            self.seal_segment(0)
         return self._segment_starts[at] if at < len(self._segments) else None
 
-    def expire(self, below: int) -> None:
+    def expire_segments(self, below: int) -> None:
         """Make ``compact`` drop all segments before the one with the entry ``below``, despite ``keep_segments``."""
-        if below > self._first:
-            self._expired = max(self._expired, self._segment_of(below) - 1)
+        if below > self._first_index:
+            self._last_expired_segment = max(self._last_expired_segment, self._segment_of(below) - 1)
 
     @property
-    def has_expired(self) -> bool:
-        return bool(self._segments) and self._segments[0] <= self._expired
+    def has_expired_segments(self) -> bool:
+        return bool(self._segments) and self._segments[0] <= self._last_expired_segment
 
-    def discard(self, path: Path) -> None:
+    def discard_corrupt_segment(self, path: Path) -> None:
         """Start a new segment with the next entry, and make ``compact`` drop the corrupt segment ``path``, despite
         ``keep_segments``, as soon as the state machine has all of its entries."""
-        self._damaged = max(self._damaged, segments.segment_number(path))
-        self._offset = self._segment_bytes
+        self._last_corrupt_segment = max(self._last_corrupt_segment, segments.segment_number(path))
+        self._append_offset = self._segment_bytes
 
     @property
-    def is_damaged(self) -> bool:
-        return bool(self._segments) and self._segments[0] <= self._damaged
+    def has_corrupt_segments(self) -> bool:
+        return bool(self._segments) and self._segments[0] <= self._last_corrupt_segment
 
-    def unlink(self, paths: list[Path]) -> None:
+    def delete_segments(self, paths: list[Path]) -> None:
         """Delete the files that ``compact`` returned (blocking; any thread). They are deleted oldest first, each
         durably before the next, so that a crash leaves no gap in the log."""
         for path in paths:
@@ -351,7 +354,7 @@ class Journal:
                 os.close(fd)
 
     @staticmethod
-    def begin_at(directory: Path, index: int, term: int, data: bytes) -> None:
+    def reset_to_entry(directory: Path, index: int, term: int, data: bytes) -> None:
         """Atomically and durably replace the log with one entry, the last that an installed state snapshot contains.
 
         Term and vote are preserved. No journal may be open on ``directory``. The next load deletes the old segments.
@@ -368,19 +371,21 @@ class Journal:
         if idx != self.last_index + 1 or term < self.last_term or not command:
             raise ValueError(f"entry {idx} of term {term} does not continue the log at {self.last_index}")
         size = segments.RECORD_HEADER_BYTES + len(command)
-        if self._segment == 0 or self._offset + size > self._segment_bytes:
-            self._segment += 1
-            self._offset = self._synced = 0
-            self._write_later(segments.encode_header(self._segment))
-        self._add_to_index(idx, term, self._segment, self._offset, command)
-        self._write_later(segments.encode_record(self._segment, self._offset, idx, term, command, self._synced))
+        if self._active_segment == 0 or self._append_offset + size > self._segment_bytes:
+            self._active_segment += 1
+            self._append_offset = self._synced_offset = 0
+            self._buffer_write(segments.encode_header(self._active_segment))
+        self._add_to_index(idx, term, self._active_segment, self._append_offset, command)
+        self._buffer_write(
+            segments.encode_record(self._active_segment, self._append_offset, idx, term, command, self._synced_offset)
+        )
         self._pending.last_index = idx
         self._tail.append(command)
-        self._tail_bytes += len(command) + _TAIL_ENTRY_BYTES
-        self._evict()
+        self._tail_bytes += len(command) + _TAIL_OVERHEAD_BYTES
+        self._shrink_tail()
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
-        self._truncate(self._first + entryFrom)
+        self._truncate(self._first_index + entryFrom)
 
     def deleteEntriesTo(self, entryTo: int) -> None:
         raise NotImplementedError("the log's beginning is cut by whole segments, never by PySyncObj")
@@ -388,11 +393,13 @@ class Journal:
     def clear(self) -> None:
         raise NotImplementedError("PySyncObj must never clear the log")
 
-    def __getitem__(self, item: int | slice) -> PyEntry | list[PyEntry]:
+    def __getitem__(self, item: int | slice) -> PySyncObjEntry | list[PySyncObjEntry]:
         if item == -1 and self._offsets:
-            return self.py_entry(self.last_index)  # by far the most frequent access
-        found = range(self._first, self.last_index + 1)[item]
-        return self.py_entry(found) if isinstance(found, int) else [self.py_entry(index) for index in found]
+            return self.pysyncobj_entry(self.last_index)  # by far the most frequent access
+        found = range(self._first_index, self.last_index + 1)[item]
+        return (
+            self.pysyncobj_entry(found) if isinstance(found, int) else [self.pysyncobj_entry(index) for index in found]
+        )
 
     def __len__(self) -> int:
         return len(self._offsets)
@@ -400,16 +407,16 @@ class Journal:
     def setCurrentTerm(self, term: int, votedForNodeId: str | None) -> None:
         while True:
             try:
-                return self._votes.set(term, votedForNodeId)
+                return self._writable_term_file.set(term, votedForNodeId)
             except OSError as error:  # btrfs and ZFS need free space even to overwrite a block
-                if not no_room(error) or not self.find_room():
+                if not is_out_of_space(error) or not self.reclaim_space():
                     raise
 
     def getCurrentTerm(self) -> int:
-        return self._votes.term
+        return self._writable_term_file.term
 
     def getVotedForNodeId(self) -> str | None:
-        return self._votes.voted_for
+        return self._writable_term_file.voted_for
 
     def getRaftCommitIndex(self) -> int:
         return max(1, self._commit_floor or 0)
@@ -424,19 +431,19 @@ class Journal:
         self.close()
 
     @property
-    def _votes(self) -> TermFile:
+    def _writable_term_file(self) -> TermFile:
         assert self._term_file is not None, "a log that is only looked at has no votes"
         return self._term_file
 
     # --- the in-memory index, and loading ------------------------------------------------------------------------
 
-    def _write_later(self, data: bytes) -> None:
+    def _buffer_write(self, data: bytes) -> None:
         """Append bytes to the pending write, at the end of the active segment."""
         parts = self._pending.parts
-        if not parts or parts[-1][0] != self._segment:
-            parts.append((self._segment, self._offset, []))
+        if not parts or parts[-1][0] != self._active_segment:
+            parts.append((self._active_segment, self._append_offset, []))
         parts[-1][2].append(data)
-        self._offset += len(data)
+        self._append_offset += len(data)
 
     def _segment_of(self, index: int) -> int:
         """Return the number of the segment that holds the entry at ``index``."""
@@ -448,7 +455,7 @@ class Journal:
         if not self._segments or self._segments[-1] != segment:
             self._segment_starts.append(index)
             self._segments.append(segment)
-        if data[0] == CONFIGURATION:
+        if data[0] == CONFIGURATION_TYPE:
             self._configurations.append((index, bytes(data)))
         if not self._terms or self._terms[-1] != term:
             self._term_starts.append(index)
@@ -457,9 +464,9 @@ class Journal:
     def _truncate(self, index: int) -> None:
         """Drop the entries from ``index`` on from memory. Their records stay on disk until they are superseded."""
         while self._tail and self._tail_first + len(self._tail) > index:
-            self._tail_bytes -= len(self._tail.pop()) + _TAIL_ENTRY_BYTES
-        del self._offsets[max(0, index - self._first) :]
-        self.last_index = self._first + len(self._offsets) - 1
+            self._tail_bytes -= len(self._tail.pop()) + _TAIL_OVERHEAD_BYTES
+        del self._offsets[max(0, index - self._first_index) :]
+        self.last_index = self._first_index + len(self._offsets) - 1
         while self._segment_starts and self._segment_starts[-1] >= index:
             self._segment_starts.pop()
             self._segments.pop()
@@ -475,16 +482,16 @@ class Journal:
             self._writing.last_index = min(self._writing.last_index, index - 1)
 
     def _evict_oldest(self) -> None:
-        self._tail_bytes -= len(self._tail.popleft()) + _TAIL_ENTRY_BYTES
+        self._tail_bytes -= len(self._tail.popleft()) + _TAIL_OVERHEAD_BYTES
         self._tail_first += 1
 
-    def _evict(self) -> None:
+    def _shrink_tail(self) -> None:
         """Evict the oldest durable entries from the cache while it exceeds its limit."""
-        room = max(self._tail_bytes_max // 4, self._tail_bytes_max - _INDEX_ENTRY_BYTES * len(self._offsets))
-        while self._tail_bytes > room and self._tail_first <= self.durable_index:
+        limit = max(self._tail_bytes_max // 4, self._tail_bytes_max - _INDEX_ENTRY_BYTES * len(self._offsets))
+        while self._tail_bytes > limit and self._tail_first <= self.durable_index:
             self._evict_oldest()
 
-    def _fd(self, number: int) -> int:
+    def _segment_fd(self, number: int) -> int:
         """Return a segment's file descriptor, opening or creating the file if necessary."""
         with self._fds_lock:
             fd = self._fds.get(number)
@@ -499,28 +506,30 @@ class Journal:
         for path in paths:
             last = path is paths[-1]
             number = segments.segment_number(path)
-            if number != self._segment + 1:
-                raise CorruptData(f"{self._directory}: segment {self._segment + 1} is missing before {path.name}")
-            self._synced = 0
+            if number != self._active_segment + 1:
+                raise CorruptData(
+                    f"{self._directory}: segment {self._active_segment + 1} is missing before {path.name}"
+                )
+            self._synced_offset = 0
             end = segments.read_segment(path, partial(self._load_record, path, number), last=last)
-            self._segment, self._offset = number, end
-        if self._segment and not self._read_only:
-            self._secure_tail()
-        self._synced = self._offset
+            self._active_segment, self._append_offset = number, end
+        if self._active_segment and not self._read_only:
+            self._recover_last_segment()
+        self._synced_offset = self._append_offset
         self.durable_index = self.last_index
         self._tail_first = self.last_index + 1
         if len(self._offsets) and not self._read_only:
-            self._mark_begun()
-        if self._has_begun and not len(self._offsets):
+            self._create_begun_file()
+        if self._has_begun_file and not len(self._offsets):
             raise CorruptData(
                 f"{self._directory}: the Raft log is empty (from index 1 on), although this member has run before. It "
                 "refuses to start, because it could vote without the entries that it has acknowledged"
             )
         if self._commit_floor is None:
             return
-        if self._first > max(1, self._commit_floor):  # ``raft`` relies on the first entry being applied
+        if self._first_index > max(1, self._commit_floor):  # ``raft`` relies on the first entry being applied
             raise CorruptData(
-                f"{self._directory}: the Raft log begins at index {self._first}, but the state database has applied "
+                f"{self._directory}: the Raft log begins at index {self._first_index}, but the state database has applied "
                 f"only up to index {self._commit_floor}; the entries in between were lost"
             )
         if self.last_index < self._commit_floor:
@@ -532,43 +541,43 @@ class Journal:
     def _current_segments(self) -> list[Path]:
         """Return the log's segments, oldest first, and delete older ones that a state snapshot superseded."""
         paths = sorted(self._directory.glob("*.segment"), key=segments.segment_number)
-        bases = [at for at, path in enumerate(paths) if segments.is_base(path)]
+        bases = [at for at, path in enumerate(paths) if segments.is_base_segment(path)]
         if bases and bases[-1] > 0:
             if not self._read_only:
-                self.unlink(paths[: bases[-1]])
+                self.delete_segments(paths[: bases[-1]])
             paths = paths[bases[-1] :]
         if paths:
-            self._segment = segments.segment_number(paths[0]) - 1
+            self._active_segment = segments.segment_number(paths[0]) - 1
         return paths
 
-    def _load_record(self, path: Path, number: int, record: segments.Record) -> None:
+    def _load_record(self, path: Path, number: int, record: segments.SegmentRecord) -> None:
         """Index a record read from disk. It supersedes earlier records with the same or a higher index."""
         if record.index > self.last_index + 1 and len(self._offsets):
             raise CorruptData(
                 f"{path}: record at offset {record.offset} jumps from index {self.last_index} to {record.index}"
             )
         if not len(self._offsets):
-            self._first = record.index
+            self._first_index = record.index
             self._tail_first = record.index
         elif record.index <= self.last_index:
             self._truncate(record.index)
             # After compaction, the log may start with entries that this record supersedes.
-            self._first = min(self._first, record.index)
+            self._first_index = min(self._first_index, record.index)
         if record.term < self.last_term:
             raise CorruptData(f"{path}: record at offset {record.offset} goes back to term {record.term}")
         self._add_to_index(record.index, record.term, number, record.offset, record.data)
-        self._synced = record.synced
+        self._synced_offset = record.synced
 
-    def _secure_tail(self) -> None:
+    def _recover_last_segment(self) -> None:
         """Truncate a torn write, and fsync the last records, which may exist only in the page cache."""
-        path = segments.segment_path(self._directory, self._segment)
-        if self._offset == 0:
+        path = segments.segment_path(self._directory, self._active_segment)
+        if self._append_offset == 0:
             # Even the segment's header is incomplete. The next segment reuses its number.
             path.unlink()
-            self._segment -= 1
-            self._offset = self._segment_bytes  # full: the next record opens a new one
+            self._active_segment -= 1
+            self._append_offset = self._segment_bytes  # full: the next record opens a new one
         else:
-            fd = self._fd(self._segment)
-            os.ftruncate(fd, self._offset)
-            segments.write_again(fd, path, self._synced, self._offset)
+            fd = self._segment_fd(self._active_segment)
+            os.ftruncate(fd, self._append_offset)
+            segments.rewrite_records(fd, path, self._synced_offset, self._append_offset)
         fsync.sync_directory(self._directory)

@@ -15,7 +15,7 @@ import msgspec
 from raftfs.limits import MEMBERS_MAX
 from raftfs.net.decoding import UNDECODABLE
 
-CONFIGURATION: Final = 0x11
+CONFIGURATION_TYPE: Final = 0x11
 """First byte of a configuration entry. PySyncObj does not know this type and ignores it."""
 
 
@@ -38,7 +38,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
     members: tuple[MemberRecord, ...]
 
     @classmethod
-    def of(cls, ids: Iterable[str]) -> Configuration:
+    def from_ids(cls, ids: Iterable[str]) -> Configuration:
         """Return a configuration of voters without addresses, for callers that need only ids."""
         return cls(tuple(MemberRecord(id_, "", "") for id_ in sorted(ids)))
 
@@ -59,7 +59,7 @@ class Configuration(msgspec.Struct, frozen=True, array_like=True):
             return Configuration((*self.members, record))
         return Configuration(tuple(record if member.id == record.id else member for member in self.members))
 
-    def without(self, name: str) -> Configuration:
+    def without_member(self, name: str) -> Configuration:
         return Configuration(tuple(member for member in self.members if member.id != name))
 
 
@@ -68,22 +68,22 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 def encode_configuration(configuration: Configuration) -> bytes:
     """Return the data of a log entry that holds ``configuration``."""
-    return bytes([CONFIGURATION]) + msgspec.msgpack.encode(configuration)
+    return bytes([CONFIGURATION_TYPE]) + msgspec.msgpack.encode(configuration)
 
 
 def decode_configuration(data: bytes) -> Configuration:
     """Decode a configuration entry. Raises ValueError if ``data`` is not a configuration that a leader may propose."""
-    if data[:1] != bytes([CONFIGURATION]):
+    if data[:1] != bytes([CONFIGURATION_TYPE]):
         raise ValueError(f"an entry of type {data[:1]!r} is not a membership configuration")
     try:
         found = _decoder.decode(data[1:])
-        _check(found)
+        _check_configuration(found)
     except (ValueError, *UNDECODABLE) as error:
         raise ValueError(f"invalid membership configuration: {error}") from None
     return found
 
 
-def _check(configuration: Configuration) -> None:
+def _check_configuration(configuration: Configuration) -> None:
     if len(configuration.ids) != len(configuration.members):
         raise ValueError("two members have the same id")
     if len(configuration.members) > MEMBERS_MAX:
@@ -92,9 +92,9 @@ def _check(configuration: Configuration) -> None:
         raise ValueError("a cluster needs a voting member")
 
 
-def check_step(old: Configuration, new: Configuration) -> None:
+def check_transition(old: Configuration, new: Configuration) -> None:
     """Raise ValueError if ``new`` may not follow ``old``."""
-    _check(new)
+    _check_configuration(new)
     changed = old.voters ^ new.voters
     if len(changed) > 1:
         raise ValueError(

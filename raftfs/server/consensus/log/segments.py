@@ -24,22 +24,22 @@ import google_crc32c
 import msgspec
 
 from raftfs.disk import portability
-from raftfs.disk.fsync import reading, sync_data, write_all, writing
+from raftfs.disk.fsync import guard_read, guard_write, sync_data, write_all
 from raftfs.errors import CorruptData
 from raftfs.limits import COMMAND_BYTES_MAX, ENTRY_BYTES_MAX
 
-_RECORD: Final = struct.Struct("<IIQQQ")
-_HEADER: Final = struct.Struct("<8sQII")  # magic, number, flags, crc
+_RECORD_HEADER: Final = struct.Struct("<IIQQQ")
+_SEGMENT_HEADER: Final = struct.Struct("<8sQII")  # magic, number, flags, crc
 _MAGIC: Final = b"RAFTFSJ1"
-RECORD_HEADER_BYTES: Final = _RECORD.size
+RECORD_HEADER_BYTES: Final = _RECORD_HEADER.size
 SEGMENT_HEADER_BYTES: Final = 32
 _NOT_ZERO: Final = re.compile(rb"[^\0]")
-_READ_BYTES: Final = 4096  # enough for most records
-_BASE: Final = 1  # the log starts with this segment; older segments are ignored
-DATA_BYTES_MAX: Final = ENTRY_BYTES_MAX + COMMAND_BYTES_MAX + 64 * 1024  # an entry and its framing
+_FIRST_READ_BYTES: Final = 4096  # enough for most records
+_FLAG_BASE: Final = 1  # the log starts with this segment; older segments are ignored
+ENTRY_DATA_BYTES_MAX: Final = ENTRY_BYTES_MAX + COMMAND_BYTES_MAX + 64 * 1024  # an entry and its framing
 
 
-class Record(msgspec.Struct, frozen=True):
+class SegmentRecord(msgspec.Struct, frozen=True):
     """An entry as stored in a segment. The record starts at ``offset``, and its data RECORD_HEADER_BYTES later. The
     file was durable up to the offset ``synced`` when the record was written."""
 
@@ -50,7 +50,7 @@ class Record(msgspec.Struct, frozen=True):
     synced: int
 
     @property
-    def end(self) -> int:
+    def end_offset(self) -> int:
         return self.offset + RECORD_HEADER_BYTES + len(self.data)
 
 
@@ -67,12 +67,12 @@ def segment_number(path: Path) -> int:
 
 def encode_header(number: int, *, base: bool = False) -> bytes:
     """Return a segment header. With ``base``, the log restarts here after a state snapshot was installed."""
-    flags = _BASE if base else 0
+    flags = _FLAG_BASE if base else 0
     crc = google_crc32c.value(struct.pack("<8sQI", _MAGIC, number, flags))
-    return _HEADER.pack(_MAGIC, number, flags, crc).ljust(SEGMENT_HEADER_BYTES, b"\0")
+    return _SEGMENT_HEADER.pack(_MAGIC, number, flags, crc).ljust(SEGMENT_HEADER_BYTES, b"\0")
 
 
-def is_base(path: Path) -> bool:
+def is_base_segment(path: Path) -> bool:
     """Return True if the segment is marked as the start of the log. A corrupt header is left to ``read_segment``."""
     with path.open("rb") as file:
         return file.read(SEGMENT_HEADER_BYTES) == encode_header(segment_number(path), base=True)
@@ -80,7 +80,7 @@ def is_base(path: Path) -> bool:
 
 def encode_record(number: int, offset: int, index: int, term: int, data: bytes, synced: int) -> bytes:
     """Encode a record that will be written at ``offset`` in segment ``number``."""
-    return _RECORD.pack(len(data), _crc(number, offset, index, term, synced, data), index, term, synced) + data
+    return _RECORD_HEADER.pack(len(data), _crc(number, offset, index, term, synced, data), index, term, synced) + data
 
 
 def _crc(number: int, offset: int, index: int, term: int, synced: int, data: bytes | memoryview) -> int:
@@ -88,30 +88,34 @@ def _crc(number: int, offset: int, index: int, term: int, synced: int, data: byt
     return int(google_crc32c.extend(google_crc32c.value(head), bytes(data)))
 
 
-def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0) -> Record | None:
+def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0) -> SegmentRecord | None:
     """Decode the record at ``offset`` in segment ``number`` from ``raw[at:]``. Return None if it is incomplete, corrupt
     or was written for another location."""
     view = memoryview(raw)
     if at + RECORD_HEADER_BYTES > len(view):
         return None
-    length, crc, index, term, synced = _RECORD.unpack_from(view, at)
+    length, crc, index, term, synced = _RECORD_HEADER.unpack_from(view, at)
     start = at + RECORD_HEADER_BYTES
-    if length == 0 or length > DATA_BYTES_MAX or start + length > len(view):
+    if length == 0 or length > ENTRY_DATA_BYTES_MAX or start + length > len(view):
         return None
     data = view[start : start + length]
-    return Record(offset, index, term, data, synced) if _crc(number, offset, index, term, synced, data) == crc else None
+    return (
+        SegmentRecord(offset, index, term, data, synced)
+        if _crc(number, offset, index, term, synced, data) == crc
+        else None
+    )
 
 
-def read_record(fd: int, number: int, offset: int) -> Record | None:
+def read_record(fd: int, number: int, offset: int) -> SegmentRecord | None:
     """Read and decode a record from an open segment. Return None if it is invalid."""
-    raw = os.pread(fd, _READ_BYTES, offset)
+    raw = os.pread(fd, _FIRST_READ_BYTES, offset)
     length = int.from_bytes(raw[:4], "little")
-    if len(raw) - RECORD_HEADER_BYTES < length <= DATA_BYTES_MAX:
+    if len(raw) - RECORD_HEADER_BYTES < length <= ENTRY_DATA_BYTES_MAX:
         raw = os.pread(fd, RECORD_HEADER_BYTES + length, offset)
     return decode_record(number, offset, raw)
 
 
-def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> int:
+def read_segment(path: Path, on_record: Callable[[SegmentRecord], None], *, last: bool) -> int:
     """Call ``on_record`` with each record in order (a list could hold hundreds of thousands). Return the segment's
     length in bytes without padding and torn tail, which only the ``last`` segment may have. Raises CorruptData with
     file and offset for any other defect."""
@@ -119,7 +123,7 @@ def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> i
     number = segment_number(path)
     if raw[:SEGMENT_HEADER_BYTES] not in (encode_header(number), encode_header(number, base=True)):
         # A crash right after the file was created leaves an incomplete header and no durable record.
-        if last and not any(record.synced > 0 for record in _scan(number, raw, 0)):
+        if last and not any(record.synced > 0 for record in _scan_records(number, raw, 0)):
             return 0
         raise CorruptData(f"{path}: corrupt segment header at offset 0")
     offset = SEGMENT_HEADER_BYTES
@@ -127,27 +131,27 @@ def read_segment(path: Path, take: Callable[[Record], None], *, last: bool) -> i
         record = decode_record(number, offset, raw, offset)
         if record is None:
             if not last or _NOT_ZERO.search(raw, offset):  # padding is removed before the next segment starts
-                _refuse_damage(path, raw, offset, last=last)
+                _raise_if_corrupt(path, raw, offset, last=last)
             break
-        take(record)
-        offset = record.end
+        on_record(record)
+        offset = record.end_offset
     return offset
 
 
-def write_again(fd: int, path: Path, begin: int, end: int) -> None:
+def rewrite_records(fd: int, path: Path, start: int, end: int) -> None:
     """Rewrite and fsync the records between the offsets ``start`` and ``end``. Raises OSError or CorruptData.
 
     An fsync alone is not enough. After a failed fsync, the kernel may mark pages as clean although they never reached
     the disk, and the next fsync would succeed without writing them.
     """
-    number, at, raw = segment_number(path), max(begin, SEGMENT_HEADER_BYTES), os.pread(fd, end - begin, begin)
+    number, at, raw = segment_number(path), max(start, SEGMENT_HEADER_BYTES), os.pread(fd, end - start, start)
     while at < end:  # the kernel may have dropped such pages from its cache since the segment was read
-        record = decode_record(number, at, raw, at - begin)
+        record = decode_record(number, at, raw, at - start)
         if record is None:
             raise CorruptData(f"{path}: the record at offset {at} has disappeared from the disk since it was written")
-        at = record.end
-    with writing(path):
-        write_all(fd, raw, begin)
+        at = record.end_offset
+    with guard_write(path):
+        write_all(fd, raw, start)
     sync_data(fd, path)
 
 
@@ -158,33 +162,35 @@ def verify_segment(path: Path, last: int | None) -> int:
     Raises CorruptData with file and offset, FileNotFoundError if the segment was deleted, or another OSError.
     """
     with path.open("rb") as file:
-        portability.forget_pages(file.fileno())
+        portability.drop_page_cache(file.fileno())
         if last is None:
             last = os.fstat(file.fileno()).st_size - 1
         number, offset = segment_number(path), SEGMENT_HEADER_BYTES
-        if _take(path, file, offset) not in (encode_header(number), encode_header(number, base=True)):
+        if _read_bytes(path, file, offset) not in (encode_header(number), encode_header(number, base=True)):
             raise CorruptData(f"{path}: corrupt segment header at offset 0")
         while offset <= last:
-            head = _take(path, file, RECORD_HEADER_BYTES)
+            head = _read_bytes(path, file, RECORD_HEADER_BYTES)
             length = int.from_bytes(head[:4], "little")
-            record = decode_record(number, offset, head + _take(path, file, min(length, DATA_BYTES_MAX)))
+            record = decode_record(number, offset, head + _read_bytes(path, file, min(length, ENTRY_DATA_BYTES_MAX)))
             if record is None:
                 raise CorruptData(f"{path}: corrupt record at offset {offset}")
-            offset = record.end
+            offset = record.end_offset
     return offset
 
 
-def _take(path: Path, file: BinaryIO, size: int) -> bytes:
+def _read_bytes(path: Path, file: BinaryIO, size: int) -> bytes:
     """Read ``size`` bytes, or fewer at the end of the file."""
-    with reading(path, file.tell()):
+    with guard_read(path, file.tell()):
         return file.read(size)
 
 
-def _refuse_damage(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
+def _raise_if_corrupt(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
     """Raise CorruptData if there is proof that the bad record at ``offset`` was once durable."""
     if not last:
         raise CorruptData(f"{path}: corrupt record at offset {offset}, and newer segments exist")
-    proof = next((record for record in _scan(segment_number(path), raw, offset + 1) if record.synced > offset), None)
+    proof = next(
+        (record for record in _scan_records(segment_number(path), raw, offset + 1) if record.synced > offset), None
+    )
     if proof is not None:
         raise CorruptData(
             f"{path}: corrupt record at offset {offset}; the record at offset {proof.offset} was written after "
@@ -193,7 +199,7 @@ def _refuse_damage(path: Path, raw: bytes, offset: int, *, last: bool) -> None:
         )
 
 
-def _scan(number: int, raw: bytes, offset: int) -> Iterator[Record]:
+def _scan_records(number: int, raw: bytes, offset: int) -> Iterator[SegmentRecord]:
     """Yield every intact record from ``offset`` on, trying each byte because a corrupt length cannot be trusted."""
     end = len(raw)
     while offset + RECORD_HEADER_BYTES < end:
@@ -202,10 +208,10 @@ def _scan(number: int, raw: bytes, offset: int) -> Iterator[Record]:
             found = _NOT_ZERO.search(raw, offset)
             offset = max(offset + 1, found.start() - 3) if found else end
             continue
-        if 0 < length <= DATA_BYTES_MAX and offset + RECORD_HEADER_BYTES + length <= end:
+        if 0 < length <= ENTRY_DATA_BYTES_MAX and offset + RECORD_HEADER_BYTES + length <= end:
             record = decode_record(number, offset, raw, offset)
             if record is not None:
                 yield record
-                offset = record.end
+                offset = record.end_offset
                 continue
         offset += 1

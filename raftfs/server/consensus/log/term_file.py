@@ -29,7 +29,7 @@ _HEADER: Final = struct.Struct("<4sIQ")  # magic, crc, length of the encoded vot
 _MAGIC: Final = b"RFTV"
 
 
-class Vote(NamedTuple):
+class VoteRecord(NamedTuple):
     """The content of a slot. ``sequence`` counts writes to the file. ``voted_for`` is None if no vote was cast."""
 
     sequence: int
@@ -41,23 +41,23 @@ class TermFile:
     """The term and vote stored in ``path``. A missing file is created with term 0, unless ``read_only`` is set. Raises
     CorruptData if neither slot is readable, or if the file is missing and ``may_create`` is False (a log exists)."""
 
-    def __init__(self, path: Path, *, may_begin: bool = True, read_only: bool = False) -> None:
+    def __init__(self, path: Path, *, may_create: bool = True, read_only: bool = False) -> None:
         self._path, self._read_only = path, read_only
-        self.damaged_offsets: list[int] = []
+        self.corrupt_offsets: list[int] = []
         """offsets of the slots that could not be read when the file was opened"""
         fresh = not path.exists() or path.stat().st_size == 0
-        if fresh and not may_begin:
+        if fresh and not may_create:
             raise CorruptData(
                 f"{path}: the Raft term and vote are missing (from offset 0 on), although this node has run before. "
                 "It refuses to start, because it could vote twice in one term"
             )
-        self._vote = Vote(0, 0, None)
+        self._vote = VoteRecord(0, 0, None)
         if fresh and read_only:
             self._fd = -1
             return
         if fresh:
             # Write and rename: a power failure during an in-place write could leave no valid slot, as corruption does.
-            fsync.write_durably(path, _slot(self._vote) * 2)
+            fsync.write_durably(path, _encode_slot(self._vote) * 2)
         self._fd = os.open(path, os.O_RDONLY if read_only else os.O_RDWR)
         try:
             self._load()
@@ -87,7 +87,7 @@ class TermFile:
             return
         if term < self._vote.term:
             raise ValueError(f"term must not go back from {self._vote.term} to {term}")
-        vote = Vote(self._vote.sequence + 1, term, voted_for)
+        vote = VoteRecord(self._vote.sequence + 1, term, voted_for)
         self._write(vote)
         self._vote = vote
 
@@ -96,10 +96,10 @@ class TermFile:
             os.close(self._fd)
             self._fd = -1
 
-    def _write(self, vote: Vote) -> None:
+    def _write(self, vote: VoteRecord) -> None:
         for slot in (0, 1):
-            with fsync.writing(self._path):
-                os.pwrite(self._fd, _slot(vote), slot * _SLOT_BYTES)
+            with fsync.guard_write(self._path):
+                os.pwrite(self._fd, _encode_slot(vote), slot * _SLOT_BYTES)
             fsync.sync_data(self._fd, self._path)
 
     def _load(self) -> None:
@@ -111,12 +111,12 @@ class TermFile:
                 "node refuses to start, because it could vote twice in one term"
             )
         self._vote = max(good, key=lambda vote: vote.sequence)
-        self.damaged_offsets = [at * _SLOT_BYTES for at, vote in enumerate(slots) if vote is None]
+        self.corrupt_offsets = [at * _SLOT_BYTES for at, vote in enumerate(slots) if vote is None]
         if slots[0] != slots[1] and not self._read_only:
             # One slot is torn or corrupt, and the other may exist only in the page cache: rewrite both before use.
             self._write(self._vote)
 
-    def _read_slot(self, slot: int) -> Vote | None:
+    def _read_slot(self, slot: int) -> VoteRecord | None:
         raw = os.pread(self._fd, _SLOT_BYTES, slot * _SLOT_BYTES)
         if len(raw) < _HEADER.size:
             return None
@@ -125,11 +125,11 @@ class TermFile:
         if magic != _MAGIC or len(body) != length or google_crc32c.value(body) != crc:
             return None
         try:
-            return msgspec.msgpack.decode(body, type=Vote)
+            return msgspec.msgpack.decode(body, type=VoteRecord)
         except UNDECODABLE:
             return None
 
 
-def _slot(vote: Vote) -> bytes:
+def _encode_slot(vote: VoteRecord) -> bytes:
     body = msgspec.msgpack.encode(vote)
     return (_HEADER.pack(_MAGIC, google_crc32c.value(body), len(body)) + body).ljust(_SLOT_BYTES, b"\0")

@@ -14,13 +14,13 @@ T = TypeVar("T")
 _Call: TypeAlias = "tuple[asyncio.Future[Any], Callable[..., Any], tuple[Any, ...]]"
 
 
-class Worker:
+class WorkerThread:
     """A minimal single-thread executor. Every log entry passes through two of these on each node, so calls must be
     cheap. A call costs a third as much as with a ThreadPoolExecutor, which creates two futures for it."""
 
     def __init__(self, name: str) -> None:
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
-        self._thread = Thread(target=self._work, name=name, daemon=True)  # the first call starts it
+        self._thread = Thread(target=self._run_calls, name=name, daemon=True)  # the first call starts it
 
     def call(self, function: Callable[..., T], *arguments: Any) -> asyncio.Future[T]:
         """Run ``function`` in the thread after all earlier calls. It completes even if the caller is cancelled."""
@@ -36,22 +36,22 @@ class Worker:
             self._calls.put(None)
             self._thread.join()
 
-    def _work(self) -> None:
+    def _run_calls(self) -> None:
         while (call := self._calls.get()) is not None:
             result, function, arguments = call
             try:
-                found, error = function(*arguments), None
+                value, error = function(*arguments), None
             except BaseException as raised:
-                found, error = None, raised
+                value, error = None, raised
             with suppress(RuntimeError):  # the loop has been closed meanwhile
-                result.get_loop().call_soon_threadsafe(_finish, result, found, error)
-            del call, result, function, arguments, found, error  # hold no references while the thread waits
+                result.get_loop().call_soon_threadsafe(_resolve_future, result, value, error)
+            del call, result, function, arguments, value, error  # hold no references while the thread waits
 
 
-def _finish(result: asyncio.Future[Any], found: Any, error: BaseException | None) -> None:
+def _resolve_future(result: asyncio.Future[Any], value: Any, error: BaseException | None) -> None:
     if result.done():
         return
     if error is None:
-        result.set_result(found)
+        result.set_result(value)
     else:
         result.set_exception(error)

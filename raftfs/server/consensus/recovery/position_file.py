@@ -17,29 +17,29 @@ import msgspec
 
 from raftfs.disk import fsync
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.consensus.messages import Position
+from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.recovery.positions import KnownPositions
 
 log = logging.getLogger(__name__)
 
-NAME: Final = "positions.json"
+FILE_NAME: Final = "positions.json"
 _FILE_BYTES: Final = 4096  # padded with spaces, so that an overwrite needs no free space
-_PAUSE_S: Final = 0.1
+_WRITE_INTERVAL_S: Final = 0.1
 
 
-class _Content(msgspec.Struct, frozen=True):
-    positions: list[Position] = []
+class _PositionsContent(msgspec.Struct, frozen=True):
+    positions: list[LogPosition] = []
     rollback_ms: int = 0
 
 
-class _Stored(msgspec.Struct, frozen=True):
+class _ChecksummedContent(msgspec.Struct, frozen=True):
     """The file's format. ``crc`` is the CRC32C of the JSON encoding of ``content``."""
 
-    content: _Content
+    content: _PositionsContent
     crc: int
 
     @classmethod
-    def of(cls, content: _Content) -> _Stored:
+    def from_content(cls, content: _PositionsContent) -> _ChecksummedContent:
         return cls(content, google_crc32c.value(msgspec.json.encode(content)))
 
 
@@ -47,21 +47,23 @@ class PositionFile:
     """Loads and saves the positions in ``known``. ``own`` is the key of this node's data directory."""
 
     def __init__(self, data_dir: Path, own: str) -> None:
-        self._path = data_dir / NAME
+        self._path = data_dir / FILE_NAME
         content = self._read()
         self.known = KnownPositions(own, content.positions)
         self.known.rollback_ms = content.rollback_ms
 
-    def _read(self) -> _Content:
+    def _read(self) -> _PositionsContent:
         try:
-            stored = msgspec.json.decode(self._path.read_bytes(), type=_Stored)
+            stored = msgspec.json.decode(self._path.read_bytes(), type=_ChecksummedContent)
         except (FileNotFoundError, *UNDECODABLE):
-            return _Content()
-        return stored.content if stored == _Stored.of(stored.content) else _Content()
+            return _PositionsContent()
+        return stored.content if stored == _ChecksummedContent.from_content(stored.content) else _PositionsContent()
 
     def encode(self) -> bytes:
         """Return the current content for ``write``."""
-        return msgspec.json.encode(_Stored.of(_Content(self.known.all(), self.known.rollback_ms))).ljust(_FILE_BYTES)
+        return msgspec.json.encode(
+            _ChecksummedContent.from_content(_PositionsContent(self.known.all(), self.known.rollback_ms))
+        ).ljust(_FILE_BYTES)
 
     def write(self, data: bytes) -> None:
         """Overwrite the file (blocking). Errors are ignored, because log writes report a full or failing disk."""
@@ -74,7 +76,7 @@ class PositionFile:
         except OSError as error:
             log.debug("cannot write %s: %s", self._path, error)
 
-    async def keep_writing(self) -> None:
+    async def write_loop(self) -> None:
         """Write the file after each change until cancelled, and then write any remaining change."""
         changed = asyncio.Event()
         self.known.on_change = changed.set
@@ -85,7 +87,7 @@ class PositionFile:
                 changed.clear()
                 writing = asyncio.get_running_loop().run_in_executor(None, self.write, self.encode())
                 await asyncio.shield(writing)
-                await asyncio.sleep(_PAUSE_S)
+                await asyncio.sleep(_WRITE_INTERVAL_S)
         finally:
             if writing is not None:
                 await writing

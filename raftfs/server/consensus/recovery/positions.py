@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection, Iterable
 from typing import Final
 
 from raftfs.limits import MEMBERS_MAX
-from raftfs.server.consensus.messages import Position
+from raftfs.server.consensus.messages import LogPosition
 
-_KEPT_MAX: Final = 2 * MEMBERS_MAX  # allows for members that this node's log does not list yet or any more
+_POSITIONS_MAX: Final = 2 * MEMBERS_MAX  # allows for members that this node's log does not list yet or any more
 
 
-def is_behind(position: Position, term: int, last_entry: tuple[int, int]) -> bool:
+def is_rolled_back(position: LogPosition, term: int, last_entry: tuple[int, int]) -> bool:
     """Return True if a member in ``term`` with the last log entry (term, index) has fallen behind ``position``."""
     last_term, last_index = last_entry
     if last_term > position.term:  # a later leader has given it all committed entries
@@ -31,23 +31,23 @@ class KnownPositions:
     """The highest known log position of each data directory; ``own`` is the key of this node's directory. Every
     position is a lower bound, so a lost or outdated one causes no false alarm."""
 
-    def __init__(self, own: str, positions: Iterable[Position] = ()) -> None:
-        self.own = own
+    def __init__(self, own: str, positions: Iterable[LogPosition] = ()) -> None:
+        self.own_key = own
         self._positions = {position.directory: position for position in positions}
-        self.changes = 0
+        self.change_count = 0
         self.rollback_ms = 0
         """when a rollback of this node's directory was last detected, in Unix ms; 0 if never"""
         self.on_change: Callable[[], None] = lambda: None
-        self.on_own: Callable[[Position], object] = lambda _position: None
+        self.on_own_position: Callable[[LogPosition], object] = lambda _position: None
         """called whenever another member reports a position for this node's directory"""
 
-    def get(self, directory: str) -> Position | None:
+    def get(self, directory: str) -> LogPosition | None:
         return self._positions.get(directory)
 
-    def all(self) -> list[Position]:
+    def all(self) -> list[LogPosition]:
         return list(self._positions.values())
 
-    def advance(self, position: Position) -> None:
+    def advance(self, position: LogPosition) -> None:
         """Record a position unless a higher one is known. A position of a later term also replaces the indexes, because
         the log may be shorter after a majority was rolled back."""
         known = self._positions.get(position.directory)
@@ -55,19 +55,21 @@ class KnownPositions:
             if known.term > position.term or (known.index >= position.index and known.committed >= position.committed):
                 return
             index, committed = max(known.index, position.index), max(known.committed, position.committed)
-            position = Position(position.directory, position.term, index, committed)
+            position = LogPosition(position.directory, position.term, index, committed)
         self._positions[position.directory] = position
-        self.changes += 1
+        self.change_count += 1
         self.on_change()
 
-    def merge(self, positions: Iterable[Position]) -> None:
+    def merge(self, positions: Iterable[LogPosition]) -> None:
         """Record the positions that another member reports."""
         for position in positions:
-            if position.directory == self.own:
-                self.on_own(position)
+            if position.directory == self.own_key:
+                self.on_own_position(position)
             self.advance(position)
 
     def prune(self, members: Collection[str]) -> None:
         """If there are too many positions, keep only those of the directories in ``members``."""
-        if len(self._positions) > _KEPT_MAX:
-            self._positions = {key: one for key, one in self._positions.items() if key in members or key == self.own}
+        if len(self._positions) > _POSITIONS_MAX:
+            self._positions = {
+                key: one for key, one in self._positions.items() if key in members or key == self.own_key
+            }

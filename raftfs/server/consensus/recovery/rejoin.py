@@ -24,20 +24,20 @@ from typing import Final, Literal
 import msgspec
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.raft_state import RaftContext
 
 log = logging.getLogger(__name__)
 
-Stage = Literal["terms", "log", "state"]
-STAGES: Final[tuple[Stage, ...]] = ("terms", "log", "state")
+RejoinStage = Literal["terms", "log", "state"]
+REJOIN_STAGES: Final[tuple[RejoinStage, ...]] = ("terms", "log", "state")
 
-_ELECTIONS: Final = (m.VoteRequest, m.PreVote, m.TimeoutNow, m.VoteGrant, m.PreVoteGrant)
+_ELECTION_MESSAGES: Final = (m.VoteRequest, m.PreVote, m.TimeoutNow, m.VoteGrant, m.PreVoteGrant)
 
 
 class RejoinMark:
     """A member's rejoin stage, or None if it is not rejoining. Held in memory; ``RejoinFile`` stores it on disk."""
 
-    def __init__(self, stage: Stage | None = None) -> None:
+    def __init__(self, stage: RejoinStage | None = None) -> None:
         self.stage = stage
         self._rolled_back = False
 
@@ -46,17 +46,17 @@ class RejoinMark:
         """Whether the member is rejoining only because of a rollback, with no corruption in its data directory."""
         return self._rolled_back
 
-    def note_rollback(self, detail: str) -> None:
+    def record_rollback(self, detail: str) -> None:
         """Durably enter the ``terms`` stage because the data directory is an older copy."""
         self._rolled_back, self.stage = self.stage is None or self._rolled_back, "terms"
 
-    def set_stage(self, stage: Stage | None) -> None:
+    def set_stage(self, stage: RejoinStage | None) -> None:
         """Durably set the stage. None means that the rejoin is complete."""
         self.stage = stage
         self._rolled_back &= stage is not None
 
 
-class _Target(msgspec.Struct, frozen=True):
+class _CatchUpTarget(msgspec.Struct, frozen=True):
     """A leader's response: this member's log has caught up at ``last_index``, and its state machine at ``commit_index``
     (None if the leader does not know it yet)."""
 
@@ -74,51 +74,56 @@ class Rejoin:
     """
 
     def __init__(
-        self, context: Context, mark: RejoinMark, *, verified_index: Callable[[], int], adopt: Callable[[int], None],
-        learned: Callable[[], frozenset[str]], voters: Callable[[], tuple[int, frozenset[str]]],
+        self, context: RaftContext, mark: RejoinMark, *, verified_index: Callable[[], int], adopt: Callable[[int], None],
+        known_voters: Callable[[], frozenset[str]], voters: Callable[[], tuple[int, frozenset[str]]],
     ) -> None:  # fmt: skip
-        self.withdrawn: str | None = None
+        self.invalid_state_reason: str | None = None
         """why the local state must not be read although the member still votes and counts: only its state is corrupt"""
         self._state, _, self._emit, self._clock, rng, _ = context
-        self._patience_s = context.patience_s
-        self._verified_index, self._adopt_term, self._learned, self._mark = verified_index, adopt, learned, mark
+        self._retry_interval_s = context.retry_interval_s
+        self._verified_index, self._adopt_term, self._known_voters, self._mark = (
+            verified_index,
+            adopt,
+            known_voters,
+            mark,
+        )
         self._voters, self._rng = voters, rng
         self._vote_floor: tuple[int, int] | None = None  # (term, index) of the last entry of the newest log
-        self._least_term = 0  # a term that this member is known to have reached
+        self._min_term = 0  # a term that this member is known to have reached
         self._polled_s = float("-inf")  # when all voters were last polled
-        self._state.takes_part = self.takes_part
+        self._state.takes_part = self.may_participate
         # Starts at a random value, so that no late response to an earlier process matches the pending request.
-        self._number = rng.getrandbits(62) if mark.stage is not None else 0
-        self._asked_s = self._looked_s = float("-inf")
-        self._asked: tuple[str, int] | None = None  # (leader, term) of the pending request
-        self._terms: dict[str, m.RejoinAnswer] = {}  # member → its latest response
-        self._target: _Target | None = None  # the last response from a leader
+        self._request_number = rng.getrandbits(62) if mark.stage is not None else 0
+        self._requested_s = self._last_tick_s = float("-inf")
+        self._requested_from: tuple[str, int] | None = None  # (leader, term) of the pending request
+        self._responses: dict[str, m.RejoinAnswer] = {}  # member → its latest response
+        self._target: _CatchUpTarget | None = None  # the last response from a leader
         self._applied_index = 0  # as of the last ``tick``
 
     def __repr__(self) -> str:
         return f"<Rejoin, stage {self._mark.stage}, target {self._target}>"
 
     @property
-    def stage(self) -> Stage | None:
+    def stage(self) -> RejoinStage | None:
         """The current stage, or None if this member is not rejoining."""
         return self._mark.stage
 
     @property
-    def takes_part(self) -> bool:
+    def may_participate(self) -> bool:
         """Whether this member may vote, lead, confirm reads and count towards a majority."""
-        return self._is_sure or self._vote_floor is not None
+        return self._has_intact_log or self._vote_floor is not None
 
     @property
-    def _is_sure(self) -> bool:
+    def _has_intact_log(self) -> bool:
         """Whether this member has every entry that it acknowledged and every vote that it cast."""
         return self.stage not in ("terms", "log")
 
     @property
-    def may_stand(self) -> bool:
+    def may_campaign(self) -> bool:
         """False if this member's log is below its vote floor."""
         return self._vote_floor is None or self._state.last_entry >= self._vote_floor
 
-    def begin_after_rollback(self, detail: str) -> None:
+    def start_after_rollback(self, detail: str) -> None:
         """Start a rejoin because the data directory is an older copy. Raises OSError if the mark cannot be written."""
         log.error(
             "this member is running on an older copy of its data directory (a restored snapshot or image): %s. It "
@@ -126,35 +131,42 @@ class Rejoin:
             detail,
         )
         self._state.takes_part, self._vote_floor = False, None
-        self._mark.note_rollback(detail)
-        self._number, self._terms, self._asked, self._target = self._rng.getrandbits(61), {}, None, None
-        self._polled_s = self._looked_s = float("-inf")
+        self._mark.record_rollback(detail)
+        self._request_number, self._responses, self._requested_from, self._target = (
+            self._rng.getrandbits(61),
+            {},
+            None,
+            None,
+        )
+        self._polled_s = self._last_tick_s = float("-inf")
 
-    def note_term(self, term: int) -> None:
+    def record_min_term(self, term: int) -> None:
         """Record that this member once reached ``term``, so that the ``terms`` stage adopts no lower term."""
-        self._least_term = max(self._least_term, term)
+        self._min_term = max(self._min_term, term)
 
     def ignores(self, message: m.Message) -> bool:
         """Return True if ``message`` must be ignored in the current stage."""
         if self.stage == "terms":
             return not isinstance(message, m.RejoinQuestion | m.RejoinAnswer)
         if self._vote_floor is None:
-            return self.stage == "log" and isinstance(message, _ELECTIONS)
+            return self.stage == "log" and isinstance(message, _ELECTION_MESSAGES)
         if isinstance(message, m.VoteRequest | m.PreVote):
             return (message.last_log_term, message.last_log_index) < self._vote_floor
-        return isinstance(message, m.TimeoutNow) and not self.may_stand
+        return isinstance(message, m.TimeoutNow) and not self.may_campaign
 
-    def progress(self) -> str | None:
+    def describe_progress(self) -> str | None:
         """Describe the progress of the rejoin, or why reads are rejected. Return None if no data is missing."""
         if self.stage is None:
-            return self.withdrawn
+            return self.invalid_state_reason
         cause = "its data directory is an older copy; " if self._mark.rolled_back else ""
         return cause + self._describe_stage()
 
     def _describe_stage(self) -> str:
         if self.stage == "terms":
             cause = "" if self._mark.rolled_back else "the term file was lost; "
-            return f"{cause}waiting for {', '.join(sorted(self._unheard()))} to report the current Raft term"
+            return (
+                f"{cause}waiting for {', '.join(sorted(self._voters_without_term()))} to report the current Raft term"
+            )
         target = self._current_target()
         if target is None:
             return "waiting for a leader"
@@ -165,9 +177,9 @@ class Rejoin:
         )
 
     @property
-    def due_s(self) -> float:
+    def next_deadline_s(self) -> float:
         """The time at which ``tick`` must be called even if no message arrives."""
-        return float("inf") if self.stage is None else self._looked_s + self._patience_s
+        return float("inf") if self.stage is None else self._last_tick_s + self._retry_interval_s
 
     # --- requests to other members -------------------------------------------------------------------------------
 
@@ -175,53 +187,55 @@ class Rejoin:
         """Send the requests of the current stage, and enter the next stage once its condition is met."""
         if self.stage is None:
             return
-        self._applied_index, self._looked_s = applied_index, self._clock()
+        self._applied_index, self._last_tick_s = applied_index, self._clock()
         if self.stage == "terms":
-            self._ask_for_terms()
+            self._collect_terms()
             return
-        self._ask_leader()
-        self._advance()
+        self._request_target()
+        self._advance_stage()
         if self.stage == "log" and self._mark.rolled_back:
             self._poll_voters()
             self._update_vote_floor()
 
-    def _ask_for_terms(self) -> None:
-        if self._terms_suffice() or self._newest_log() is not None:
-            self._adopt(max(self._state.term, self._least_term, *(answer.term for answer in self._terms.values())))
+    def _collect_terms(self) -> None:
+        if self._has_enough_terms() or self._compute_vote_floor() is not None:
+            self._finish_terms_stage(
+                max(self._state.term, self._min_term, *(answer.term for answer in self._responses.values()))
+            )
         else:
             self._poll_voters()
 
     def _poll_voters(self) -> None:
         """Poll all voters periodically, because they may complete their own rejoin or remove a silent voter."""
-        if self._clock() - self._polled_s >= self._patience_s:
+        if self._clock() - self._polled_s >= self._retry_interval_s:
             self._polled_s = self._clock()
-            for peer in sorted(self._electors()):
-                self._emit(peer, m.RejoinQuestion(self._state.term, self._number))
+            for peer in sorted(self._possible_voters()):
+                self._emit(peer, m.RejoinQuestion(self._state.term, self._request_number))
 
-    def _electors(self) -> frozenset[str]:
+    def _possible_voters(self) -> frozenset[str]:
         """Return all members that this member may have voted for, except those whose removal is committed."""
-        logs = [answer.log for answer in self._terms.values() if answer.log is not None]
+        logs = [answer.log for answer in self._responses.values() if answer.log is not None]
         committed = max((one.configuration_index for one in logs if one.configuration_committed), default=0)
         if committed <= self._voters()[0]:
-            return self._state.peers | self._learned()
+            return self._state.peers | self._known_voters()
         voters = {name for one in logs if one.configuration_index >= committed for name in one.voters}
         return frozenset(voters - {self._state.me})
 
-    def _newest_log(self) -> tuple[int, int] | None:
+    def _compute_vote_floor(self) -> tuple[int, int] | None:
         """Return the last entry of the newest log of all voters, or None if no vote floor applies. One applies if this
         member was rolled back, all voters have responded, none is corrupt, and the intact ones are not a majority."""
-        electors = self._electors()
-        if not self._mark.rolled_back or not electors <= self._terms.keys():
+        voters = self._possible_voters()
+        if not self._mark.rolled_back or not voters <= self._responses.keys():
             return None
-        answers = [self._terms[peer] for peer in electors]
-        logs = [one.log for one in answers if one.log is not None and (one.sure or one.log.rolled_back)]
-        if len(logs) < len(answers) or sum(one.sure for one in answers) > (len(electors) + 1) // 2:
+        responses = [self._responses[peer] for peer in voters]
+        logs = [one.log for one in responses if one.log is not None and (one.term_is_certain or one.log.rolled_back)]
+        if len(logs) < len(responses) or sum(one.term_is_certain for one in responses) > (len(voters) + 1) // 2:
             return None
         return max([self._state.last_entry, *((one.last_term, one.last_index) for one in logs)])
 
     def _update_vote_floor(self) -> None:
         """Set or lower the vote floor. It can fall because the newest log may have ended with non-durable entries."""
-        newest = self._newest_log()
+        newest = self._compute_vote_floor()
         if newest is None:
             return
         if self._vote_floor is None:
@@ -234,86 +248,86 @@ class Rejoin:
         self._vote_floor = min(newest, self._vote_floor or newest)
         self._state.takes_part = True
 
-    def _unheard(self) -> frozenset[str]:
+    def _voters_without_term(self) -> frozenset[str]:
         """Return the members whose term is still needed: they have not responded, or were not certain of it."""
-        if self._mark.rolled_back and (silent := self._electors() - self._terms.keys()):
+        if self._mark.rolled_back and (silent := self._possible_voters() - self._responses.keys()):
             return silent
-        return self._electors() - {peer for peer, answer in self._terms.items() if answer.sure}
+        return self._possible_voters() - {peer for peer, answer in self._responses.items() if answer.term_is_certain}
 
-    def _terms_suffice(self) -> bool:
+    def _has_enough_terms(self) -> bool:
         """Return True if all voters have responded, and every majority includes one that is certain of its term."""
-        electors = self._electors()
-        sure = sum(self._terms[peer].sure for peer in electors & self._terms.keys())
-        return electors <= self._terms.keys() and sure > len(electors) // 2
+        voters = self._possible_voters()
+        certain = sum(self._responses[peer].term_is_certain for peer in voters & self._responses.keys())
+        return voters <= self._responses.keys() and certain > len(voters) // 2
 
-    def _adopt(self, term: int) -> None:
+    def _finish_terms_stage(self, term: int) -> None:
         self._adopt_term(term)
         self._enter_stage("log")
 
-    def _ask_leader(self) -> None:
+    def _request_target(self) -> None:
         """Request the leader's last log index, unless the leader has already responded in this term."""
         leader, term = self._state.leader_id, self._state.term
         if leader is None or self._state.is_leader:
             return
-        if self._asked != (leader, term):
-            self._asked, self._asked_s = (leader, term), float("-inf")
-            self._number += 1
+        if self._requested_from != (leader, term):
+            self._requested_from, self._requested_s = (leader, term), float("-inf")
+            self._request_number += 1
         target = self._current_target()
         needs = target is None or (self.stage == "state" and target.commit_index is None)
-        if needs and self._should_ask():
-            self._emit(leader, m.RejoinQuestion(term, self._number))
+        if needs and self._should_send_request():
+            self._emit(leader, m.RejoinQuestion(term, self._request_number))
 
-    def _should_ask(self) -> bool:
+    def _should_send_request(self) -> bool:
         """Return True, and record the time, if a request is due: the first one, or a retry because it may be lost."""
-        if self._clock() - self._asked_s < self._patience_s:
+        if self._clock() - self._requested_s < self._retry_interval_s:
             return False
-        self._asked_s = self._clock()
+        self._requested_s = self._clock()
         return True
 
-    def _current_target(self) -> _Target | None:
+    def _current_target(self) -> _CatchUpTarget | None:
         """Return the response of the current leader in the current term, if any. Older responses do not count."""
         target = self._target
         if target is None or (target.leader, target.term) != (self._state.leader_id, self._state.term):
             return None
         return target
 
-    def _advance(self) -> None:
+    def _advance_stage(self) -> None:
         target = self._current_target()
         if self._vote_floor is not None and self._state.is_leader:
             self._enter_stage(None)  # it has the newest log, so there is nothing to catch up with
-        if self.stage == "log" and target is not None and self._verified_index() >= self._log_target(target):
+        if self.stage == "log" and target is not None and self._verified_index() >= self._log_target_index(target):
             self._enter_stage("state")
-        if self.stage == "state" and self._state_is_back(target):
+        if self.stage == "state" and self._has_state_caught_up(target):
             self._enter_stage(None)
 
-    def _log_target(self, target: _Target) -> int:
+    def _log_target_index(self, target: _CatchUpTarget) -> int:
         return target.last_index
 
-    def _state_is_back(self, target: _Target | None) -> bool:
+    def _has_state_caught_up(self, target: _CatchUpTarget | None) -> bool:
         if self._state.leads_with_committed_term:
             return self._applied_index >= self._state.commit_index
         return target is not None and target.commit_index is not None and self._applied_index >= target.commit_index
 
-    def _enter_stage(self, stage: Stage | None) -> None:
+    def _enter_stage(self, stage: RejoinStage | None) -> None:
         """Enter a stage, or finish with None. The mark is made durable before the member acts on it, so that a crash
         never restores a stage earlier than the one in which the member voted."""
         self._mark.set_stage(stage)
         self._vote_floor = None
-        self._state.takes_part = self.takes_part
+        self._state.takes_part = self.may_participate
 
-    def receive_answer(self, peer: str, message: m.RejoinAnswer) -> None:
+    def receive_response(self, peer: str, message: m.RejoinAnswer) -> None:
         """Record a response if it belongs to the pending request."""
-        if message.number != self._number:
+        if message.number != self._request_number:
             return
-        self._terms[peer] = message
-        if self.stage == "terms" or self._asked != (peer, message.term) or message.last_index is None:
+        self._responses[peer] = message
+        if self.stage == "terms" or self._requested_from != (peer, message.term) or message.last_index is None:
             return
         if self.stage == "state" or self._current_target() is None:  # under load, a moving target is never reached
-            self._target = _Target(peer, message.term, message.last_index, message.commit_index)
+            self._target = _CatchUpTarget(peer, message.term, message.last_index, message.commit_index)
 
     # --- responses to other members' requests --------------------------------------------------------------------
 
-    def receive_question(self, peer: str, message: m.RejoinQuestion) -> None:
+    def receive_request(self, peer: str, message: m.RejoinQuestion) -> None:
         """Respond to a rejoining member."""
         state = self._state
         last = state.last_index if state.is_leader else None
@@ -322,4 +336,4 @@ class Rejoin:
         summary = m.LogSummary(
             *state.last_entry, index, index <= state.commit_index, sorted(voters), self._mark.rolled_back
         )
-        self._emit(peer, m.RejoinAnswer(state.term, message.number, self._is_sure, last, commit, summary))
+        self._emit(peer, m.RejoinAnswer(state.term, message.number, self._has_intact_log, last, commit, summary))

@@ -15,41 +15,41 @@ import google_crc32c
 import msgspec
 
 from raftfs.disk import fsync
-from raftfs.disk.space import no_room
+from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.consensus.recovery.rejoin import STAGES, RejoinMark, Stage
+from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, RejoinMark, RejoinStage
 
 log = logging.getLogger(__name__)
 
-NAME: Final = "rejoin.json"
-_NEXT: Final[dict[Stage | None, str]] = {
+FILE_NAME: Final = "rejoin.json"
+_STAGE_MESSAGES: Final[dict[RejoinStage | None, str]] = {
     "terms": "waiting for the other members to report their Raft terms",
     "log": "fetching the Raft log from the leader",
     "state": "the Raft log is complete and this member votes again; its state database is still catching up",
     None: "finished; this member has all of its data again",
 }
-_ROLLBACK: Final = "the data directory is an older copy (a restored snapshot or image)"
+_ROLLBACK_PREFIX: Final = "the data directory is an older copy (a restored snapshot or image)"
 """Prefix of an item in ``RejoinRecord.damaged``. A separate field would make older releases reject the file."""
 
 
-class Content(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class RejoinRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of the mark: the stage, when corruption was found (Unix ms), and a description of each finding."""
 
-    stage: Stage
+    stage: RejoinStage
     since_ms: int
     damaged: list[str]
 
 
-class _Stored(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class _ChecksummedRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The file's format. ``crc`` is the CRC32C of the content's JSON: a corrupt stage could let a member vote too
     early."""
 
-    content: Content
+    content: RejoinRecord
     crc: int
 
     @classmethod
-    def of(cls, content: Content) -> _Stored:
+    def from_content(cls, content: RejoinRecord) -> _ChecksummedRecord:
         return cls(content, google_crc32c.value(msgspec.json.encode(content)))
 
 
@@ -57,15 +57,15 @@ class RejoinFile(RejoinMark):
     """The rejoin mark stored in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is
     corrupt. ``reclaim_space()`` is called when the disk is full and returns True if it freed space."""
 
-    def __init__(self, data_dir: Path, free_space: Callable[[], bool] = lambda: False) -> None:
-        self._path, self._free_space = data_dir / NAME, free_space
-        self.content: Content | None = None
+    def __init__(self, data_dir: Path, reclaim_space: Callable[[], bool] = lambda: False) -> None:
+        self._path, self._reclaim_space = data_dir / FILE_NAME, reclaim_space
+        self.content: RejoinRecord | None = None
         if self._path.exists():
             try:
-                stored = msgspec.json.decode(self._path.read_bytes(), type=_Stored)
+                stored = msgspec.json.decode(self._path.read_bytes(), type=_ChecksummedRecord)
             except UNDECODABLE as error:
                 raise CorruptData(f"{self._path} is corrupt at offset 0: {error}") from error
-            if stored != _Stored.of(stored.content):
+            if stored != _ChecksummedRecord.from_content(stored.content):
                 raise CorruptData(f"{self._path} is corrupt at offset 0: checksum mismatch")
             self.content = stored.content
         super().__init__(None if self.content is None else self.content.stage)
@@ -73,22 +73,22 @@ class RejoinFile(RejoinMark):
     @property
     def rolled_back(self) -> bool:
         found = [] if self.content is None else self.content.damaged
-        return bool(found) and all(text.startswith(_ROLLBACK) for text in found)
+        return bool(found) and all(text.startswith(_ROLLBACK_PREFIX) for text in found)
 
-    def note_rollback(self, detail: str) -> None:
-        self.add("terms", [f"{_ROLLBACK}: {detail}"], now_ms=time.time_ns() // 1_000_000)
+    def record_rollback(self, detail: str) -> None:
+        self.record_data_loss("terms", [f"{_ROLLBACK_PREFIX}: {detail}"], now_ms=time.time_ns() // 1_000_000)
 
-    def add(self, stage: Stage, damaged: list[str], *, now_ms: int) -> None:
+    def record_data_loss(self, stage: RejoinStage, findings: list[str], *, now_ms: int) -> None:
         """Mark the member as rejoining. If it is already marked, keep the earlier stage and append the new findings."""
         old = self.content
         if old is not None:
-            stage = min(stage, old.stage, key=STAGES.index)
-            damaged = [*old.damaged, *(text for text in damaged if text not in old.damaged)]
-        self._write(Content(stage, now_ms if old is None else old.since_ms, damaged))
+            stage = min(stage, old.stage, key=REJOIN_STAGES.index)
+            findings = [*old.damaged, *(text for text in findings if text not in old.damaged)]
+        self._write(RejoinRecord(stage, now_ms if old is None else old.since_ms, findings))
 
-    def set_stage(self, stage: Stage | None) -> None:
+    def set_stage(self, stage: RejoinStage | None) -> None:
         assert self.content is not None
-        log.info("rejoining: %s", _NEXT[stage])
+        log.info("rejoining: %s", _STAGE_MESSAGES[stage])
         if stage is not None:
             self._write(msgspec.structs.replace(self.content, stage=stage))
             return
@@ -96,13 +96,13 @@ class RejoinFile(RejoinMark):
         fsync.sync_directory(self._path.parent)
         self.content = self.stage = None
 
-    def _write(self, content: Content) -> None:
-        data = msgspec.json.format(msgspec.json.encode(_Stored.of(content)))
+    def _write(self, content: RejoinRecord) -> None:
+        data = msgspec.json.format(msgspec.json.encode(_ChecksummedRecord.from_content(content)))
         while True:
             try:
                 fsync.write_durably(self._path, data)
                 break
             except OSError as error:
-                if not no_room(error) or not self._free_space():
+                if not is_out_of_space(error) or not self._reclaim_space():
                     raise
         self.content, self.stage = content, content.stage

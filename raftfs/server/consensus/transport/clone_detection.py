@@ -20,27 +20,27 @@ from raftfs.net.frames import Connection
 
 log = logging.getLogger(__name__)
 
-CHECK: Final = "instance.check"
+LIVENESS_REQUEST: Final = "instance.check"
 """The request kind that checks whether a process is alive. Its payload is the host of a clone to report, if any."""
-CHECK_S_MAX: Final = 1.0
-_REMEMBERED_S: Final = 5.0  # a rejected process retries about once a second
+LIVENESS_TIMEOUT_S: Final = 1.0
+_CLONE_TTL_S: Final = 5.0  # a rejected process retries about once a second
 
 
-class Instance(msgspec.Struct, frozen=True, array_like=True):
+class ProcessInstance(msgspec.Struct, frozen=True, array_like=True):
     """A process's identity in the handshake."""
 
     id: Annotated[str, msgspec.Meta(max_length=64)]
     uptime_s: float
 
 
-class OwnInstance:
+class LocalInstance:
     """The instance id and uptime of this process."""
 
     def __init__(self) -> None:
         self._id, self._started_s = os.urandom(8).hex(), time.monotonic()
 
-    def describe(self) -> Instance:
-        return Instance(self._id, time.monotonic() - self._started_s)
+    def describe(self) -> ProcessInstance:
+        return ProcessInstance(self._id, time.monotonic() - self._started_s)
 
 
 class _Clone(msgspec.Struct):
@@ -57,10 +57,10 @@ class CloneGuard:
 
     def __init__(self, name: str, check: Callable[[bytes], Awaitable[bytes]]) -> None:
         self._name, self._check = name, check
-        self._current, self._started_s = "", 0.0  # the instance that owns the connections, and its start time
+        self._instance_id, self._started_s = "", 0.0  # the instance that owns the connections, and its start time
         self._connections: dict[Connection, bool] = {}  # connection → whether this node opened it
         self._clones: dict[str, _Clone] = {}  # by instance id
-        self._yields_until_s = 0.0
+        self._yield_until_s = 0.0
 
     @property
     def clone_host(self) -> str | None:
@@ -70,44 +70,44 @@ class CloneGuard:
     @property
     def uptime_s(self) -> float | None:
         """The uptime of the process at the member's address; None if there is no connection to it."""
-        return time.monotonic() - self._started_s if self._is_dialed else None
+        return time.monotonic() - self._started_s if self._has_outgoing_connection else None
 
     @property
-    def _is_dialed(self) -> bool:
-        return bool(self._current) and any(dialed and not one.closed for one, dialed in self._connections.items())
+    def _has_outgoing_connection(self) -> bool:
+        return bool(self._instance_id) and any(dialed and not one.closed for one, dialed in self._connections.items())
 
     def _recent_clones(self) -> dict[str, _Clone]:
-        oldest_s = time.monotonic() - _REMEMBERED_S
+        oldest_s = time.monotonic() - _CLONE_TTL_S
         self._clones = {key: clone for key, clone in self._clones.items() if clone.seen_s > oldest_s}
         return self._clones
 
-    def is_contested(self, instance: Instance | None) -> bool:
+    def may_be_clone(self, instance: ProcessInstance | None) -> bool:
         """Return True if ``is_clone`` has to check ``instance``. Older releases send no instance."""
-        if instance is None or instance.id == self._current:
+        if instance is None or instance.id == self._instance_id:
             return False
-        return self._is_dialed or instance.id in self._recent_clones()
+        return self._has_outgoing_connection or instance.id in self._recent_clones()
 
-    def answered(self, instance: Instance | None) -> None:
+    def record_responder(self, instance: ProcessInstance | None) -> None:
         """Record that ``instance`` responded at the member's address. Unless another process is connected there, it
         becomes the member, even if it was rejected as a clone before."""
-        if instance is not None and not self._is_dialed:
+        if instance is not None and not self._has_outgoing_connection:
             self._clones.pop(instance.id, None)
 
-    async def is_clone(self, instance: Instance | None, host: str) -> bool:
+    async def is_clone(self, instance: ProcessInstance | None, host: str) -> bool:
         """Return True if the process on ``host`` is a clone. If the established process does not respond, it is frozen
         or its connections are half-open. They are then closed, and the next process to respond at the address wins."""
-        if instance is None or not self.is_contested(instance):
+        if instance is None or not self.may_be_clone(instance):
             return False
         if (clone := self._recent_clones().get(instance.id)) is not None:
             clone.seen_s = time.monotonic()
             if not clone.reported:
                 clone.reported = True
                 log.error("rejected a clone of member %s: %s", self._name, describe_clone(self._name, host))
-                await self._responds(host.encode())
+                await self._is_responsive(host.encode())
             return True
-        established = self._current
-        responds = await self._responds(b"")
-        if self._current != established:
+        established = self._instance_id
+        responds = await self._is_responsive(b"")
+        if self._instance_id != established:
             return await self.is_clone(instance, host)
         if responds:
             self._clones.setdefault(instance.id, _Clone(host, time.monotonic()))
@@ -115,19 +115,22 @@ class CloneGuard:
             self._close_all()
         return responds
 
-    async def _responds(self, payload: bytes) -> bool:
+    async def _is_responsive(self, payload: bytes) -> bool:
         try:
             await self._check(payload)
         except RaftfsError:
             return False
         return True
 
-    def add(self, connection: Connection, instance: Instance | None, *, dialed: bool) -> None:
+    def add_connection(self, connection: Connection, instance: ProcessInstance | None, *, dialed: bool) -> None:
         """Register an admitted connection, and close all connections with any other instance."""
         found = "" if instance is None else instance.id
-        if found != self._current:
+        if found != self._instance_id:
             self._close_all()
-            self._current, self._started_s = found, time.monotonic() - (0.0 if instance is None else instance.uptime_s)
+            self._instance_id, self._started_s = (
+                found,
+                time.monotonic() - (0.0 if instance is None else instance.uptime_s),
+            )
         self._connections = {one: ours for one, ours in self._connections.items() if not one.closed}
         self._connections[connection] = dialed
 
@@ -137,15 +140,15 @@ class CloneGuard:
             connection.abort()
 
     @property
-    def makes_yield(self) -> bool:
+    def must_yield(self) -> bool:
         """Whether the member is connected to an older process with this node's data directory. This process then
         accepts no connections, so that two processes at one address are not each counted by part of the cluster."""
-        return time.monotonic() < self._yields_until_s
+        return time.monotonic() < self._yield_until_s
 
-    def note_rival(self, rival_uptime_s: float | None, own: Instance) -> None:
+    def record_rival(self, rival_uptime_s: float | None, own: ProcessInstance) -> None:
         """Record from a handshake response the uptime of the process that the member prefers to this one, if any."""
         is_older = rival_uptime_s is not None and rival_uptime_s > own.uptime_s
-        self._yields_until_s = time.monotonic() + _REMEMBERED_S if is_older else 0.0
+        self._yield_until_s = time.monotonic() + _CLONE_TTL_S if is_older else 0.0
 
 
 def describe_clone(name: str, host: str) -> str:
@@ -157,7 +160,7 @@ def describe_clone(name: str, host: str) -> str:
     )
 
 
-async def respond_to_check(peer: str, payload: memoryview) -> bytes:
+async def handle_liveness_request(peer: str, payload: memoryview) -> bytes:
     if payload:
         host = bytes(payload[:256]).decode(errors="replace")
         log.warning("%s has rejected a clone of this member on %r; stop that process", peer, host)

@@ -13,7 +13,7 @@ from raftfs.compatibility.version_numbers import (
 )
 
 
-class Versions(msgspec.Struct, frozen=True):
+class SupportedVersions(msgspec.Struct, frozen=True):
     """The ranges of protocol versions and data formats that a member's release supports, and the ``format`` that is
     active in its database (``UNDECIDED`` if it has none yet)."""
 
@@ -24,12 +24,12 @@ class Versions(msgspec.Struct, frozen=True):
     format: int
 
 
-def our_versions(format: int = UNDECIDED) -> Versions:
+def local_versions(format: int = UNDECIDED) -> SupportedVersions:
     """Return the versions that this release supports, with ``format`` as the active data format."""
-    return Versions(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION, format)
+    return SupportedVersions(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION, format)
 
 
-def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str | None:
+def find_incompatibility(me: str, mine: SupportedVersions, other: str, theirs: SupportedVersions) -> str | None:
     """Return why two members are incompatible and which one must be upgraded, or None if they are compatible.
 
     The cluster's format is the newer of the two databases' formats: a database can lag behind the cluster, but is never
@@ -37,12 +37,12 @@ def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str |
     """
     if mine.protocol_min > theirs.protocol_max or theirs.protocol_min > mine.protocol_max:
         return (
-            f"{me} supports peer protocol {_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
-            f"{_range(theirs.protocol_min, theirs.protocol_max)}: upgrade {_older(me, mine, other, theirs)}"
+            f"{me} supports peer protocol {_format_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
+            f"{_format_range(theirs.protocol_min, theirs.protocol_max)}: upgrade {_older_member(me, mine, other, theirs)}"
         )
     active = max(mine.format, theirs.format)
     for name, versions in ((me, mine), (other, theirs)):
-        understood = _range(versions.format_min, versions.format_max)
+        understood = _format_range(versions.format_min, versions.format_max)
         if active > versions.format_max:
             return (
                 f"the cluster has switched to data format {active}, but the release on {name} supports format "
@@ -55,15 +55,15 @@ def disagreement(me: str, mine: Versions, other: str, theirs: Versions) -> str |
             )
     if mine.format_min > theirs.format_max or theirs.format_min > mine.format_max:
         return (
-            f"{me} supports data format {_range(mine.format_min, mine.format_max)}, but {other} supports "
-            f"{_range(theirs.format_min, theirs.format_max)}: upgrade {_older(me, mine, other, theirs)}"
+            f"{me} supports data format {_format_range(mine.format_min, mine.format_max)}, but {other} supports "
+            f"{_format_range(theirs.format_min, theirs.format_max)}: upgrade {_older_member(me, mine, other, theirs)}"
         )
     return None
 
 
-def _range(low: int, high: int) -> str:
+def _format_range(low: int, high: int) -> str:
     return str(low) if low == high else f"{low} to {high}"
 
 
-def _older(me: str, mine: Versions, other: str, theirs: Versions) -> str:
+def _older_member(me: str, mine: SupportedVersions, other: str, theirs: SupportedVersions) -> str:
     return me if (mine.protocol_max, mine.format_max) < (theirs.protocol_max, theirs.format_max) else other

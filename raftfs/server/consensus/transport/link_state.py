@@ -15,13 +15,13 @@ log = logging.getLogger(__name__)
 
 _THROUGHPUT_AGE_S_MAX: Final = 30.0
 _WARN_AFTER_S: Final = 5.0  # a shorter outage is a restart, or the start of the cluster
-_WARN_AGAIN_S: Final = 60.0
+_WARN_INTERVAL_S: Final = 60.0
 
 
 class LinkState(NamedTuple):
     """Progress of chunk and state snapshot transfers between this node and one member. The default is an idle link."""
 
-    moved_s: float = -math.inf
+    last_activity_s: float = -math.inf
     """when bytes last moved in either direction, on the event loop's clock"""
     bytes_per_s: float | None = None
     """throughput of the latest large transfer; None if there was none recently"""
@@ -31,7 +31,7 @@ class LinkState(NamedTuple):
     """estimated time to send them"""
 
     @classmethod
-    def of(cls, own: PacedConnection, others: Iterable[PacedConnection]) -> Self:
+    def from_connections(cls, own: PacedConnection, others: Iterable[PacedConnection]) -> Self:
         """Summarize the bulk connections with a member. ``own`` is the connection that this node opened."""
         connections = [own, *others]
         measured_s, bytes_per_s = max(connection.throughput for connection in connections)
@@ -44,31 +44,31 @@ class LinkState(NamedTuple):
         )
 
 
-class Outage:
+class OutageTracker:
     """Tracks failed attempts to connect to one member. Warns once they have lasted a while, then once a minute."""
 
     def __init__(self) -> None:
         self.reason: str | None = None
-        self._warn_s = math.inf
+        self._next_warning_s = math.inf
         self._has_warned = False
 
-    def failed(self, member: str, address: tuple[str, int], error: BaseException, begun_s: float) -> None:
+    def record_failure(self, member: str, address: tuple[str, int], error: BaseException, started_s: float) -> None:
         now_s = asyncio.get_running_loop().time()
         if self.reason is None:
-            self._warn_s = begun_s + _WARN_AFTER_S
-        self.reason = _explain(address, error)
+            self._next_warning_s = started_s + _WARN_AFTER_S
+        self.reason = _describe_connect_error(address, error)
         level = logging.DEBUG
-        if now_s >= self._warn_s:
-            level, self._warn_s, self._has_warned = logging.WARNING, now_s + _WARN_AGAIN_S, True
+        if now_s >= self._next_warning_s:
+            level, self._next_warning_s, self._has_warned = logging.WARNING, now_s + _WARN_INTERVAL_S, True
         log.log(level, "cannot connect to member %s: %s", member, self.reason)
 
-    def ended(self, member: str) -> None:
+    def record_success(self, member: str) -> None:
         if self._has_warned:
             log.info("connected to member %s", member)
         self.reason, self._has_warned = None, False
 
 
-def _explain(address: tuple[str, int], error: BaseException) -> str:
+def _describe_connect_error(address: tuple[str, int], error: BaseException) -> str:
     host, port = address
     if isinstance(error, socket.gaierror):
         return f"the name {host} cannot be resolved ({error.strerror}); check the host name and DNS"

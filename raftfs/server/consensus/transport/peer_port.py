@@ -27,37 +27,37 @@ from raftfs.net.frames import Connection
 from raftfs.net.listener import TlsListener
 from raftfs.net.paced_connection import PacedConnection
 from raftfs.net.resolver import RESOLVER, Resolver
-from raftfs.net.sockets import Adjustable, end_when_unacked
+from raftfs.net.sockets import SupportsSetsockopt, end_when_unacked
 from raftfs.net.tls import Contexts, dns_names, explain
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.transport import clone_detection
-from raftfs.server.consensus.transport.clone_detection import CloneGuard, Instance, OwnInstance
-from raftfs.server.consensus.transport.compatibility import Versions, disagreement, our_versions
-from raftfs.server.consensus.transport.link_state import LinkState, Outage
+from raftfs.server.consensus.transport.clone_detection import CloneGuard, LocalInstance, ProcessInstance
+from raftfs.server.consensus.transport.compatibility import SupportedVersions, find_incompatibility, local_versions
+from raftfs.server.consensus.transport.link_state import LinkState, OutageTracker
 from raftfs.server.consensus.transport.roster import Roster
-from raftfs.server.consensus.transport.rpc import BulkClient, BulkServer, Handler
+from raftfs.server.consensus.transport.rpc import BulkClient, BulkServer, RequestHandler
 
 log = logging.getLogger(__name__)
 
 Channel = Literal["raft", "bulk", "control"]
 _CHANNELS: Final[tuple[Channel, ...]] = ("raft", "bulk", "control")
 _CONTROL_REQUESTS: Final = frozenset(
-    {"status", "scrub", "locks.recalls", clone_detection.CHECK}
+    {"status", "scrub", "locks.recalls", clone_detection.LIVENESS_REQUEST}
 )  # small, and handled immediately
-_ORDERED: Final = (m.Append, m.SnapshotRequired, m.TimeoutNow)  # all others overtake queued entries
+_ORDERED_MESSAGES: Final = (m.Append, m.SnapshotRequired, m.TimeoutNow)  # all others overtake queued entries
 _QUEUED_ENTRY_BYTES_MIN: Final = 128 * 1024  # may be queued on a connection, however slow it is
-_Frames = asyncio.Queue[memoryview | None]
+_FrameQueue = asyncio.Queue[memoryview | None]
 """The frames received on an outgoing connection, followed by None when it is lost."""
 _HELLO_BYTES_MAX: Final = 1024
 _WELCOME_BYTES_MAX: Final = 16 * 1024  # must hold up to MEMBERS_MAX members
 _DIAL_S_MAX: Final = 2.0  # for the TCP and TLS handshakes at one address
-_REDIAL_S: Final = (0.02, 0.5)  # (initial, maximum)
-_REFUSED_REDIAL_S: Final = 1.0
+_REDIAL_BACKOFF_S: Final = (0.02, 0.5)  # (initial, maximum)
+_REJECTED_REDIAL_S: Final = 1.0
 _UNACKED_S_MAX: Final = 10
 
 
-class Hello(msgspec.Struct, frozen=True):
+class PeerHello(msgspec.Struct, frozen=True):
     """The handshake request, the first frame of a connection. All releases must be able to read it and its response, so
     unknown fields are skipped and new fields need a default."""
 
@@ -65,35 +65,35 @@ class Hello(msgspec.Struct, frozen=True):
     sender: str
     receiver: str
     channel: Channel
-    versions: Versions
+    versions: SupportedVersions
     uuid: str = ""
     """UUID of the sender's data directory"""
     fresh: bool = False
     """whether that directory has no data yet"""
-    instance: Instance | None = None
+    instance: ProcessInstance | None = None
     """the sender's process"""
     configuration_index: m.Count = 0
     receiver_uuid: str = ""
     """UUID of the receiver's data directory according to the sender's configuration at ``configuration_index``"""
-    receiver_position: m.Position | None = None
+    receiver_position: m.LogPosition | None = None
     """the log position that the receiver's data directory is known to have reached"""
     paced: bool = False
     """whether the sender supports ``PacedConnection`` and the control channel"""
 
 
-class Welcome(msgspec.Struct, frozen=True):
+class PeerWelcome(msgspec.Struct, frozen=True):
     """The handshake response. ``refused`` is the reason for a rejection, or None. ``configuration`` is the newest one
     in the sender's log, at ``configuration_index``. ``positions`` covers all members. If the receiver is rejected as a
     clone, ``rival_uptime_s`` is the uptime of the preferred process. The other fields are as in ``PeerHello``."""
 
     refused: str | None = None
-    versions: Versions | None = None
+    versions: SupportedVersions | None = None
     uuid: str = ""
     fresh: bool = False
     configuration_index: int = 0
     configuration: Configuration | None = None
-    instance: Instance | None = None
-    positions: list[m.Position] = []
+    instance: ProcessInstance | None = None
+    positions: list[m.LogPosition] = []
     rival_uptime_s: float | None = None
     paced: bool = False
 
@@ -115,7 +115,7 @@ class _Peer(msgspec.Struct):
     """while this is None, control requests use the bulk connection"""
     has_control: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     """set while the bulk connection shows that the member's release accepts a control connection"""
-    outage: Outage = msgspec.field(default_factory=Outage)
+    outage: OutageTracker = msgspec.field(default_factory=OutageTracker)
     refused: str | None = None
     """why either side rejected the last connection attempt; None if it was not rejected"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
@@ -124,7 +124,7 @@ class _Peer(msgspec.Struct):
     """set and replaced whenever the member completes a handshake with this node"""
 
 
-class Callbacks(msgspec.Struct):
+class PeerCallbacks(msgspec.Struct):
     """Callbacks for events on the Raft channel. They run on the loop and receive the peer's id."""
 
     message: Callable[[str, m.Message], None] = lambda _peer, _message: None
@@ -157,8 +157,8 @@ class PeerTransport:
         cluster_id: str,
         listen: str,
         tls: Contexts | None = None,
-        versions: Callable[[], Versions] = our_versions,
-        redial_s: tuple[float, float] = _REDIAL_S,
+        versions: Callable[[], SupportedVersions] = local_versions,
+        redial_s: tuple[float, float] = _REDIAL_BACKOFF_S,
         configured: Mapping[str, str] | None = None,
         resolver: Resolver = RESOLVER,
     ) -> None:
@@ -169,20 +169,20 @@ class PeerTransport:
         self._listen = split_address(listen)
         self._tls = tls
         self._redial_s, self._resolver = redial_s, resolver
-        self._configured = {name: split_address(address) for name, address in (configured or {}).items()}
+        self._configured_addresses = {name: split_address(address) for name, address in (configured or {}).items()}
         self._peers: dict[str, _Peer] = {}  # the other members of the roster, by id
         self._server: asyncio.Server | TlsListener | None = None
         self._is_stopped = False
         self._incoming: set[Connection] = set()  # all open connections that this node accepted
-        self._refusals: dict[str, str] = {}
+        self._logged_rejections: dict[str, str] = {}
         """name → why its last handshake was rejected here; bounded, newest last"""
-        self._ungreeted: list[Connection] = []  # incoming connections without a handshake yet, oldest first
-        self._ending: set[asyncio.Task[None]] = set()  # ``stop`` waits for these
-        self._bulk = BulkServer()
-        self._bulk.handlers[clone_detection.CHECK] = clone_detection.respond_to_check
-        self._instance = OwnInstance()
-        self._greetings: dict[object, asyncio.Task[None]] = {}  # by connection or member name
-        self.on = Callbacks()
+        self._awaiting_hello: list[Connection] = []  # incoming connections without a handshake yet, oldest first
+        self._cancelled_tasks: set[asyncio.Task[None]] = set()  # ``stop`` waits for these
+        self._bulk_server = BulkServer()
+        self._bulk_server.handlers[clone_detection.LIVENESS_REQUEST] = clone_detection.handle_liveness_request
+        self._instance = LocalInstance()
+        self._handshake_tasks: dict[object, asyncio.Task[None]] = {}  # by connection or member name
+        self.on = PeerCallbacks()
 
     def __repr__(self) -> str:
         return f"<PeerTransport of {self._me}, peers {sorted(self._peers)}>"
@@ -192,7 +192,7 @@ class PeerTransport:
         host, port = self._listen
         if self._tls is None:
             loop = asyncio.get_running_loop()
-            addresses = await self._resolver.resolve_to_listen(host)
+            addresses = await self._resolver.resolve_listen_address(host)
             self._server = await loop.create_server(self._accept, addresses, port, reuse_address=True)
         else:
             self._server = TlsListener("peer", self._tls, self._accept)
@@ -202,23 +202,25 @@ class PeerTransport:
 
     def _update_peers(self) -> None:
         """Connect to the members that are now in the roster, and disconnect from all others."""
-        book = self._roster.other_members
+        members = self._roster.other_members
         for peer in list(self._peers.values()):
-            record = book.get(peer.id)
+            record = members.get(peer.id)
             if record is None or split_address(record.peer) != peer.address or peer.uuid not in ("", record.uuid):
                 self._drop_peer(peer)
             else:
                 peer.uuid = record.uuid
-        for record in book.values():
+        for record in members.values():
             if record.id not in self._peers:
                 peer = self._peers[record.id] = self._new_peer(record.id, split_address(record.peer), record.uuid)
                 peer.tasks = [
-                    asyncio.create_task(self._keep_dialing(peer, channel), name=f"dial-{peer.id}-{channel}")
+                    asyncio.create_task(self._dial_loop(peer, channel), name=f"dial-{peer.id}-{channel}")
                     for channel in _CHANNELS
                 ]
 
     def _new_peer(self, name: str, address: tuple[str, int], uuid: str) -> _Peer:
-        check = partial(self.request, name, clone_detection.CHECK, timeout_s=clone_detection.CHECK_S_MAX)
+        check = partial(
+            self.request, name, clone_detection.LIVENESS_REQUEST, timeout_s=clone_detection.LIVENESS_TIMEOUT_S
+        )
         return _Peer(name, address, CloneGuard(name, check), uuid)
 
     def _drop_peer(self, peer: _Peer) -> None:
@@ -226,8 +228,8 @@ class PeerTransport:
         del self._peers[peer.id]
         for task in peer.tasks:
             task.cancel()
-            self._ending.add(task)
-            task.add_done_callback(self._ending.discard)
+            self._cancelled_tasks.add(task)
+            task.add_done_callback(self._cancelled_tasks.discard)
         for connection in list(peer.incoming.values()):
             connection.abort()
 
@@ -238,16 +240,16 @@ class PeerTransport:
         for peer in list(self._peers.values()):
             for task in peer.tasks:
                 task.cancel()
-                self._ending.add(task)
-        await asyncio.gather(*self._ending, return_exceptions=True)
+                self._cancelled_tasks.add(task)
+        await asyncio.gather(*self._cancelled_tasks, return_exceptions=True)
         if self._server is not None:
             self._server.close()
         for connection in list(self._incoming):
             connection.abort()
-        for task in self._greetings.values():
+        for task in self._handshake_tasks.values():
             task.cancel()
-        await asyncio.gather(*self._greetings.values(), return_exceptions=True)
-        await self._bulk.close()
+        await asyncio.gather(*self._handshake_tasks.values(), return_exceptions=True)
+        await self._bulk_server.close()
         if self._server is not None:
             await self._server.wait_closed()
         await asyncio.sleep(0)  # let the transports report that they are closed
@@ -257,7 +259,7 @@ class PeerTransport:
         found = self._peers.get(peer)
         return found is not None and found.raft is not None
 
-    def refusal(self, peer: str) -> str | None:
+    def rejection_reason(self, peer: str) -> str | None:
         """Return why either side rejected the last attempt to connect to ``peer``, or None."""
         found = self._peers.get(peer)
         return None if found is None else found.refused
@@ -272,8 +274,8 @@ class PeerTransport:
         found = self._peers.get(peer)
         if found is None or (connection := found.raft) is None:
             return
-        if not isinstance(message, _ORDERED):
-            connection.send_at_once(m.encode(message))
+        if not isinstance(message, _ORDERED_MESSAGES):
+            connection.send_immediately(m.encode(message))
         elif connection.queued_bytes and connection.paced and isinstance(message, m.Append) and not message.entries:
             connection.ping()  # a heartbeat must not wait for queued entries, but would mismatch if it overtook them
         else:
@@ -287,23 +289,25 @@ class PeerTransport:
             return PEER_FRAME_BYTES_MAX
         return max(2 * found.raft.window.size_bytes, _QUEUED_ENTRY_BYTES_MIN) - found.raft.queued_bytes
 
-    def link(self, peer: str) -> LinkState:
+    def link_state(self, peer: str) -> LinkState:
         """Return the progress of bulk transfers between this node and ``peer``."""
         found = self._peers.get(peer)
         if found is None or found.bulk is None:
             return LinkState()
-        return LinkState.of(found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else [])
+        return LinkState.from_connections(
+            found.bulk.connection, [found.incoming["bulk"]] if "bulk" in found.incoming else []
+        )
 
-    def outage(self, peer: str) -> str | None:
+    def outage_reason(self, peer: str) -> str | None:
         """Return why this node has no connection to ``peer``, or None if it is connected."""
         found = self._peers.get(peer)
         if found is None or (found.raft is not None and found.bulk is not None):
             return None
         return found.refused or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
 
-    def handle(self, kind: str, handler: Handler) -> None:
+    def set_handler(self, kind: str, handler: RequestHandler) -> None:
         """Register ``handler(peer, payload)`` for requests of ``kind``. Its RaftfsErrors reach the requester."""
-        self._bulk.handlers[kind] = handler
+        self._bulk_server.handlers[kind] = handler
 
     async def request(
         self, peer: str, kind: str, payload: bytes | Sequence[bytes | bytearray | memoryview], *, timeout_s: float
@@ -321,117 +325,118 @@ class PeerTransport:
 
     def _accept(self) -> PacedConnection:
         connection: PacedConnection = PacedConnection(
-            frame_bytes_max=_HELLO_BYTES_MAX, on_frame=lambda _, raw: self._greeted(connection, raw),
-            on_lost=self._incoming_lost, on_made=self._incoming_made,
+            frame_bytes_max=_HELLO_BYTES_MAX, on_frame=lambda _, raw: self._on_hello(connection, raw),
+            on_lost=self._on_incoming_lost, on_made=self._on_incoming_opened,
         )  # fmt: skip
         return connection
 
-    def _incoming_made(self, connection: Connection) -> None:
+    def _on_incoming_opened(self, connection: Connection) -> None:
         if self._is_stopped:  # it was accepted just before the listener was closed
             connection.abort()
             return
         self._incoming.add(connection)
-        self._ungreeted.append(connection)
-        if len(self._ungreeted) > PEER_CONNECTIONS_MAX:
-            self._ungreeted[0].abort()  # evict the connection that has been silent longest
-        asyncio.get_running_loop().call_later(PEER_HELLO_S_MAX, self._close_if_silent, connection)
+        self._awaiting_hello.append(connection)
+        if len(self._awaiting_hello) > PEER_CONNECTIONS_MAX:
+            self._awaiting_hello[0].abort()  # evict the connection that has been silent longest
+        asyncio.get_running_loop().call_later(PEER_HELLO_S_MAX, self._abort_if_no_hello, connection)
 
-    def _close_if_silent(self, connection: Connection) -> None:
-        if connection in self._ungreeted:
+    def _abort_if_no_hello(self, connection: Connection) -> None:
+        if connection in self._awaiting_hello:
             connection.abort()
 
-    def _incoming_lost(self, connection: Connection) -> None:
+    def _on_incoming_lost(self, connection: Connection) -> None:
         self._incoming.discard(connection)
-        if connection in self._ungreeted:
-            self._ungreeted.remove(connection)
+        if connection in self._awaiting_hello:
+            self._awaiting_hello.remove(connection)
 
-    def _member_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
+    def _on_admitted_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
         """Handle the loss of an admitted incoming connection. Only the newest connection of a channel matters."""
-        self._incoming_lost(connection)
+        self._on_incoming_lost(connection)
         if peer.incoming.get(channel) is connection:
             del peer.incoming[channel]
             if self._peers.get(peer.id) is peer and channel == "raft":
                 self.on.lost(peer.id)
 
-    def _greeted(self, connection: PacedConnection, frame: memoryview) -> None:
+    def _on_hello(self, connection: PacedConnection, frame: memoryview) -> None:
         """Check the first frame of an incoming connection, and respond to it."""
         try:
-            hello = msgspec.msgpack.decode(frame, type=Hello)
+            hello = msgspec.msgpack.decode(frame, type=PeerHello)
         except UNDECODABLE:
             log.warning(
-                "closed a connection to the peer port from %s: no valid peer handshake", connection.extra("peername")
+                "closed a connection to the peer port from %s: no valid peer handshake",
+                connection.get_extra_info("peername"),
             )
             connection.abort()
             return
-        if (refused := self._check_hello(hello, connection)) is not None:
-            self._refuse(connection, refused)
-            self._note_refusal(hello.sender, connection, refused)
-        elif (peer := self._peers[hello.sender]).guard.is_contested(hello.instance):
+        if (reason := self._check_hello(hello, connection)) is not None:
+            self._reject_hello(connection, reason)
+            self._log_rejection(hello.sender, connection, reason)
+        elif (peer := self._peers[hello.sender]).guard.may_be_clone(hello.instance):
             connection.on_frame = lambda c, _raw: c.abort()  # nothing may follow the hello before its response
-            self._spawn(connection, self._arbitrate(connection, peer, hello))
+            self._spawn_handshake_task(connection, self._admit_unless_clone(connection, peer, hello))
         else:
-            self._admit(connection, peer, hello)
+            self._accept_hello(connection, peer, hello)
 
-    def _spawn(self, subject: object, work: Coroutine[None, None, None]) -> None:
-        self._greetings[subject] = task = asyncio.create_task(work, name="greeting")
-        task.add_done_callback(lambda _: self._greetings.pop(subject))
+    def _spawn_handshake_task(self, subject: object, work: Coroutine[None, None, None]) -> None:
+        self._handshake_tasks[subject] = task = asyncio.create_task(work, name="greeting")
+        task.add_done_callback(lambda _: self._handshake_tasks.pop(subject))
 
-    async def _arbitrate(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
+    async def _admit_unless_clone(self, connection: PacedConnection, peer: _Peer, hello: PeerHello) -> None:
         """Complete the handshake with a member's second process, which is a clone or has replaced the first."""
-        host = _host(connection)
+        host = _remote_host(connection)
         if await peer.guard.is_clone(hello.instance, host):
-            self._refuse(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
+            self._reject_hello(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
         elif connection.closed or self._peers.get(peer.id) is not peer:
             connection.abort()
         else:
-            self._admit(connection, peer, hello)
+            self._accept_hello(connection, peer, hello)
 
-    def _introduction(self) -> Welcome:
+    def _basic_welcome(self) -> PeerWelcome:
         roster = self._roster
-        return Welcome(None, self._versions(), roster.uuid, roster.fresh(), instance=self._instance.describe())
+        return PeerWelcome(None, self._versions(), roster.uuid, roster.is_fresh(), instance=self._instance.describe())
 
-    def _refuse(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
+    def _reject_hello(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
         """Reject a handshake without revealing anything about the members."""
-        answer = msgspec.structs.replace(self._introduction(), refused=reason, rival_uptime_s=rival_uptime_s)
-        connection.send(msgspec.msgpack.encode(answer))
+        welcome = msgspec.structs.replace(self._basic_welcome(), refused=reason, rival_uptime_s=rival_uptime_s)
+        connection.send(msgspec.msgpack.encode(welcome))
         connection.close()
 
-    def _admit(self, connection: PacedConnection, peer: _Peer, hello: Hello) -> None:
+    def _accept_hello(self, connection: PacedConnection, peer: _Peer, hello: PeerHello) -> None:
         """Accept a handshake. A rollback is detected here, before the first message on the connection."""
         roster = self._roster
         if hello.receiver_position is not None:
             roster.positions.merge([hello.receiver_position])
-        answer = msgspec.structs.replace(
-            self._introduction(), configuration_index=roster.index, configuration=roster.configuration,
+        welcome = msgspec.structs.replace(
+            self._basic_welcome(), configuration_index=roster.index, configuration=roster.configuration,
             positions=roster.positions.all(), paced=True,
         )  # fmt: skip
-        connection.send(msgspec.msgpack.encode(answer))
-        peer.guard.add(connection, hello.instance, dialed=False)
+        connection.send(msgspec.msgpack.encode(welcome))
+        peer.guard.add_connection(connection, hello.instance, dialed=False)
         connection.paced = hello.paced
-        self._welcome(connection, peer, hello.channel)
+        self._register_incoming(connection, peer, hello.channel)
 
-    def _note_refusal(self, sender: str, connection: Connection, reason: str) -> None:
+    def _log_rejection(self, sender: str, connection: Connection, reason: str) -> None:
         """Log a rejection as a warning, and repeats at debug level, because removed members retry forever."""
-        known = self._refusals.pop(sender, None) == reason
-        self._refusals[sender] = reason
-        if len(self._refusals) > PEER_REFUSALS_NOTED_MAX:
-            del self._refusals[next(iter(self._refusals))]
+        known = self._logged_rejections.pop(sender, None) == reason
+        self._logged_rejections[sender] = reason
+        if len(self._logged_rejections) > PEER_REFUSALS_NOTED_MAX:
+            del self._logged_rejections[next(iter(self._logged_rejections))]
         level = logging.DEBUG if known else logging.WARNING
-        log.log(level, "rejected %s on the peer port: %s", connection.extra("peername"), reason)
+        log.log(level, "rejected %s on the peer port: %s", connection.get_extra_info("peername"), reason)
 
-    def _welcome(self, connection: PacedConnection, peer: _Peer, channel: Channel) -> None:
+    def _register_incoming(self, connection: PacedConnection, peer: _Peer, channel: Channel) -> None:
         """Make this the member's incoming connection for ``channel``, and close the previous one. That connection is
         dead even if it looks open: a machine that loses power closes no connections, so they would pile up."""
-        self._ungreeted.remove(connection)
-        self._refusals.pop(peer.id, None)
-        _limit_unacked(connection)
+        self._awaiting_hello.remove(connection)
+        self._logged_rejections.pop(peer.id, None)
+        _set_unacked_timeout(connection)
         connection.frame_bytes_max = PEER_FRAME_BYTES_MAX
-        connection.on_lost = lambda c: self._member_lost(c, peer, channel)
+        connection.on_lost = lambda c: self._on_admitted_lost(c, peer, channel)
         if channel == "raft":
-            connection.on_frame = lambda c, raw: self._raft_frame(c, peer.id, raw)
-            connection.on_alive = partial(self._alive, peer)
+            connection.on_frame = lambda c, raw: self._on_raft_frame(c, peer.id, raw)
+            connection.on_alive = partial(self._report_alive, peer)
         else:
-            connection.on_frame = lambda _, raw: self._bulk.frame(connection, peer.id, raw)
+            connection.on_frame = lambda _, raw: self._bulk_server.handle_frame(connection, peer.id, raw)
         old = peer.incoming.get(channel)
         peer.incoming[channel] = connection
         if old is not None:
@@ -439,38 +444,38 @@ class PeerTransport:
         came, peer.came = peer.came, asyncio.Event()
         came.set()  # the member is up, so dial it now instead of waiting for the backoff
 
-    def _check_hello(self, hello: Hello, connection: Connection) -> str | None:
+    def _check_hello(self, hello: PeerHello, connection: Connection) -> str | None:
         """Return the reason to reject a handshake, or None."""
-        if self._tls is not None and hello.sender not in dns_names(connection.extra("peercert")):
+        if self._tls is not None and hello.sender not in dns_names(connection.get_extra_info("peercert")):
             return f"the certificate is not issued for {hello.sender!r}"
         if hello.cluster_id != self._cluster_id:
             return f"this is cluster {self._cluster_id!r}, not {hello.cluster_id!r}"
         if hello.receiver != self._me:
             return f"this is member {self._me!r}, not {hello.receiver!r}; check the addresses of the members"
-        disagreed = disagreement(self._me, self._versions(), hello.sender, hello.versions)
-        if disagreed is not None:
-            return disagreed
-        refused = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
-        if refused and self._roster.note_newer_member(hello.sender, hello.configuration_index, hello.receiver_uuid):
-            trusted = hello.sender in self._configured and not self._roster.hears_leader()
-            if trusted and hello.sender not in self._greetings:
-                self._spawn(hello.sender, self._fetch_configuration(hello.sender))
-            return self._roster.outdated
-        if refused is None and any(peer.guard.makes_yield for peer in self._peers.values()):
+        incompatibility = find_incompatibility(self._me, self._versions(), hello.sender, hello.versions)
+        if incompatibility is not None:
+            return incompatibility
+        reason = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
+        if reason and self._roster.record_newer_member(hello.sender, hello.configuration_index, hello.receiver_uuid):
+            trusted = hello.sender in self._configured_addresses and not self._roster.has_leader_contact()
+            if trusted and hello.sender not in self._handshake_tasks:
+                self._spawn_handshake_task(hello.sender, self._fetch_configuration(hello.sender))
+            return self._roster.outdated_reason
+        if reason is None and any(peer.guard.must_yield for peer in self._peers.values()):
             return f"the process at this address is a clone of {self._me}, which runs elsewhere; stop the clone"
-        return refused
+        return reason
 
     async def _fetch_configuration(self, name: str) -> None:
         """Learn the current configuration through a handshake with a member that joined while this node was offline.
         That member is trusted because the configuration file lists it."""
-        address = self._configured[name]
+        address = self._configured_addresses[name]
         await self._dial(self._new_peer(name, address, ""), address, "bulk", asyncio.Queue())
 
-    def _alive(self, peer: _Peer) -> None:
+    def _report_alive(self, peer: _Peer) -> None:
         if "raft" in peer.incoming:  # a member that cannot send Raft messages must not count towards a quorum
             self.on.alive(peer.id)
 
-    def _raft_frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
+    def _on_raft_frame(self, connection: Connection, peer: str, raw: memoryview) -> None:
         try:
             message = m.decode(raw)
         except UNDECODABLE as error:
@@ -485,88 +490,88 @@ class PeerTransport:
 
     # --- dialing -------------------------------------------------------------------------------------------------
 
-    async def _keep_dialing(self, peer: _Peer, channel: Channel) -> None:
+    async def _dial_loop(self, peer: _Peer, channel: Channel) -> None:
         """Keep an outgoing connection open for ``channel``, reconnecting with backoff, until cancelled."""
         delay_s, longest_s = self._redial_s
         while True:
             if channel == "control":
                 await peer.has_control.wait()
             came = peer.came
-            frames: _Frames = asyncio.Queue()
+            frames: _FrameQueue = asyncio.Queue()
             connection = await self._dial(peer, peer.address, channel, frames)
-            other = self._configured.get(peer.id, peer.address)
+            other = self._configured_addresses.get(peer.id, peer.address)
             if connection is None and peer.refused is None and other != peer.address:
                 frames = asyncio.Queue()
                 connection = await self._dial(peer, other, channel, frames)
             if connection is not None:
                 delay_s = self._redial_s[0]
                 try:
-                    self._made(peer, channel, connection)
+                    self._on_outgoing_opened(peer, channel, connection)
                     while await frames.get() is not None:
                         pass  # the peer sends only bulk responses here, and BulkClient receives those
                 finally:
-                    self._lost(peer, channel)
+                    self._on_outgoing_lost(peer, channel)
                     connection.abort()
             if peer.refused is not None:
-                delay_s = _REFUSED_REDIAL_S
+                delay_s = _REJECTED_REDIAL_S
             with suppress(TimeoutError):
                 async with asyncio.timeout(delay_s * (0.5 + random.random())):
                     await came.wait()
             delay_s = min(2 * delay_s, longest_s)
 
     async def _dial(
-        self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _Frames
+        self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _FrameQueue
     ) -> PacedConnection | None:
         """Connect to a member at ``address`` and perform the handshake. Return None on failure, with ``peer.refused``
         set if either side rejected the connection."""
-        connection, begun_s = None, asyncio.get_running_loop().time()
+        connection, started_s = None, asyncio.get_running_loop().time()
         try:
             connection = await self._connect(peer, address, frames)
             async with asyncio.timeout(PEER_HELLO_S_MAX):
-                welcome = await self._greet(peer, channel, connection, frames)
-            refused, whose = await self._check_welcome(peer, welcome, connection)
+                welcome = await self._send_hello(peer, channel, connection, frames)
+            reason, side = await self._check_welcome(peer, welcome, connection)
         except BaseException as error:
             if connection is not None:
                 connection.abort()
             if not isinstance(error, (OSError, ValueError, *UNDECODABLE)):  # ValueError: an id that TLS cannot name
                 raise
             if address == peer.address:
-                self._log_unreachable(peer, (None if connection is None else connection.error) or error, begun_s)
+                self._log_unreachable(peer, (None if connection is None else connection.error) or error, started_s)
             return None
-        if refused is not None and address != peer.address:  # another member may have taken over an old address
+        if reason is not None and address != peer.address:  # another member may have taken over an old address
             connection.abort()
             return None
-        if refused is not None and peer.refused != refused:
-            log.error("member %s %s: %s", peer.id, whose, refused)
-        peer.refused = refused
-        if refused is not None or self._peers.get(peer.id) is not peer:
+        if reason is not None and peer.refused != reason:
+            log.error("member %s %s: %s", peer.id, side, reason)
+        peer.refused = reason
+        if reason is not None or self._peers.get(peer.id) is not peer:
             connection.abort()
             return None
         self._roster.positions.merge(welcome.positions)  # detects a rollback, before this node sends anything
-        peer.guard.add(connection, welcome.instance, dialed=True)
+        peer.guard.add_connection(connection, welcome.instance, dialed=True)
         connection.frame_bytes_max, connection.paced = PEER_FRAME_BYTES_MAX, welcome.paced
         return connection
 
-    async def _check_welcome(self, peer: _Peer, welcome: Welcome, connection: Connection) -> tuple[str | None, str]:
+    async def _check_welcome(self, peer: _Peer, welcome: PeerWelcome, connection: Connection) -> tuple[str | None, str]:
         """Return the reason to reject the connection (or None), and a log phrase that says which side rejected it."""
-        peer.guard.answered(welcome.instance)
-        peer.guard.note_rival(welcome.rival_uptime_s, self._instance.describe())
-        if peer.guard.makes_yield:
+        peer.guard.record_responder(welcome.instance)
+        peer.guard.record_rival(welcome.rival_uptime_s, self._instance.describe())
+        if peer.guard.must_yield:
             for incoming in [one for other in self._peers.values() for one in other.incoming.values()]:
                 incoming.abort()
         if welcome.configuration is not None:  # first: it may bind the member's name to another data directory
-            self._roster.learn(welcome.configuration_index, welcome.configuration)
-        refused = welcome.refused
-        if refused is None and welcome.versions is not None:
-            refused = disagreement(self._me, self._versions(), peer.id, welcome.versions)
-        if refused is not None:
-            return refused, "rejected this node"
-        refused, host = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), _host(connection)
-        if refused is None and await peer.guard.is_clone(welcome.instance, host):
-            refused = clone_detection.describe_clone(peer.id, host)
-        return refused, "was rejected by this node"
+            self._roster.learn_configuration(welcome.configuration_index, welcome.configuration)
+        reason = welcome.refused
+        if reason is None and welcome.versions is not None:
+            reason = find_incompatibility(self._me, self._versions(), peer.id, welcome.versions)
+        if reason is not None:
+            return reason, "rejected this node"
+        reason, host = self._roster.admit(peer.id, welcome.uuid, welcome.fresh), _remote_host(connection)
+        if reason is None and await peer.guard.is_clone(welcome.instance, host):
+            reason = clone_detection.describe_clone(peer.id, host)
+        return reason, "was rejected by this node"
 
-    async def _connect(self, peer: _Peer, address: tuple[str, int], frames: _Frames) -> PacedConnection:
+    async def _connect(self, peer: _Peer, address: tuple[str, int], frames: _FrameQueue) -> PacedConnection:
         """Return a connection to ``address``, whose frames go to ``frames``. Raises OSError or ValueError."""
         loop, tls = asyncio.get_running_loop(), self._tls.client if self._tls else None
 
@@ -584,36 +589,38 @@ class PeerTransport:
 
         return await self._resolver.connect(address[0], attempt, _DIAL_S_MAX)
 
-    async def _greet(self, peer: _Peer, channel: Channel, connection: Connection, frames: _Frames) -> Welcome:
+    async def _send_hello(
+        self, peer: _Peer, channel: Channel, connection: Connection, frames: _FrameQueue
+    ) -> PeerWelcome:
         """Check the peer's TLS name, send the hello and return the response. Raises OSError or UNDECODABLE."""
         # TLS libraries accept *.example for n1.example, and N1 for n1; a member's certificate must have its exact name.
-        if self._tls is not None and peer.id not in dns_names(connection.extra("peercert")):
+        if self._tls is not None and peer.id not in dns_names(connection.get_extra_info("peercert")):
             raise ssl.SSLCertVerificationError(f"its certificate is not issued for {peer.id!r}")
-        _limit_unacked(connection)
+        _set_unacked_timeout(connection)
         roster = self._roster
-        hello = Hello(
-            self._cluster_id, self._me, peer.id, channel, self._versions(), roster.uuid, roster.fresh(),
+        hello = PeerHello(
+            self._cluster_id, self._me, peer.id, channel, self._versions(), roster.uuid, roster.is_fresh(),
             instance=self._instance.describe(), configuration_index=roster.index, receiver_uuid=peer.uuid,
             receiver_position=roster.positions.get(peer.uuid or peer.id), paced=True,
         )  # fmt: skip
         connection.send(msgspec.msgpack.encode(hello))
         if (raw := await frames.get()) is None:
             raise ConnectionError("the connection was closed during the peer handshake")
-        return msgspec.msgpack.decode(raw, type=Welcome)
+        return msgspec.msgpack.decode(raw, type=PeerWelcome)
 
-    def _log_unreachable(self, peer: _Peer, error: BaseException, begun_s: float) -> None:
+    def _log_unreachable(self, peer: _Peer, error: BaseException, started_s: float) -> None:
         """Log why a connection attempt failed. A TLS trust failure is logged once and shown as a rejection."""
         host, port = peer.address
         reason = explain(error) if self._tls is not None else None
         if reason is None:
-            peer.outage.failed(peer.id, peer.address, error, begun_s)
+            peer.outage.record_failure(peer.id, peer.address, error, started_s)
         else:
             if peer.refused != reason:
                 log.error("cannot connect to member %s at %s:%d: %s", peer.id, host, port, reason)
             peer.refused = reason
 
-    def _made(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:
-        peer.outage.ended(peer.id)
+    def _on_outgoing_opened(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:
+        peer.outage.record_success(peer.id)
         if channel == "control":
             peer.control = BulkClient(peer.id, connection, immediate=True)
         elif channel == "bulk":
@@ -621,10 +628,10 @@ class PeerTransport:
             if connection.paced:
                 peer.has_control.set()
         else:
-            peer.raft, connection.on_alive = connection, partial(self._alive, peer)
+            peer.raft, connection.on_alive = connection, partial(self._report_alive, peer)
             self.on.connected(peer.id)
 
-    def _lost(self, peer: _Peer, channel: Channel) -> None:
+    def _on_outgoing_lost(self, peer: _Peer, channel: Channel) -> None:
         if channel == "control":
             if peer.control is not None:
                 peer.control.close()
@@ -639,12 +646,12 @@ class PeerTransport:
             self.on.disconnected(peer.id)
 
 
-def _host(connection: Connection) -> str:
-    name = connection.extra("peername")
+def _remote_host(connection: Connection) -> str:
+    name = connection.get_extra_info("peername")
     return str(name[0]) if isinstance(name, tuple) else "an unknown host"
 
 
-def _limit_unacked(connection: Connection) -> None:
-    sock = connection.extra("socket")
-    assert isinstance(sock, Adjustable)
+def _set_unacked_timeout(connection: Connection) -> None:
+    sock = connection.get_extra_info("socket")
+    assert isinstance(sock, SupportsSetsockopt)
     end_when_unacked(sock, _UNACKED_S_MAX)

@@ -32,101 +32,105 @@ class Roster:
 
     def __init__(
         self, *, me: str, uuid: str, configuration: Configuration, index: int = 0,
-        fresh: Callable[[], bool] = lambda: False, is_founder: bool = False,
-        keep_founder: Callable[[], None] = lambda: None, has_copies: Callable[[str], bool] = lambda name: False,
+        is_fresh: Callable[[], bool] = lambda: False, is_founder: bool = False,
+        save_founder: Callable[[], None] = lambda: None, has_replicas: Callable[[str], bool] = lambda name: False,
         positions: KnownPositions | None = None,
     ) -> None:  # fmt: skip
-        self.me, self.uuid, self.fresh = me, uuid, fresh
-        self.is_founder, self._keep_founder, self._has_copies = is_founder, keep_founder, has_copies
+        self.me, self.uuid, self.is_fresh = me, uuid, is_fresh
+        self.is_founder, self._save_founder, self._has_replicas = is_founder, save_founder, has_replicas
         self.positions = positions or KnownPositions(uuid or me)
         self.on_change: Callable[[], None] = lambda: None
-        self.hears_leader: Callable[[], bool] = lambda: False
+        self.has_leader_contact: Callable[[], bool] = lambda: False
         self.configuration, self.index = configuration, index
-        self._learned: tuple[int, Configuration] = (0, configuration)
+        self._peer_configuration: tuple[int, Configuration] = (0, configuration)
         """(index, configuration) from another member's handshake; used while its index exceeds ``index``"""
-        self._ahead: tuple[int, str] = (0, "")
+        self._newer_member: tuple[int, str] = (0, "")
         """(configuration index, name) of an unknown member whose newer configuration lists this node"""
-        self._committed = 0  # the highest seen
-        self._leaving: dict[str, MemberRecord] = {}
+        self._commit_index = 0  # the highest seen
+        self._pending_removals: dict[str, MemberRecord] = {}
         """members that an uncommitted entry removes or unbinds from their data directory"""
-        self._seen: dict[str, str] = {me: uuid}  # by member name
-        self._without_data: set[str] = set()  # members that were once seen without data
-        self._newcomers: dict[str, str] = {}  # learner → UUID of another directory that may take over its name
+        self._admitted_uuids: dict[str, str] = {me: uuid}  # by member name
+        self._seen_empty: set[str] = set()  # members that were once seen without data
+        self._candidate_uuids: dict[str, str] = {}  # learner → UUID of another directory that may take over its name
 
     def __repr__(self) -> str:
         return f"<Roster of {self.me}: {', '.join(sorted(self.other_members))}; configuration of entry {self.index}>"
 
     @property
-    def checks(self) -> bool:
+    def checks_uuids(self) -> bool:
         return bool(self.uuid)
 
     @property
     def other_members(self) -> dict[str, MemberRecord]:
         """The other members to connect to, by name. Includes those in a newer configuration that a peer reported, but
         only for their addresses: this node's log alone determines majorities."""
-        records = {member.id: member for member in self.configuration.members} | self._leaving
-        if self._learned[0] > self.index:
-            records |= {member.id: member for member in self._learned[1].members}
+        records = {member.id: member for member in self.configuration.members} | self._pending_removals
+        if self._peer_configuration[0] > self.index:
+            records |= {member.id: member for member in self._peer_configuration[1].members}
         records.pop(self.me, None)
         return records
 
-    def follow(self, index: int, configuration: Configuration) -> None:
+    def set_configuration(self, index: int, configuration: Configuration) -> None:
         """Adopt the newest configuration in this node's log. A member that it removes or unbinds stays admitted until
         the entry is committed: until then, that member may become the leader whose log replaces the entry."""
-        back = index < self.index  # entries were removed, so no member leaves and no binding ends
-        for member in (*self.configuration.members, *self._leaving.values()):
+        truncated = index < self.index  # entries were removed, so no member leaves and no binding ends
+        for member in (*self.configuration.members, *self._pending_removals.values()):
             record = configuration.get(member.id)
-            if not back and (record is None or (member.uuid and not record.uuid)):
-                self._leaving.setdefault(member.id, member)
+            if not truncated and (record is None or (member.uuid and not record.uuid)):
+                self._pending_removals.setdefault(member.id, member)
             else:
-                self._leaving.pop(member.id, None)
-        self._leaving.pop(self.me, None)
-        for name in [name for name in self._seen if name != self.me]:
+                self._pending_removals.pop(member.id, None)
+        self._pending_removals.pop(self.me, None)
+        for name in [name for name in self._admitted_uuids if name != self.me]:
             before, record = self.configuration.get(name), configuration.get(name)
-            released = not back and before is not None and before.uuid and record is not None and not record.uuid
-            if record is None or released or record.uuid not in ("", self._seen[name]):
-                del self._seen[name]
-        self._newcomers.clear()  # they will connect again
+            released = not truncated and before is not None and before.uuid and record is not None and not record.uuid
+            if record is None or released or record.uuid not in ("", self._admitted_uuids[name]):
+                del self._admitted_uuids[name]
+        self._candidate_uuids.clear()  # they will connect again
         self.index, self.configuration = index, configuration
         self.on_change()
 
     @property
-    def has_uncommitted(self) -> bool:
+    def has_uncommitted_changes(self) -> bool:
         """Whether ``record_commit_index`` has work to do once more entries are committed."""
-        return bool(self._leaving) or self._learned[0] > self.index
+        return bool(self._pending_removals) or self._peer_configuration[0] > self.index
 
-    def note_committed(self, commit_index: int) -> None:
+    def record_commit_index(self, commit_index: int) -> None:
         """Forget members whose removal is now committed, and a peer-reported configuration at or below
         ``commit_index``: either this log has that configuration too, or no log ever will."""
-        self._committed = max(self._committed, commit_index)
-        if self.index < self._learned[0] <= self._committed:
-            self._learned = (0, self.configuration)
+        self._commit_index = max(self._commit_index, commit_index)
+        if self.index < self._peer_configuration[0] <= self._commit_index:
+            self._peer_configuration = (0, self.configuration)
             self.on_change()
-        if self._leaving and commit_index >= self.index:
-            for name in self._leaving:
-                self._seen.pop(name, None)
-            self._leaving.clear()
+        if self._pending_removals and commit_index >= self.index:
+            for name in self._pending_removals:
+                self._admitted_uuids.pop(name, None)
+            self._pending_removals.clear()
             self.on_change()
 
-    def learn(self, index: int, configuration: Configuration) -> None:
+    def learn_configuration(self, index: int, configuration: Configuration) -> None:
         """Record the newest configuration in another member's log, if it is newer than all that are known here."""
-        if index > max(self.index, self._learned[0], self._committed):
-            self._learned = index, configuration
+        if index > max(self.index, self._peer_configuration[0], self._commit_index):
+            self._peer_configuration = index, configuration
             self.on_change()
 
-    def note_newer_member(self, name: str, index: int, own_uuid: str) -> bool:
+    def record_newer_member(self, name: str, index: int, own_uuid: str) -> bool:
         """Record a rejected handshake from ``name``, whose configuration at ``index`` binds this node's name to
         ``own_uuid``. Return True if this shows that the local configuration is outdated."""
-        if not self.checks or own_uuid != self.uuid or index <= max(self.index, self._learned[0], self._committed):
+        if (
+            not self.checks_uuids
+            or own_uuid != self.uuid
+            or index <= max(self.index, self._peer_configuration[0], self._commit_index)
+        ):
             return False
-        self._ahead = index, name
+        self._newer_member = index, name
         return True
 
     @property
-    def outdated(self) -> str | None:
+    def outdated_reason(self) -> str | None:
         """The problem and its remedy, if members that are unknown to this node have a newer configuration."""
-        index, name = self._ahead
-        if index <= max(self.index, self._learned[0], self._committed):
+        index, name = self._newer_member
+        if index <= max(self.index, self._peer_configuration[0], self._commit_index):
             return None
         return (
             f"{self.me} was offline while the membership changed, and does not recognize {name} with its current data "
@@ -140,12 +144,12 @@ class Roster:
         record = self.other_members.get(name)
         if record is None:
             return f"{name!r} is not a member of this cluster; to add it, run on a member: raftfs cluster add {name}"
-        if not self.checks:
+        if not self.checks_uuids:
             return None
-        known = record.uuid or self._seen.get(name)
+        known = record.uuid or self._admitted_uuids.get(name)
         if known is not None and known != uuid:
             if uuid and record.uuid and not record.voter and (fresh or uuid == record.former_uuid):
-                self._newcomers[name] = uuid
+                self._candidate_uuids[name] = uuid
             return (
                 f"{name!r} has a different data directory (uuid {uuid or 'none'}) from the one registered for that "
                 f"member ({known}); restore the original directory or, if it is lost, run: raftfs cluster replace "
@@ -156,45 +160,45 @@ class Roster:
                 f"{name!r} is joining as a new member but has data from an earlier membership; start it with an empty "
                 "data directory"
             )
-        self._seen[name] = uuid
-        self._newcomers.pop(name, None)
+        self._admitted_uuids[name] = uuid
+        self._candidate_uuids.pop(name, None)
         if fresh:
-            self._without_data.add(name)
+            self._seen_empty.add(name)
         return None
 
     @property
     def may_vote(self) -> bool:
         """Whether this node may vote: its log has a configuration, or it is a founder."""
-        return not self.checks or self.index > 0 or self.is_founder
+        return not self.checks_uuids or self.index > 0 or self.is_founder
 
     @property
-    def binds_all_voters(self) -> bool:
+    def all_voters_bound(self) -> bool:
         """Whether every voter's name is bound to a UUID. No command is proposed until then, because a voter could
         acknowledge a write, lose its disk and return unnoticed."""
-        return not self.checks or all(m.uuid or not m.voter for m in self.configuration.members)
+        return not self.checks_uuids or all(m.uuid or not m.voter for m in self.configuration.members)
 
-    def become_founder(self) -> None:
+    def try_become_founder(self) -> None:
         """Become a founder if all bootstrap members, this one included, were seen empty. May raise OSError."""
-        if not self.may_vote and self.fresh() and not self.awaited:
-            self._keep_founder()
+        if not self.may_vote and self.is_fresh() and not self.awaited_founders:
+            self._save_founder()
             self.is_founder = True
 
     @property
-    def awaited(self) -> list[str]:
+    def awaited_founders(self) -> list[str]:
         """The members that this node has not yet seen without data."""
-        return sorted(self.configuration.ids - self._without_data - {self.me})
+        return sorted(self.configuration.ids - self._seen_empty - {self.me})
 
-    def with_bindings(self, is_here: Callable[[str], bool] = lambda name: True) -> Configuration:
+    def bound_configuration(self, is_connected: Callable[[str], bool] = lambda name: True) -> Configuration:
         """Return the configuration with unbound names bound to the UUIDs seen under them. If a learner's directory is
         disconnected and holds no needed replicas, rebind its name to a new empty directory or to its former one."""
         found = self.configuration
         for member in found.members:
-            came: str | None = None
-            if not member.uuid and member.id not in self._leaving:
-                came = self._seen.get(member.id)
-            elif member.uuid and not member.voter and not is_here(member.id):
-                came = self._newcomers.get(member.id)
-                came = None if came and self._has_copies(member.id) else came
-            if came:
-                found = found.with_member(msgspec.structs.replace(member, uuid=came, former_uuid=member.uuid))
+            uuid: str | None = None
+            if not member.uuid and member.id not in self._pending_removals:
+                uuid = self._admitted_uuids.get(member.id)
+            elif member.uuid and not member.voter and not is_connected(member.id):
+                uuid = self._candidate_uuids.get(member.id)
+                uuid = None if uuid and self._has_replicas(member.id) else uuid
+            if uuid:
+                found = found.with_member(msgspec.structs.replace(member, uuid=uuid, former_uuid=member.uuid))
         return found

@@ -13,9 +13,9 @@ from typing import NamedTuple, Self
 from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.server.chunks import FOLDERS, ChunkStore
-from raftfs.server.service.chunk_replication.peer_requests import read_digests
+from raftfs.server.service.chunk_replication.peer_requests import parse_digests
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import ChunkUse, Reader
 from raftfs.server.state.commands import ChunkRef
@@ -24,19 +24,19 @@ from raftfs.wording import plural
 _log = logging.getLogger(__name__)
 
 
-class Missing(NamedTuple):
+class MissingTotals(NamedTuple):
     """The number of missing chunks and their total size."""
 
     chunks: int
     bytes: int
 
     @classmethod
-    def of(cls, lacks: Iterable[_MissingChunk]) -> Self:
-        lengths = [lack.ref.length for lack in lacks]
+    def from_chunks(cls, missing: Iterable[_MissingChunk]) -> Self:
+        lengths = [chunk.ref.length for chunk in missing]
         return cls(len(lengths), sum(lengths))
 
-    def plus(self, other: tuple[int, int]) -> Missing:
-        return Missing(self.chunks + other[0], self.bytes + other[1])
+    def plus(self, other: tuple[int, int]) -> MissingTotals:
+        return MissingTotals(self.chunks + other[0], self.bytes + other[1])
 
 
 class _MissingChunk(NamedTuple):
@@ -61,235 +61,254 @@ class Backfill:
     still have it, so this node is not complete until it has queried that member too.
     """
 
-    def __init__(self, context: Context, replicas: Replicas) -> None:
+    def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
         self._me = context.config.id
         self._replicas, self._reader, self._thread = replicas, context.reader, context.housekeeping
         self._workers, self._consensus = context.workers, context.consensus
         self._throttle = Throttle(context.config.backfill_mb_per_s * 1e6)
         self._period_s, self._timeout_s = context.config.backfill_period_s, context.config.request_deadline_s
-        self._placement = 0  # the placement table that the scan is based on
-        self._slots: Container[int] = range(FOLDERS)  # this node's slots in that table
-        self._seq: int | None = None  # highest chunk number scanned; None until the first scan ends
+        self._table_number = 0  # the placement table that the scan is based on
+        self._owned_slots: Container[int] = range(FOLDERS)  # this node's slots in that table
+        self._scanned_seq: int | None = None  # highest chunk number scanned; None until the first scan ends
         # Chunks that were missing in an earlier round, and are queued for fetching.
         self._still_missing: dict[bytes, _MissingChunk] = {}
         self._newly_missing: dict[bytes, _MissingChunk] = {}  # first found missing in the last round
         # Missing chunks that did not fit in the queue. They are rescanned once ``_still_missing`` is empty.
-        self._unlisted = Missing(0, 0)
-        self._damaged: set[bytes] = set()  # local replicas found corrupt since the last round
-        self._searched_index = 0  # the chunks referenced at this log index have been scanned
+        self._queue_overflow = MissingTotals(0, 0)
+        self._corrupt_digests: set[bytes] = set()  # local replicas found corrupt since the last round
+        self._scanned_index = 0  # the chunks referenced at this log index have been scanned
         self._complete_index = 0
-        self._lost: dict[bytes, _MissingChunk] = {}
-        self._asked: set[tuple[str, str]] = set()  # (id, directory UUID) queried for all lost chunks
-        self._away: set[str] = set()  # disconnected at some time since that query
-        self._must_search = False  # a chunk may be missing that earlier rounds did not find
-        self._logged_lost: frozenset[bytes] = frozenset()
+        self._lost_chunks: dict[bytes, _MissingChunk] = {}
+        self._queried_peers: set[tuple[str, str]] = set()  # (id, directory UUID) queried for all lost chunks
+        self._disconnected_peers: set[str] = set()  # disconnected at some time since that query
+        self._needs_full_scan = False  # a chunk may be missing that earlier rounds did not find
+        self._logged_lost_digests: frozenset[bytes] = frozenset()
         self.lost_files: list[ChunkUse] = []
         """Files, versions and uploads that reference a lost chunk."""
-        replicas.on_damage = self.damaged
+        replicas.on_corruption = self.report_corrupt
         self._transport = context.transport
-        self._transport.handle("chunk.reclaim", self._on_reclaim)
-        self._transport.handle("chunk.search", self._on_search)
+        self._transport.set_handler("chunk.reclaim", self._on_reclaim)
+        self._transport.set_handler("chunk.search", self._on_search)
 
     def __repr__(self) -> str:
         return f"<Backfill, complete to entry {self.complete_index}, {len(self._still_missing)} chunks to fetch>"
 
     @property
-    def placement(self) -> int:
+    def table_number(self) -> int:
         """The number of the placement table that the last round used. All other properties refer to that table."""
-        return self._placement
+        return self._table_number
 
     @property
-    def _is_current(self) -> bool:
-        return self._reader.placement().number == self._placement
+    def _uses_latest_table(self) -> bool:
+        return self._reader.placement().number == self._table_number
 
     @property
     def complete_index(self) -> int:
         """A log index at which this node has every referenced chunk assigned to it, except lost ones; 0 if unknown. If
         it is not 0, the log already contained the table ``table_number`` at that index."""
-        return self._complete_index if self._is_current and not self._unasked() else 0
+        return self._complete_index if self._uses_latest_table and not self._unqueried_peers() else 0
 
-    def _unasked(self) -> set[tuple[str, str]]:
+    def _unqueried_peers(self) -> set[tuple[str, str]]:
         """Return the peers that joined or reconnected since the last query for the lost chunks."""
-        if not self._lost:
+        if not self._lost_chunks:
             return set()
-        returned = set(filter(self._transport.connected, self._away))
-        return {one for one in self._replicas.peer_directories() if one not in self._asked or one[0] in returned}
+        returned = set(filter(self._transport.connected, self._disconnected_peers))
+        return {
+            one for one in self._replicas.peer_directories() if one not in self._queried_peers or one[0] in returned
+        }
 
     @property
     def is_complete(self) -> bool:
         """Whether this node has every chunk assigned to it, except the newest ones, which may be in flight."""
-        return self.complete_index > 0 and not self._lacks
+        return self.complete_index > 0 and not self._has_pending_work
 
     @property
-    def _lacks(self) -> bool:
-        return bool(self._still_missing or self._unlisted.chunks or self._damaged or self._must_search)
+    def _has_pending_work(self) -> bool:
+        return bool(
+            self._still_missing or self._queue_overflow.chunks or self._corrupt_digests or self._needs_full_scan
+        )
 
     @property
-    def missing(self) -> Missing | None:
+    def missing(self) -> MissingTotals | None:
         """The chunks assigned to this node that are absent or not scanned yet. Zero guarantees that all are present.
         None until the first scan under the current placement table has ended."""
-        if self._seq is None or not self._is_current:
+        if self._scanned_seq is None or not self._uses_latest_table:
             return None
-        known = Missing.of([*self._still_missing.values(), *self._newly_missing.values(), *self._lost.values()])
-        new = self._reader.chunks_since(self._seq, self._slots)
-        return known.plus(self._unlisted).plus(new).plus((len(self._damaged), 0))
+        known = MissingTotals.from_chunks(
+            [*self._still_missing.values(), *self._newly_missing.values(), *self._lost_chunks.values()]
+        )
+        new = self._reader.estimate_chunks_since(self._scanned_seq, self._owned_slots)
+        return known.plus(self._queue_overflow).plus(new).plus((len(self._corrupt_digests), 0))
 
     @property
-    def lost(self) -> int:
-        return len(self._lost)
+    def lost_chunk_count(self) -> int:
+        return len(self._lost_chunks)
 
-    def damaged(self, digest: bytes) -> None:
+    def report_corrupt(self, digest: bytes) -> None:
         """Queue a corrupt local replica for the next round, unless the chunk is not assigned to this node."""
-        if digest[0] in self._slots:
-            self._damaged.add(digest)
+        if digest[0] in self._owned_slots:
+            self._corrupt_digests.add(digest)
             self._complete_index = 0
         else:
-            self._replicas.resolve_damage(digest, None)
+            self._replicas.resolve_corruption(digest, None)
 
-    def absent(self, digest: bytes, seq: int) -> None:
+    def report_absent(self, digest: bytes, seq: int) -> None:
         """Report that the referenced chunk number ``seq`` has no file on this node. If the chunk is assigned to this
         node and not known to be missing, its file has disappeared, which counts as corruption."""
-        if digest[0] not in self._slots:
+        if digest[0] not in self._owned_slots:
             return
-        if self._seq is None or self._unlisted.chunks or seq > self._seq or not self._is_current:
+        if (
+            self._scanned_seq is None
+            or self._queue_overflow.chunks
+            or seq > self._scanned_seq
+            or not self._uses_latest_table
+        ):
             return  # the next scan will find it
-        if not any(digest in known for known in (self._still_missing, self._newly_missing, self._lost, self._damaged)):
+        if not any(
+            digest in known
+            for known in (self._still_missing, self._newly_missing, self._lost_chunks, self._corrupt_digests)
+        ):
             _log.error("chunk %s has disappeared from the disk", digest.hex())
-            self._replicas.note_damage(digest)
+            self._replicas.record_corruption(digest)
 
-    def search_again(self) -> None:
+    def request_full_scan(self) -> None:
         """Make the next round compare all chunk files with the state, and query all members for the lost chunks."""
-        self._must_search, self._complete_index = True, 0
+        self._needs_full_scan, self._complete_index = True, 0
 
     async def _on_search(self, peer: str, payload: memoryview) -> bytes:
-        self.search_again()
+        self.request_full_scan()
         return b""
 
-    async def round(self) -> None:
+    async def run_round(self) -> None:
         """Fetch the chunks that are still missing since the last round, for at most one period, then scan for more."""
-        self._follow_placement()
-        await self._queue_damaged()
-        await self._search_lost()
+        self._restart_scan_if_needed()
+        await self._queue_corrupt_chunks()
+        await self._query_peers_for_lost()
         self._still_missing |= self._newly_missing
         self._newly_missing = {}
-        await self._fetch()
-        self._note_complete()
-        await self._find_missing()
-        self._note_complete()
+        await self._fetch_missing()
+        self._update_complete_index()
+        await self._scan_for_missing()
+        self._update_complete_index()
 
-    def _note_complete(self) -> None:
-        if not (self._newly_missing or self._lacks):
-            self._complete_index = self._searched_index
+    def _update_complete_index(self) -> None:
+        if not (self._newly_missing or self._has_pending_work):
+            self._complete_index = self._scanned_index
 
-    def _follow_placement(self) -> None:
+    def _restart_scan_if_needed(self) -> None:
         """Restart the scan if the placement table has changed or a full scan was requested. This must run before the
         scan reads the applied index, so that the log contains the table at every index scanned under it."""
         table = self._reader.placement()
-        if self._must_search:
-            self._must_search, self._asked = False, set()
-        elif table.number == self._placement:
+        if self._needs_full_scan:
+            self._needs_full_scan, self._queried_peers = False, set()
+        elif table.number == self._table_number:
             return
-        self._placement, self._slots = table.number, {n for n in range(FOLDERS) if table.is_due(self._me, n)}
-        self._seq, self._searched_index, self._complete_index = None, 0, 0
-        self._unlisted = Missing(0, 0)
-        for digest in {*self._still_missing, *self._newly_missing, *self._lost}:
-            if digest[0] not in self._slots:
-                self._note_found(digest)
+        self._table_number, self._owned_slots = (
+            table.number,
+            {n for n in range(FOLDERS) if table.owns_slot(self._me, n)},
+        )
+        self._scanned_seq, self._scanned_index, self._complete_index = None, 0, 0
+        self._queue_overflow = MissingTotals(0, 0)
+        for digest in {*self._still_missing, *self._newly_missing, *self._lost_chunks}:
+            if digest[0] not in self._owned_slots:
+                self._mark_resolved(digest)
 
     # --- finding missing chunks ----------------------------------------------------------------------------------
 
-    async def _find_missing(self) -> None:
+    async def _scan_for_missing(self) -> None:
         """Scan all chunks the first time and after a queue overflow, otherwise only the newly referenced ones."""
-        if self._seq is None or (self._unlisted.chunks and not self._still_missing):
-            found = await self._thread.call(partial(_compare_all, self._replicas.store, self._lost.keys(), self._slots))
-            self._searched_index, self._seq, newest, self._unlisted = found
-            self._note_newly_missing(newest)
+        if self._scanned_seq is None or (self._queue_overflow.chunks and not self._still_missing):
+            found = await self._thread.call(
+                partial(_scan_all_chunks, self._replicas.store, self._lost_chunks.keys(), self._owned_slots)
+            )
+            self._scanned_index, self._scanned_seq, newest, self._queue_overflow = found
+            self._record_newly_missing(newest)
         else:
-            index = await self._thread.call(lambda reader: reader.applied().index)
+            index = await self._thread.call(lambda reader: reader.applied_position().index)
             newest = []
-            while changes := await self._thread.call(partial(_changes, self._seq)):
-                due = [ref for _, ref in changes if ref.digest[0] in self._slots]
-                absent = set(await self._find_absent(due))
-                newest, others = _newest(
+            while changes := await self._thread.call(partial(_read_new_references, self._scanned_seq)):
+                owned = [ref for _, ref in changes if ref.digest[0] in self._owned_slots]
+                absent = set(await self._filter_absent(owned))
+                newest, others = _select_newest(
                     [*newest, *(_MissingChunk(*change) for change in changes if change[1] in absent)]
                 )
-                self._seq, self._unlisted = changes[-1][0], self._unlisted.plus(others)
+                self._scanned_seq, self._queue_overflow = changes[-1][0], self._queue_overflow.plus(others)
                 # No await in between: ``missing`` adds the chunks after ``_scanned_seq`` to the recorded ones.
-                self._note_newly_missing(newest)
-            self._searched_index = index
+                self._record_newly_missing(newest)
+            self._scanned_index = index
 
-    def _note_newly_missing(self, newest: list[_MissingChunk]) -> None:
-        self._newly_missing = {lack.ref.digest: lack for lack in newest if lack.ref.digest not in self._still_missing}
+    def _record_newly_missing(self, newest: list[_MissingChunk]) -> None:
+        self._newly_missing = {one.ref.digest: one for one in newest if one.ref.digest not in self._still_missing}
 
-    async def _queue_damaged(self) -> None:
+    async def _queue_corrupt_chunks(self) -> None:
         """Queue the corrupt chunks that are assigned to this node and still referenced."""
-        if damaged := self._damaged.copy():
-            due = [digest for digest in damaged if digest[0] in self._slots]
-            found = await self._thread.call(lambda reader: list(map(reader.find_chunk, due)))
+        if corrupt := self._corrupt_digests.copy():
+            owned = [digest for digest in corrupt if digest[0] in self._owned_slots]
+            found = await self._thread.call(lambda reader: list(map(reader.find_chunk, owned)))
             needed = {chunk[1].digest: _MissingChunk(*chunk) for chunk in found if chunk is not None}
             self._still_missing |= needed
-            self._damaged -= damaged
-            for digest in damaged - needed.keys():
-                self._replicas.resolve_damage(digest, None)
+            self._corrupt_digests -= corrupt
+            for digest in corrupt - needed.keys():
+                self._replicas.resolve_corruption(digest, None)
 
-    async def _find_absent(self, refs: list[ChunkRef]) -> list[ChunkRef]:
-        there = await self._workers.run(self._replicas.have, [ref.digest for ref in refs])
-        return [ref for ref, have in zip(refs, there, strict=True) if not have]
+    async def _filter_absent(self, refs: list[ChunkRef]) -> list[ChunkRef]:
+        present = await self._workers.run(self._replicas.presence_flags, [ref.digest for ref in refs])
+        return [ref for ref, have in zip(refs, present, strict=True) if not have]
 
-    async def _search_lost(self) -> None:
+    async def _query_peers_for_lost(self) -> None:
         """Query the members that have joined or reconnected for all lost chunks."""
         directories = self._replicas.peer_directories()
-        if not self._lost:
-            self._asked, self._away = directories, set()
+        if not self._lost_chunks:
+            self._queried_peers, self._disconnected_peers = directories, set()
             return
-        self._away |= {name for name, _ in directories if not self._transport.connected(name)}
-        for name, uuid in sorted(self._unasked()):
-            if await self._search_lost_on(name):
-                self._asked.add((name, uuid))
-                self._away.discard(name)
+        self._disconnected_peers |= {name for name, _ in directories if not self._transport.connected(name)}
+        for name, uuid in sorted(self._unqueried_peers()):
+            if await self._query_peer_for_lost(name):
+                self._queried_peers.add((name, uuid))
+                self._disconnected_peers.discard(name)
 
-    async def _search_lost_on(self, peer: str) -> bool:
+    async def _query_peer_for_lost(self, peer: str) -> bool:
         """Queue the lost chunks that a peer has or can restore. Return False if the peer does not respond."""
-        lost = list(self._lost)
+        lost = list(self._lost_chunks)
         for start in range(0, len(lost), limits.BACKFILL_FETCH_CHUNKS):
             page = lost[start : start + limits.BACKFILL_FETCH_CHUNKS]
-            await self._ask_peer(peer, b"".join(page))
-            found = await self._replicas.ask_have(peer, b"".join(page))
+            await self._request_reclaim(peer, b"".join(page))
+            found = await self._replicas.query_presence(peer, b"".join(page))
             if found is None:
                 return False
-            self._queue_lost(digest for digest, there in zip(page, found, strict=False) if there)
+            self._requeue_lost_chunks(digest for digest, there in zip(page, found, strict=False) if there)
         return True
 
-    def _queue_lost(self, digests: Iterable[bytes]) -> None:
+    def _requeue_lost_chunks(self, digests: Iterable[bytes]) -> None:
         for digest in digests:
-            self._still_missing[digest] = self._lost.pop(digest)
+            self._still_missing[digest] = self._lost_chunks.pop(digest)
             self._complete_index = 0
 
     # --- fetching missing chunks ---------------------------------------------------------------------------------
 
-    async def _fetch(self) -> None:
+    async def _fetch_missing(self) -> None:
         """Fetch missing chunks for at most one period, and determine which chunks no member has."""
         loop = asyncio.get_running_loop()
-        ends_s, before = loop.time() + self._period_s, len(self._still_missing)
+        deadline_s, before = loop.time() + self._period_s, len(self._still_missing)
         # The list is popped from its end: newest chunk first, and one page of lost chunks last.
-        again = dict(islice(self._lost.items(), limits.BACKFILL_PAGE_CHUNKS))
-        waiting = [*again.values(), *sorted(self._still_missing.values())]
-        nowhere, oldest = set[bytes](), next(iter(again), None)
+        retried = dict(islice(self._lost_chunks.items(), limits.BACKFILL_PAGE_CHUNKS))
+        waiting = [*retried.values(), *sorted(self._still_missing.values())]
+        nowhere, oldest = set[bytes](), next(iter(retried), None)
         while waiting:
             page = [waiting.pop().ref for _ in range(min(len(waiting), limits.BACKFILL_FETCH_CHUNKS))]
-            wanted = await self._still_wanted(await self._replicas.fetcher.not_coming(page))
-            holders, everybody = await self._replicas.who_has([ref.digest for ref in wanted])
-            if back := [digest for digest, peers in holders.items() if peers and digest in self._lost]:
-                self._queue_lost(back)
-                self._asked.clear()  # the same peers may have more lost chunks
-            for digest in [digest for digest, peers in holders.items() if not peers]:
+            needed = await self._filter_still_needed(await self._replicas.fetcher.filter_not_in_flight(page))
+            sources, all_responded = await self._replicas.who_has([ref.digest for ref in needed])
+            if found := [digest for digest, peers in sources.items() if peers and digest in self._lost_chunks]:
+                self._requeue_lost_chunks(found)
+                self._queried_peers.clear()  # the same peers may have more lost chunks
+            for digest in [digest for digest, peers in sources.items() if not peers]:
                 # Try to restore only one lost chunk per round: a failing disk is slow to report an error.
-                if (digest not in again or digest == oldest) and await self._replicas.reclaim(digest):
-                    self._note_found(digest)
-                elif everybody and digest not in again:
+                if (digest not in retried or digest == oldest) and await self._replicas.restore_local_replica(digest):
+                    self._mark_resolved(digest)
+                elif all_responded and digest not in retried:
                     nowhere.add(digest)
-            room = await self._fetch_page([ref for ref in wanted if holders[ref.digest]], holders)
-            if not room or loop.time() >= ends_s:
+            has_space = await self._fetch_page([ref for ref in needed if sources[ref.digest]], sources)
+            if not has_space or loop.time() >= deadline_s:
                 break
         if len(self._still_missing) < before:
             _log.info(
@@ -297,66 +316,70 @@ class Backfill:
                 before - len(self._still_missing),
                 len(self._still_missing),
             )
-        await self._note_lost(nowhere)
-        for digest in again.keys() & self._lost.keys():
-            self._lost[digest] = self._lost.pop(digest)  # move to the end, so the next round retries others
+        await self._record_lost_chunks(nowhere)
+        for digest in retried.keys() & self._lost_chunks.keys():
+            self._lost_chunks[digest] = self._lost_chunks.pop(
+                digest
+            )  # move to the end, so the next round retries others
 
-    async def _still_wanted(self, page: list[ChunkRef]) -> list[ChunkRef]:
+    async def _filter_still_needed(self, page: list[ChunkRef]) -> list[ChunkRef]:
         """Return the chunks that are still absent and referenced, and stop tracking the others."""
-        absent = await self._find_absent(page)
-        wanted = await self._thread.call(lambda reader: [ref for ref in absent if reader.is_referenced(ref.digest)])
+        absent = await self._filter_absent(page)
+        needed = await self._thread.call(
+            lambda reader: [ref for ref in absent if reader.is_chunk_referenced(ref.digest)]
+        )
         for ref in page:
-            if ref not in wanted:
-                self._note_found(ref.digest, None if ref in absent else "an upload")
-        return wanted
+            if ref not in needed:
+                self._mark_resolved(ref.digest, None if ref in absent else "an upload")
+        return needed
 
-    async def _fetch_page(self, refs: list[ChunkRef], holders: dict[bytes, list[str]]) -> bool:
+    async def _fetch_page(self, refs: list[ChunkRef], sources: dict[bytes, list[str]]) -> bool:
         """Fetch chunks from the peers that have them. Return False if the disk is full, which ends the round."""
         if self._replicas.store.full:
             return False
         loop = asyncio.get_running_loop()
-        room, ends_s = True, loop.time() + self._period_s
-        places = asyncio.Semaphore(self._replicas.fetcher.at_once())
+        has_space, deadline_s = True, loop.time() + self._period_s
+        semaphore = asyncio.Semaphore(self._replicas.fetcher.max_concurrent_fetches())
 
         async def fetch(ref: ChunkRef) -> None:
-            nonlocal room
-            async with places:
-                if not room or loop.time() >= ends_s:
+            nonlocal has_space
+            async with semaphore:
+                if not has_space or loop.time() >= deadline_s:
                     return
-                await self._throttle.take(ref.length)
+                await self._throttle.acquire(ref.length)
                 try:
-                    await self._replicas.fetch(ref, holders[ref.digest])
+                    await self._replicas.fetch(ref, sources[ref.digest])
                 except RaftfsError as error:
                     _log.debug("cannot backfill yet: %s", error.detail)
                     return
-                if await self._find_absent([ref]):
-                    room = False  # fetched, but it could not be stored
+                if await self._filter_absent([ref]):
+                    has_space = False  # fetched, but it could not be stored
                 else:
-                    self._note_found(ref.digest)
+                    self._mark_resolved(ref.digest)
 
         async with asyncio.TaskGroup() as group:
             for ref in refs:
                 group.create_task(fetch(ref))
-        return room
+        return has_space
 
-    def _note_found(self, digest: bytes, source: str | None = None) -> None:
+    def _mark_resolved(self, digest: bytes, source: str | None = None) -> None:
         """Stop tracking a missing chunk, because it arrived from ``source`` or is no longer needed on this node."""
-        for known in (self._still_missing, self._newly_missing, self._lost):
+        for known in (self._still_missing, self._newly_missing, self._lost_chunks):
             known.pop(digest, None)
-        self._replicas.resolve_damage(digest, source)
+        self._replicas.resolve_corruption(digest, source)
 
-    async def _ask_to_reclaim(self, digests: Sequence[bytes]) -> set[bytes]:
+    async def _reclaim_on_all_peers(self, digests: Sequence[bytes]) -> set[bytes]:
         """Make every peer restore its evicted or quarantined replicas of these chunks, and return the restored digests.
         A peer that does not own a chunk never does so on its own."""
         peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
-        back = set[bytes]()
+        restored = set[bytes]()
         for start in range(0, len(digests), limits.BACKFILL_FETCH_CHUNKS):
             page = digests[start : start + limits.BACKFILL_FETCH_CHUNKS]
-            for answer in await asyncio.gather(*(self._ask_peer(peer, b"".join(page)) for peer in peers)):
-                back |= {digest for digest, found in zip(page, answer, strict=False) if found}
-        return back
+            for response in await asyncio.gather(*(self._request_reclaim(peer, b"".join(page)) for peer in peers)):
+                restored |= {digest for digest, found in zip(page, response, strict=False) if found}
+        return restored
 
-    async def _ask_peer(self, peer: str, digests: bytes) -> bytes:
+    async def _request_reclaim(self, peer: str, digests: bytes) -> bytes:
         try:
             return await self._transport.request(peer, "chunk.reclaim", digests, timeout_s=limits.CHUNK_GET_S_MAX)
         except RaftfsError:
@@ -364,23 +387,23 @@ class Backfill:
 
     async def _on_reclaim(self, peer: str, payload: memoryview) -> bytes:
         """Restore the intact evicted or quarantined replicas of these chunks. Respond with 1 or 0 for each digest."""
-        digests = read_digests(payload, limits.BACKFILL_FETCH_CHUNKS)
-        return bytes([await self._replicas.reclaim(digest) for digest in digests])
+        digests = parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS)
+        return bytes([await self._replicas.restore_local_replica(digest) for digest in digests])
 
-    async def _note_lost(self, nowhere: Set[bytes]) -> None:
+    async def _record_lost_chunks(self, nowhere: Set[bytes]) -> None:
         """Mark the chunks that no member has as lost, and log the affected files once."""
         if nowhere:
             # The local state may lag and still reference chunks that the other members have correctly deleted.
             await self._consensus.barrier(timeout_s=self._timeout_s)
-            back = await self._ask_to_reclaim(sorted(nowhere)) if self._placement else set()
-            refs = [self._still_missing[digest].ref for digest in nowhere - back if digest in self._still_missing]
-            lost = [ref.digest for ref in await self._still_wanted(refs)]
-            self._lost |= {digest: self._still_missing.pop(digest) for digest in lost}
-        if self._lost.keys() == self._logged_lost:
+            restored = await self._reclaim_on_all_peers(sorted(nowhere)) if self._table_number else set()
+            refs = [self._still_missing[digest].ref for digest in nowhere - restored if digest in self._still_missing]
+            lost = [ref.digest for ref in await self._filter_still_needed(refs)]
+            self._lost_chunks |= {digest: self._still_missing.pop(digest) for digest in lost}
+        if self._lost_chunks.keys() == self._logged_lost_digests:
             return
-        digests, more = frozenset(self._lost), self._lost.keys() - self._logged_lost
+        digests, more = frozenset(self._lost_chunks), self._lost_chunks.keys() - self._logged_lost_digests
         self.lost_files = await self._thread.call(lambda reader: reader.chunk_uses(digests)) if digests else []
-        self._logged_lost = digests
+        self._logged_lost_digests = digests
         if more:
             files = [f"{each.path} ({each.kind} of revision {each.revision})" for each in self.lost_files]
             shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
@@ -392,36 +415,36 @@ class Backfill:
             )
 
 
-def _compare_all(
+def _scan_all_chunks(
     store: ChunkStore, lost: Set[bytes], slots: Container[int], reader: Reader
-) -> tuple[int, int, list[_MissingChunk], Missing]:
+) -> tuple[int, int, list[_MissingChunk], MissingTotals]:
     """Compare the chunk files of these slots with the state. Return the applied index, the newest chunk's number, the
     newest missing chunks, and the totals of the other missing chunks."""
-    index, seq = reader.applied().index, reader.newest_chunk()
+    index, seq = reader.applied_position().index, reader.last_chunk_seq()
 
     def missing() -> Iterator[_MissingChunk]:
-        for first in filter(slots.__contains__, range(FOLDERS)):
-            held = reader.chunks_under(first)
-            for digest in held.keys() - store.names(first) - lost:
-                number, length = held[digest]
+        for slot in filter(slots.__contains__, range(FOLDERS)):
+            referenced = reader.chunks_in_slot(slot)
+            for digest in referenced.keys() - store.digests_in_slot(slot) - lost:
+                number, length = referenced[digest]
                 yield _MissingChunk(number, ChunkRef(digest, length))
 
-    return index, seq, *_newest(missing())
+    return index, seq, *_select_newest(missing())
 
 
-def _newest(lacks: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk], Missing]:
+def _select_newest(missing: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk], MissingTotals]:
     """Return the newest missing chunks that fit in the queue, and the totals of the others."""
     count = size = 0
 
     def counted() -> Iterator[_MissingChunk]:
         nonlocal count, size
-        for lack in lacks:
-            count, size = count + 1, size + lack.ref.length
-            yield lack
+        for chunk in missing:
+            count, size = count + 1, size + chunk.ref.length
+            yield chunk
 
     newest = heapq.nlargest(limits.BACKFILL_QUEUE_CHUNKS_MAX, counted())
-    return newest, Missing(count - len(newest), size - Missing.of(newest).bytes)
+    return newest, MissingTotals(count - len(newest), size - MissingTotals.from_chunks(newest).bytes)
 
 
-def _changes(after: int, reader: Reader) -> list[tuple[int, ChunkRef]]:
-    return reader.chunk_changes(after, limits.BACKFILL_PAGE_CHUNKS)
+def _read_new_references(after: int, reader: Reader) -> list[tuple[int, ChunkRef]]:
+    return reader.chunks_by_seq(after, limits.BACKFILL_PAGE_CHUNKS)

@@ -8,46 +8,46 @@ from collections.abc import Callable
 
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
-from raftfs.server.service.chunk_replication.counters import Counters
-from raftfs.server.service.lru import remember
+from raftfs.server.service.chunk_replication.counters import ReplicationCounters
+from raftfs.server.service.lru import lru_put
 
 _log = logging.getLogger(__name__)
 
 
-class Damages:
+class CorruptChunkTracker:
     """Records the corrupt chunks that the chunk store reports. Must be created on the event loop."""
 
     def __init__(self, store: ChunkStore) -> None:
-        self.counters = Counters()
-        self._damaged: set[bytes] = set()
-        self.damages: dict[bytes, str | None] = {}
+        self.counters = ReplicationCounters()
+        self._unrepaired_digests: set[bytes] = set()
+        self.recent_corruptions: dict[bytes, str | None] = {}
         """The latest corrupt chunks: digest → member from which it was repaired, or None if not repaired yet."""
-        self.on_damage: Callable[[bytes], None] = lambda digest: None  # receives the chunk's digest
+        self.on_corruption: Callable[[bytes], None] = lambda digest: None  # receives the chunk's digest
         loop = asyncio.get_running_loop()
 
-        def found(digest: bytes) -> None:
-            loop.call_soon_threadsafe(self.note_damage, digest)
+        def report_from_thread(digest: bytes) -> None:
+            loop.call_soon_threadsafe(self.record_corruption, digest)
 
-        store.on_damage = found
+        store.on_corruption = report_from_thread
 
     def __repr__(self) -> str:
-        return f"<Damages, {len(self._damaged)} not repaired>"
+        return f"<CorruptChunkTracker, {len(self._unrepaired_digests)} not repaired>"
 
-    def note_damage(self, digest: bytes) -> None:
+    def record_corruption(self, digest: bytes) -> None:
         """Record that a local replica is corrupt or missing, so that it is fetched from a peer."""
         self.counters.damaged += 1
-        self._damaged.add(digest)
-        remember(self.damages, digest, None, limits.DAMAGES_SHOWN_MAX)
-        self.on_damage(digest)
+        self._unrepaired_digests.add(digest)
+        lru_put(self.recent_corruptions, digest, None, limits.DAMAGES_SHOWN_MAX)
+        self.on_corruption(digest)
 
-    def resolve_damage(self, digest: bytes, source: str | None) -> None:
+    def resolve_corruption(self, digest: bytes, source: str | None) -> None:
         """Mark a corrupt chunk as repaired from ``source``, or as no longer needed if ``source`` is None."""
-        if digest not in self._damaged:
+        if digest not in self._unrepaired_digests:
             return
-        self._damaged.remove(digest)
+        self._unrepaired_digests.remove(digest)
         if source is None:
-            self.damages.pop(digest, None)
+            self.recent_corruptions.pop(digest, None)
         else:
-            self.damages[digest] = source
+            self.recent_corruptions[digest] = source
             self.counters.repaired += 1
             _log.warning("repaired the corrupt chunk %s from %s", digest.hex(), source)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import msgspec
 
 
-class Counters(msgspec.Struct):
+class ReplicationCounters(msgspec.Struct):
     """Chunk counts since the process started."""
 
     sent: int = 0  # replicas that peers have stored

@@ -12,24 +12,24 @@ from collections.abc import Mapping
 
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
-from raftfs.server.chunks.store import Data, Written
-from raftfs.server.service.workers import Background, Workers
+from raftfs.server.chunks.store import Data, StagedChunk
+from raftfs.server.service.workers import BackgroundTasks, WorkerPool
 
 
-class _Group:
+class _FsyncGroup:
     def __init__(self) -> None:
-        self.writes: list[asyncio.Task[list[Written]]] = []  # one per chunk
+        self.writes: list[asyncio.Task[list[StagedChunk]]] = []  # one per chunk
         self.closed = asyncio.Event()  # set when the group accepts no more chunks
-        self.handed_over = False  # True once the store is responsible for removing the temporary files
-        self.synced: asyncio.Task[None]
+        self.store_owns_files = False  # True once the store is responsible for removing the temporary files
+        self.fsync_task: asyncio.Task[None]
 
 
 class GroupCommit:
     """Groups chunks for fsync. A group closes at GROUP_CHUNKS_MAX chunks, after GROUP_S_MAX, or on ``close_group``."""
 
-    def __init__(self, store: ChunkStore, workers: Workers, background: Background) -> None:
+    def __init__(self, store: ChunkStore, workers: WorkerPool, background: BackgroundTasks) -> None:
         self._store, self._workers, self._background = store, workers, background
-        self._open: _Group | None = None
+        self._open_group: _FsyncGroup | None = None
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
         """Make chunks (digest → bytes) durable on this node. With ``grouped``, more chunks will follow and this one may
@@ -37,9 +37,9 @@ class GroupCommit:
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()
             if grouped:
-                await self.put(digest, data, verified=verified)
+                await self.put_grouped(digest, data, verified=verified)
                 return
-            self.end()  # this may be the last chunk of its body, so the group need not wait for more
+            self.close_group()  # this may be the last chunk of its body, so the group need not wait for more
             await self._workers.run(self._store.put, digest, data, verified=verified)
             return
         digests = sorted(chunks)
@@ -47,48 +47,48 @@ class GroupCommit:
         parts = ({d: chunks[d] for d in digests[at : at + limits.CHUNKS_SYNCED_TOGETHER]} for at in starts)
         await asyncio.gather(*(self._workers.run(self._store.put_many, part, verified=verified) for part in parts))
 
-    async def put(self, digest: bytes, data: Data, *, verified: bool) -> None:
+    async def put_grouped(self, digest: bytes, data: Data, *, verified: bool) -> None:
         """Store a chunk like ``ChunkStore.put``, but share the fsync with the other chunks of the open group."""
-        group = self._open = self._open or self._begin()
+        group = self._open_group = self._open_group or self._start_group()
         group.writes.append(
             write := asyncio.create_task(self._workers.run(self._store.write, {digest: data}, verified=verified))
         )
         del data
         if len(group.writes) == limits.GROUP_CHUNKS_MAX:
-            self.end()
+            self.close_group()
         if await asyncio.shield(write):
-            await asyncio.shield(group.synced)
+            await asyncio.shield(group.fsync_task)
 
-    def _begin(self) -> _Group:
-        group = _Group()
-        group.synced = self._background.spawn(self._sync(group), "sync of a group of chunks")
-        group.synced.add_done_callback(lambda _: self._clean_up(group))
+    def _start_group(self) -> _FsyncGroup:
+        group = _FsyncGroup()
+        group.fsync_task = self._background.spawn(self._fsync_when_closed(group), "sync of a group of chunks")
+        group.fsync_task.add_done_callback(lambda _: self._discard_unsynced_files(group))
         return group
 
-    def end(self) -> None:
+    def close_group(self) -> None:
         """Close the open group, so that its chunks are fsynced without waiting for more."""
-        if self._open is not None:
-            self._open.closed.set()
-            self._open = None
+        if self._open_group is not None:
+            self._open_group.closed.set()
+            self._open_group = None
 
-    async def _sync(self, group: _Group) -> None:
+    async def _fsync_when_closed(self, group: _FsyncGroup) -> None:
         try:
             async with asyncio.timeout(limits.GROUP_S_MAX):
                 await group.closed.wait()
         except TimeoutError:
-            if self._open is group:
-                self._open = None
+            if self._open_group is group:
+                self._open_group = None
         await asyncio.wait(group.writes)
-        group.handed_over = True
-        await self._workers.run(self._store.sync, [one for write in group.writes for one in _written(write)])
+        group.store_owns_files = True
+        await self._workers.run(self._store.sync, [one for write in group.writes for one in _written_chunks(write)])
 
-    def _clean_up(self, group: _Group) -> None:
+    def _discard_unsynced_files(self, group: _FsyncGroup) -> None:
         """Remove the temporary files if the node stopped before the fsync, since no caller waits for them."""
-        if not group.handed_over:
+        if not group.store_owns_files:
             for write in group.writes:
-                write.add_done_callback(lambda write: self._store.drop(_written(write)))
+                write.add_done_callback(lambda write: self._store.discard(_written_chunks(write)))
 
 
-def _written(write: asyncio.Task[list[Written]]) -> list[Written]:
+def _written_chunks(write: asyncio.Task[list[StagedChunk]]) -> list[StagedChunk]:
     """Return the chunks that a write stored. A failed write has none; its caller has already received the error."""
     return [] if write.cancelled() or write.exception() is not None else write.result()

@@ -10,31 +10,31 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.chunks import DIGEST_BYTES, ChunkCorrupt, ChunkMissing, ChunkStore, hash_chunk
-from raftfs.server.service.chunk_replication.fetch import PART
+from raftfs.server.service.chunk_replication.fetch import PART_RANGE
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 
 _chunks_decoder: Final = msgspec.msgpack.Decoder(dict[bytes, bytes])
 
 
-def read_digests(payload: memoryview, most: int) -> list[bytes]:
+def parse_digests(payload: memoryview, count_max: int) -> list[bytes]:
     """Split a request payload into at most ``count_max`` digests, or raise InvalidRequest."""
-    if len(payload) % DIGEST_BYTES or len(payload) > DIGEST_BYTES * most:
-        raise InvalidRequest(f"invalid request: expected at most {most} digests, got {len(payload)} bytes")
+    if len(payload) % DIGEST_BYTES or len(payload) > DIGEST_BYTES * count_max:
+        raise InvalidRequest(f"invalid request: expected at most {count_max} digests, got {len(payload)} bytes")
     return [bytes(payload[at : at + DIGEST_BYTES]) for at in range(0, len(payload), DIGEST_BYTES)]
 
 
-class PeerChunks:
-    def __init__(self, context: Context, store: ChunkStore, groups: GroupCommit) -> None:
+class ChunkRequestHandlers:
+    def __init__(self, context: ServiceContext, store: ChunkStore, groups: GroupCommit) -> None:
         self._workers, self._store, self._groups = context.workers, store, groups
-        handle = context.transport.handle
+        handle = context.transport.set_handler
         handle("chunk.get", self._on_get)
         handle("chunk.part", self._on_part)
         handle("chunk.have", self._on_have)
         handle("chunk.put", self._on_put)
-        handle("chunk.add", self._on_add)
-        handle("chunk.puts", self._on_puts)
-        handle("chunk.end", self._on_end)
+        handle("chunk.add", self._on_put_grouped)
+        handle("chunk.puts", self._on_put_batch)
+        handle("chunk.end", self._on_end_group)
 
     async def _on_get(self, peer: str, payload: memoryview) -> bytes:
         """Return the chunk, or an empty response if it is missing or corrupt (a chunk is never empty)."""
@@ -47,9 +47,9 @@ class PeerChunks:
 
     async def _on_part(self, peer: str, payload: memoryview) -> bytes:
         """Respond with the digest and the bytes of a range of a verified chunk; empty if it is unavailable."""
-        if len(payload) != DIGEST_BYTES + PART.size:
+        if len(payload) != DIGEST_BYTES + PART_RANGE.size:
             raise InvalidRequest(f"invalid request: expected a digest and a range, got {len(payload)} bytes")
-        start, stop = PART.unpack(payload[DIGEST_BYTES:])
+        start, stop = PART_RANGE.unpack(payload[DIGEST_BYTES:])
         digest = bytes(payload[:DIGEST_BYTES])
 
         def read() -> bytes:
@@ -63,20 +63,20 @@ class PeerChunks:
 
     async def _on_have(self, peer: str, payload: memoryview) -> bytes:
         """Respond with one byte for each digest: 1 if this node has the chunk, otherwise 0."""
-        digests = read_digests(payload, limits.BACKFILL_PAGE_CHUNKS)
+        digests = parse_digests(payload, limits.BACKFILL_PAGE_CHUNKS)
         return await self._workers.run(lambda: bytes(map(self._store.has, digests)))
 
     async def _on_put(self, peer: str, payload: memoryview) -> bytes:
         """Respond once the chunk is durable. DigestMismatch and StorageFull reach the peer as rejections."""
-        await self._groups.store(_chunk(payload), verified=False)
+        await self._groups.store(_parse_chunk(payload), verified=False)
         return b""
 
-    async def _on_add(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_put_grouped(self, peer: str, payload: memoryview) -> bytes:
         """Like ``_on_put``, but more chunks will follow, so the fsync may wait for them."""
-        await self._groups.store(_chunk(payload), verified=False, grouped=True)
+        await self._groups.store(_parse_chunk(payload), verified=False, grouped=True)
         return b""
 
-    async def _on_puts(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_put_batch(self, peer: str, payload: memoryview) -> bytes:
         """Like ``_on_put``, for several small chunks."""
         try:
             chunks = _chunks_decoder.decode(payload)
@@ -87,12 +87,12 @@ class PeerChunks:
         await self._groups.store(chunks, verified=False)
         return b""
 
-    async def _on_end(self, peer: str, payload: memoryview) -> bytes:
-        self._groups.end()
+    async def _on_end_group(self, peer: str, payload: memoryview) -> bytes:
+        self._groups.close_group()
         return b""
 
 
-def _chunk(payload: memoryview) -> dict[bytes, memoryview]:
+def _parse_chunk(payload: memoryview) -> dict[bytes, memoryview]:
     """Parse a payload that consists of a digest followed by the chunk's bytes."""
     if not DIGEST_BYTES < len(payload) <= DIGEST_BYTES + limits.CHUNK_BYTES:
         raise InvalidRequest(f"invalid request: expected a digest and a chunk, got {len(payload)} bytes")

@@ -10,35 +10,35 @@ from contextlib import suppress
 import msgspec
 
 from raftfs import limits
-from raftfs.disk.space import WAY_OUT
+from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import InvalidRequest, RaftfsError, StorageFull, Unavailable
 from raftfs.net.stall_timeout import stall_timeout
-from raftfs.server.service.chunk_replication.counters import Counters
+from raftfs.server.service.chunk_replication.counters import ReplicationCounters
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
-from raftfs.server.service.chunk_replication.peer_health import Fitness
-from raftfs.server.service.chunk_replication.peer_requests import read_digests
-from raftfs.server.service.chunk_replication.write_quorum import Goal, Spread
-from raftfs.server.service.context import Context
+from raftfs.server.service.chunk_replication.peer_health import PeerHealth
+from raftfs.server.service.chunk_replication.peer_requests import parse_digests
+from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
 
-Chunks = Mapping[bytes, bytes | memoryview]
+ChunksByDigest = Mapping[bytes, bytes | memoryview]
 
 
-class Copies(msgspec.Struct, frozen=True, eq=False):
+class PushResult(msgspec.Struct, frozen=True, eq=False):
     """The outcome of ``ChunkPusher.put``. ``since``: the monotonic time after which a write quorum of the replicas was
     sent. ``coming``: the transfers still in flight, each with its target member."""
 
     since: float
-    spread: Spread
+    spread: WriteQuorum
     coming: dict[asyncio.Task[None], str]
 
 
-class _Put(msgspec.Struct, eq=False):
+class _Push(msgspec.Struct, eq=False):
     """The state of one call to ``ChunkPusher.put``."""
 
-    chunks: Chunks
-    spread: Spread
+    chunks: ChunksByDigest
+    spread: WriteQuorum
     retry: Callable[[], bool]  # whether to retry a peer after a failure
     grouped: bool  # more chunks follow and may share an fsync with these
     tasks: dict[asyncio.Task[None], tuple[str, int]] = msgspec.field(default_factory=dict)  # → member, bytes
@@ -48,42 +48,44 @@ class _Put(msgspec.Struct, eq=False):
     answered: bool = False  # at least one member has stored the chunks
     settled: bool = False  # the write has reached its quorum or failed, so no peer is retried
 
-    def awaited(self) -> set[str]:
+    def pending_members(self) -> set[str]:
         """Return the members whose first attempt is still in flight."""
         return {member for task, (member, _) in self.tasks.items() if not task.done()} - self.refusals.keys()
 
-    def only(self, digests: Sequence[bytes]) -> Chunks:
+    def select_chunks(self, digests: Sequence[bytes]) -> ChunksByDigest:
         return self.chunks if len(digests) == len(self.chunks) else {digest: self.chunks[digest] for digest in digests}
 
 
-class ChunkPutter:
+class ChunkPusher:
     """Pushes chunks to members. Calls ``on_under_replicated(digest, length)`` for a chunk that reached its write quorum
     but is still below the replication factor when all of its transfers have ended."""
 
-    def __init__(self, context: Context, groups: GroupCommit, fitness: Fitness, counters: Counters) -> None:
+    def __init__(
+        self, context: ServiceContext, groups: GroupCommit, health: PeerHealth, counters: ReplicationCounters
+    ) -> None:
         self._me, self._consensus, self._groups = context.config.id, context.consensus, groups
         self._transport, self._clock, self._reader = context.transport, context.clock, context.reader
         self._background, self._counters = context.background, counters
-        self._sending = defaultdict[str, WeightedSemaphore](
+        self._send_semaphores = defaultdict[str, WeightedSemaphore](
             lambda: WeightedSemaphore(limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX)
         )
-        self._surplus_bytes = Counter[str]()  # peer → bytes in flight that the write quorum did not need
+        self._trailing_bytes = Counter[str]()  # peer → bytes in flight that the write quorum did not need
         # Peer of an older release without ``chunk.add`` → time until which that request is not tried again.
         self._ungrouped_until_s: dict[str, float] = {}
-        self.fitness = fitness
-        self._open_groups: set[str] = set()  # their fsync groups may be waiting for more chunks
-        self._grouped = 0  # chunks sent since those groups opened
-        self.on_short: Callable[[bytes, int], None] = lambda digest, length: None
-        self._on_the_way = defaultdict[str, dict[asyncio.Task[None], Chunks]](dict)  # keyed by peer
-        self._transport.handle("chunk.coming", self._on_coming)
+        self.health = health
+        self._members_with_open_group: set[str] = set()  # their fsync groups may be waiting for more chunks
+        self._chunks_in_group = 0  # chunks sent since those groups opened
+        self.on_under_replicated: Callable[[bytes, int], None] = lambda digest, length: None
+        self._in_flight = defaultdict[str, dict[asyncio.Task[None], ChunksByDigest]](dict)  # keyed by peer
+        self._transport.set_handler("chunk.coming", self._on_in_flight_query)
 
     def __repr__(self) -> str:
-        return f"<ChunkPutter of {self._me}, {len(self._sending)} peers>"
+        return f"<ChunkPusher of {self._me}, {len(self._send_semaphores)} peers>"
 
     async def put(
-        self, chunks: Chunks, *, goal: Goal = "enough", retry: Callable[[], bool], timeout_s: float,
+        self, chunks: ChunksByDigest, *, goal: QuorumGoal = "enough", retry: Callable[[], bool], timeout_s: float,
         grouped: bool = False,
-    ) -> Copies:  # fmt: skip
+    ) -> PushResult:  # fmt: skip
         """Make chunks durable on a write quorum. The caller must have just computed the digests, and a batch must
         consist of small chunks. With ``grouped``, more chunks will follow and may share the fsync. A peer that fails is
         retried while ``retry`` returns True.
@@ -92,121 +94,127 @@ class ChunkPutter:
         StorageFull if too many disks are full (without a placement table, also if only the local one is). Raise
         Unavailable if the quorum is not reached and no bytes have moved for ``timeout_s``. Both mean "not applied".
         """
-        spread = Spread(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
-        put = _Put(chunks, spread, retry, grouped)
+        quorum = WriteQuorum(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
+        put = _Push(chunks, quorum, retry, grouped)
         try:
-            with self.fitness.links.waiting_for(put.awaited) as moved_s:
+            with self.health.links.track_wait(put.pending_members) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
-                    await self._finish(put)
+                    await self._send_until_quorum(put)
         except TimeoutError:
-            raise self._error(put) from None
+            raise self._quorum_error(put) from None
         finally:
             put.settled = True
-            enough = spread.is_enough()
+            enough = quorum.is_reached()
             for task, (member, size) in put.tasks.items():
                 if not task.done():
                     self._continue_or_cancel(enough, len(chunks), member, size, task)
-        if not spread.choosy or not spread.short():
-            return Copies(spread.since(), spread, {})
-        coming = {task: member for task, (member, _) in put.tasks.items() if not task.done() and not task.cancelling()}
-        self._background.spawn(self._note_short(put, [*coming]), "copies that are still to come")
-        return Copies(spread.since(), spread, coming)
+        if not quorum.allows_substitutes or not quorum.under_replicated_digests():
+            return PushResult(quorum.oldest_send_time_s(), quorum, {})
+        in_flight = {
+            task: member for task, (member, _) in put.tasks.items() if not task.done() and not task.cancelling()
+        }
+        self._background.spawn(self._report_under_replicated(put, [*in_flight]), "copies that are still to come")
+        return PushResult(quorum.oldest_send_time_s(), quorum, in_flight)
 
-    def held_by(self, copies: Copies, digest: bytes) -> list[str]:
+    def members_with_replica(self, result: PushResult, digest: bytes) -> list[str]:
         """Return the members to name in the command that references a chunk; empty if the active data format has no
         such field. Omit replicas so old that they may be garbage-collected before the command is applied."""
-        if self._reader.applied().version < PLACEMENT_SINCE:
+        if self._reader.applied_position().format < PLACEMENT_SINCE:
             return []
         members = self._consensus.configuration.ids
-        return [member for member in copies.spread.held_by(digest, copies.since) if member in members]
+        return [member for member in result.spread.members_with_replica(digest, result.since) if member in members]
 
-    async def _finish(self, put: _Put) -> None:
-        spread, loop, begun_s = put.spread, asyncio.get_running_loop(), 0.0
+    async def _send_until_quorum(self, put: _Push) -> None:
+        quorum, loop, started_s = put.spread, asyncio.get_running_loop(), 0.0
         while True:
-            unfit = self.fitness.unfit() | put.refusals.keys() if spread.choosy else ()
-            for member, digests in spread.next(unfit).items():
-                self._start(put, member, put.only(digests))
-            if not begun_s:
-                begun_s = loop.time()
-                if spread.divided:
-                    self._end_groups(put)
-            elif spread.choosy and not put.answered and spread.is_begun():
+            unhealthy = self.health.unhealthy_members() | put.refusals.keys() if quorum.allows_substitutes else ()
+            for member, digests in quorum.choose_targets(unhealthy).items():
+                self._start_transfer(put, member, put.select_chunks(digests))
+            if not started_s:
+                started_s = loop.time()
+                if quorum.is_sharded:
+                    self._close_groups_if_due(put)
+            elif quorum.allows_substitutes and not put.answered and quorum.has_any_replica():
                 put.answered = True
-                self.fitness.note_first(loop.time() - begun_s)
-            if spread.is_enough():
+                self.health.record_fastest_response(loop.time() - started_s)
+            if quorum.is_reached():
                 return
-            coming = set[str]()
+            in_flight = set[str]()
             for task, (member, _) in put.tasks.items():
                 if not task.done():
-                    coming.add(member)
+                    in_flight.add(member)
                 elif not task.cancelled():
                     task.result()
-            if not spread.can_be_enough(coming):
-                raise self._error(put)
+            if not quorum.is_still_reachable(in_flight):
+                raise self._quorum_error(put)
             put.news.clear()
             with suppress(TimeoutError):
-                async with asyncio.timeout(self.fitness.silence_s if spread.choosy else None):
+                async with asyncio.timeout(self.health.silence_timeout_s if quorum.allows_substitutes else None):
                     await put.news.wait()
 
-    def _start(self, put: _Put, member: str, chunks: Chunks) -> None:
+    def _start_transfer(self, put: _Push, member: str, chunks: ChunksByDigest) -> None:
         work = self._put_locally(put, chunks) if member == self._me else self._put_on_peer(put, member, chunks)
         task = self._background.spawn(work, f"{len(chunks)} chunks to {member}")
         put.tasks[task] = member, sum(map(len, chunks.values()))
         task.add_done_callback(lambda _: put.news.set())
-        self._on_the_way[member][task] = chunks
-        task.add_done_callback(self._on_the_way[member].pop)
+        self._in_flight[member][task] = chunks
+        task.add_done_callback(self._in_flight[member].pop)
 
-    async def _on_coming(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_in_flight_query(self, peer: str, payload: memoryview) -> bytes:
         """Respond with one byte for each digest: 1 if this node is sending the chunk to the peer, otherwise 0."""
-        coming = {digest for chunks in self._on_the_way[peer].values() for digest in chunks}
-        return bytes(digest in coming for digest in read_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
+        in_flight = {digest for chunks in self._in_flight[peer].values() for digest in chunks}
+        return bytes(digest in in_flight for digest in parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
 
-    def _error(self, put: _Put) -> RaftfsError:
-        if not put.spread.fits(put.full):
+    def _quorum_error(self, put: _Push) -> RaftfsError:
+        if not put.spread.is_reachable_without(put.full):
             full = ", ".join(sorted(put.full))
-            return StorageFull(f"too many members are out of disk space: {full}. {WAY_OUT}", outcome="not_applied")
+            return StorageFull(
+                f"too many members are out of disk space: {full}. {FULL_DISK_ADVICE}", outcome="not_applied"
+            )
         reasons = [f"{member}: {reason}" for member, reason in put.refusals.items()]
-        reasons += [f"{member}: no response yet" for member in sorted(put.awaited())]
-        return Unavailable(f"{put.spread.describe()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0)
+        reasons += [f"{member}: no response yet" for member in sorted(put.pending_members())]
+        return Unavailable(
+            f"{put.spread.describe_shortfall()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0
+        )
 
     def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:
         """Let a transfer continue in the background if the write succeeded and the member's byte limit allows it."""
-        if not enough or self._surplus_bytes[member] + size > self.fitness.links.trailing_bytes_max(member):
+        if not enough or self._trailing_bytes[member] + size > self.health.links.trailing_bytes_max(member):
             if enough:
                 self._counters.skipped += count
             task.cancel()
             return
-        self._surplus_bytes[member] += size
-        task.add_done_callback(lambda _: self._surplus_bytes.subtract({member: size}))
+        self._trailing_bytes[member] += size
+        task.add_done_callback(lambda _: self._trailing_bytes.subtract({member: size}))
 
-    async def _note_short(self, put: _Put, coming: Sequence[asyncio.Task[None]]) -> None:
-        if coming:
-            await asyncio.wait(coming)
-        for digest in put.spread.short():
-            self.on_short(digest, len(put.chunks[digest]))
+    async def _report_under_replicated(self, put: _Push, in_flight: Sequence[asyncio.Task[None]]) -> None:
+        if in_flight:
+            await asyncio.wait(in_flight)
+        for digest in put.spread.under_replicated_digests():
+            self.on_under_replicated(digest, len(put.chunks[digest]))
 
-    async def _put_locally(self, put: _Put, chunks: Chunks) -> None:
-        began = self._clock.monotonic()
+    async def _put_locally(self, put: _Push, chunks: ChunksByDigest) -> None:
+        started = self._clock.monotonic()
         try:
-            with self.fitness.asked(self._me):
+            with self.health.track_request(self._me):
                 await self._groups.store(chunks, verified=True, grouped=put.grouped)
         except StorageFull as error:
-            if not put.spread.choosy:
+            if not put.spread.allows_substitutes:
                 error.outcome = "not_applied"
                 raise
             put.refusals[self._me] = error.detail
             put.full.add(self._me)
             return
-        put.spread.note(self._me, chunks, began)
+        put.spread.record_stored(self._me, chunks, started)
 
-    async def _put_on_peer(self, put: _Put, peer: str, chunks: Chunks) -> None:
-        pause = limits.CHUNK_RETRY_S_MIN
+    async def _put_on_peer(self, put: _Push, peer: str, chunks: ChunksByDigest) -> None:
+        backoff_s = limits.CHUNK_RETRY_S_MIN
         while True:
             try:
-                async with self._sending[peer].take(sum(map(len, chunks.values()))):
-                    began = self._clock.monotonic()
-                    await self._send(peer, chunks, grouped=put.grouped)
-                put.spread.note(peer, chunks, began)
+                async with self._send_semaphores[peer].hold(sum(map(len, chunks.values()))):
+                    started = self._clock.monotonic()
+                    await self._send_to_peer(peer, chunks, grouped=put.grouped)
+                put.spread.record_stored(peer, chunks, started)
                 put.refusals.pop(peer, None)
                 self._counters.sent += len(chunks)
                 return
@@ -214,27 +222,27 @@ class ChunkPutter:
                 put.refusals[peer] = error.detail
                 if isinstance(error, StorageFull):
                     put.full.add(peer)
-                    self.fitness.note_full(peer)
+                    self.health.mark_full(peer)
                 if put.settled or peer in put.full or not put.retry():
                     return
                 put.news.set()
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, limits.CHUNK_RETRY_S_MAX)
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, limits.CHUNK_RETRY_S_MAX)
 
-    async def put_one(self, member: str, digest: bytes, data: bytes) -> None:
+    async def put_on_member(self, member: str, digest: bytes, data: bytes) -> None:
         """Store a chunk on a single member, or raise StorageFull or Unavailable."""
         if member == self._me:
             await self._groups.store({digest: data}, verified=True)
         else:
-            async with self._sending[member].take(len(data)):
-                await self._send(member, {digest: data})
+            async with self._send_semaphores[member].hold(len(data)):
+                await self._send_to_peer(member, {digest: data})
 
-    async def _send(self, peer: str, chunks: Chunks, *, grouped: bool = False) -> None:
+    async def _send_to_peer(self, peer: str, chunks: ChunksByDigest, *, grouped: bool = False) -> None:
         """Send the chunks to a peer, and wait until they are durable there."""
-        with self.fitness.asked(peer):
-            await self._request(peer, chunks, grouped)
+        with self.health.track_request(peer):
+            await self._send_put_requests(peer, chunks, grouped)
 
-    async def _request(self, peer: str, chunks: Chunks, grouped: bool) -> None:
+    async def _send_put_requests(self, peer: str, chunks: ChunksByDigest, grouped: bool) -> None:
         if grouped and self._ungrouped_until_s.get(peer, 0.0) < self._clock.monotonic():
             ((digest, data),) = chunks.items()
             with suppress(InvalidRequest):
@@ -254,26 +262,26 @@ class ChunkPutter:
 
     # --- fsync groups, when each member gets only some chunks of a body ------------------------------------------
 
-    def _end_groups(self, put: _Put) -> None:
+    def _close_groups_if_due(self, put: _Push) -> None:
         """Close the members' fsync groups after GROUP_CHUNKS_MAX chunks or at the end of a body. The groups would
         otherwise wait for chunks that go to other members."""
         members = {member for member, _ in put.tasks.values()}
         if put.grouped:
-            self._open_groups |= members
-            self._grouped += 1
-            if self._grouped < limits.GROUP_CHUNKS_MAX:
+            self._members_with_open_group |= members
+            self._chunks_in_group += 1
+            if self._chunks_in_group < limits.GROUP_CHUNKS_MAX:
                 return
         else:
-            self._open_groups -= members  # an ungrouped chunk closes the group on its recipients
-        for member in sorted(self._open_groups):
-            self._background.spawn(self._end_group(member), f"end of a group on {member}")
-        self._open_groups.clear()
-        self._grouped = 0
+            self._members_with_open_group -= members  # an ungrouped chunk closes the group on its recipients
+        for member in sorted(self._members_with_open_group):
+            self._background.spawn(self._close_group_on(member), f"end of a group on {member}")
+        self._members_with_open_group.clear()
+        self._chunks_in_group = 0
 
-    async def _end_group(self, member: str) -> None:
+    async def _close_group_on(self, member: str) -> None:
         if member == self._me:
-            self._groups.end()
+            self._groups.close_group()
             return
         with suppress(RaftfsError):  # the group then closes on its timeout
-            async with self._sending[member].take(0):  # queue after the chunks waiting to be sent
+            async with self._send_semaphores[member].hold(0):  # queue after the chunks waiting to be sent
                 await self._transport.request(member, "chunk.end", b"", timeout_s=limits.CHUNK_PUT_S_MAX)

@@ -11,38 +11,38 @@ from raftfs import limits
 from raftfs.errors import ChunkUnavailable, RaftfsError, StorageFull
 from raftfs.net.file_parts import FilePart
 from raftfs.server.chunks import ChunkCorrupt, ChunkMissing, ChunkStore
-from raftfs.server.service.chunk_replication.corrupt_chunks import Damages
+from raftfs.server.service.chunk_replication.corrupt_chunks import CorruptChunkTracker
 from raftfs.server.service.chunk_replication.fetch import ChunkFetcher
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
-from raftfs.server.service.chunk_replication.peer_health import Fitness
-from raftfs.server.service.chunk_replication.peer_requests import PeerChunks
-from raftfs.server.service.chunk_replication.push import ChunkPutter
-from raftfs.server.service.context import Context
-from raftfs.server.service.lru import RecentChunks, remember
+from raftfs.server.service.chunk_replication.peer_health import PeerHealth
+from raftfs.server.service.chunk_replication.peer_requests import ChunkRequestHandlers
+from raftfs.server.service.chunk_replication.push import ChunkPusher
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.lru import ChunkCache, lru_put
 from raftfs.server.state.commands import ChunkRef
 
 _log = logging.getLogger(__name__)
 
 
-class Replicas(Damages):
+class Replicas(CorruptChunkTracker):
     """Access to local and remote chunks. ``pusher`` sends new chunks, and ``fetcher`` requests existing ones."""
 
-    def __init__(self, context: Context, store: ChunkStore) -> None:
+    def __init__(self, context: ServiceContext, store: ChunkStore) -> None:
         super().__init__(store)
         self._me, self._consensus, self.store = context.config.id, context.consensus, store
         self._transport, self._workers, self._background = context.transport, context.workers, context.background
         self._reader = context.reader
-        self._fetching: dict[bytes, asyncio.Task[bytes]] = {}  # shared by all callers for a digest
+        self._fetches_in_flight: dict[bytes, asyncio.Task[bytes]] = {}  # shared by all callers for a digest
         groups = GroupCommit(store, context.workers, context.background)
-        fitness = Fitness(context, store)
-        self.putter = ChunkPutter(context, groups, fitness, self.counters)
-        self.fetcher = ChunkFetcher(context, fitness)
-        self._recent = RecentChunks(context.config.chunk_memory_bytes)
-        self._parted: dict[bytes, None] = {}
-        PeerChunks(context, store, groups)
+        health = PeerHealth(context, store)
+        self.pusher = ChunkPusher(context, groups, health, self.counters)
+        self.fetcher = ChunkFetcher(context, health)
+        self._chunk_cache = ChunkCache(context.config.chunk_memory_bytes)
+        self._recent_range_digests: dict[bytes, None] = {}
+        ChunkRequestHandlers(context, store, groups)
 
     def __repr__(self) -> str:
-        return f"<Replicas of {self._me}, {len(self._damaged)} damaged chunks>"
+        return f"<Replicas of {self._me}, {len(self._unrepaired_digests)} damaged chunks>"
 
     @property
     def _peers(self) -> list[str]:
@@ -51,12 +51,12 @@ class Replicas(Damages):
     async def get(self, ref: ChunkRef) -> bytes:
         """Return the verified bytes of a chunk, from a peer if the local replica is missing, corrupt or unreadable.
         Raise ChunkUnavailable if no member provides it."""
-        if (recent := self._recent.get(ref.digest)) is not None:
+        if (recent := self._chunk_cache.get(ref.digest)) is not None:
             return recent
         try:
             return await self._workers.run(self.store.get, ref.digest)
         except ChunkMissing:
-            if self._is_due(ref.digest):
+            if self._is_assigned_here(ref.digest):
                 _log.info("chunk %s is missing on this node; fetching it from another member", ref.digest.hex())
         except ChunkCorrupt:
             pass  # the store has already reported the corruption
@@ -66,74 +66,78 @@ class Replicas(Damages):
             )
         return await self.fetch(ref)
 
-    def _is_due(self, digest: bytes) -> bool:
-        return self._reader.placement().is_due(self._me, digest[0])
+    def _is_assigned_here(self, digest: bytes) -> bool:
+        return self._reader.placement().owns_slot(self._me, digest[0])
 
-    async def get_part(self, ref: ChunkRef, start: int, stop: int) -> bytes | None:
+    async def try_fetch_range(self, ref: ChunkRef, start: int, stop: int) -> bytes | None:
         """Fetch only bytes [start, stop) of a chunk that this node does not store. Return None if ``get`` is the better
         choice: the chunk is local, the range is large, or another range of it was fetched recently."""
         digest = ref.digest
-        if stop - start > min(limits.READ_PART_BYTES_MAX, ref.length - 1) or self._is_due(digest):
+        if stop - start > min(limits.READ_PART_BYTES_MAX, ref.length - 1) or self._is_assigned_here(digest):
             return None
         if (
-            self._recent.get(digest) is not None
-            or digest in self._parted
+            self._chunk_cache.get(digest) is not None
+            or digest in self._recent_range_digests
             or await self._workers.run(self.store.has, digest)
         ):
             return None
-        remember(self._parted, digest, None, limits.READ_PARTED_CHUNKS_MAX)
+        lru_put(self._recent_range_digests, digest, None, limits.READ_PARTED_CHUNKS_MAX)
         with suppress(ChunkUnavailable):
-            return await self.fetcher.part(digest, start, stop)
+            return await self.fetcher.fetch_range(digest, start, stop)
         return None
 
-    async def load(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
+    async def load_local(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
         """Read and verify a full-size local chunk into ``buffer`` (or a new one). Return None if ``get`` is needed."""
-        return await self._workers.run(self.store.load, ref.digest, buffer)
+        return await self._workers.run(self.store.read_into, ref.digest, buffer)
 
-    async def find_part(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
+    async def open_local_range(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:
         """Return bytes [start, stop) of a chunk as a range of its local file; None unless it is already verified."""
         if not self.store.has_verified(ref.digest):
             return None
-        file = await self._workers.run(self.store.open_verified, ref.digest, ahead=stop - start == ref.length)
-        return None if file is None else FilePart(file, start, stop - start, lambda: self.store.forget(ref.digest))
+        file = await self._workers.run(self.store.open_verified, ref.digest, read_ahead=stop - start == ref.length)
+        return (
+            None
+            if file is None
+            else FilePart(file, start, stop - start, lambda: self.store.forget_verified(ref.digest))
+        )
 
-    async def fetch(self, ref: ChunkRef, holders: Sequence[str] = ()) -> bytes:
+    async def fetch(self, ref: ChunkRef, sources: Sequence[str] = ()) -> bytes:
         """Fetch and verify a chunk, trying ``sources`` first, or raise ChunkUnavailable. Store it if it is assigned to
         this node and fits on the disk; cache an unassigned chunk in memory. Concurrent callers share one transfer."""
-        task = self._fetching.get(ref.digest)
+        task = self._fetches_in_flight.get(ref.digest)
         if task is None:
-            task = self._background.spawn(self._fetch(ref, holders), f"fetch {ref.digest.hex()[:8]}")
-            self._fetching[ref.digest] = task
-            task.add_done_callback(lambda _: self._fetching.pop(ref.digest, None))
+            task = self._background.spawn(self._fetch_and_store(ref, sources), f"fetch {ref.digest.hex()[:8]}")
+            self._fetches_in_flight[ref.digest] = task
+            task.add_done_callback(lambda _: self._fetches_in_flight.pop(ref.digest, None))
         return await asyncio.shield(task)
 
-    async def _fetch(self, ref: ChunkRef, holders: Sequence[str]) -> bytes:
+    async def _fetch_and_store(self, ref: ChunkRef, sources: Sequence[str]) -> bytes:
         try:
-            data, peer = await self.fetcher.whole(ref.digest, holders)
+            data, peer = await self.fetcher.fetch_chunk(ref.digest, sources)
         except ChunkUnavailable:
-            if await self.reclaim(ref.digest):
+            if await self.restore_local_replica(ref.digest):
                 return await self._workers.run(self.store.get, ref.digest)
             raise
         self.counters.fetched += 1
         self.counters.fetched_bytes += len(data)
-        if not self._is_due(ref.digest):
-            self._recent.add(ref.digest, data)
-        elif await self._workers.run(self._keep, ref, data):
-            self.resolve_damage(ref.digest, peer)
+        if not self._is_assigned_here(ref.digest):
+            self._chunk_cache.add(ref.digest, data)
+        elif await self._workers.run(self._try_store, ref, data):
+            self.resolve_corruption(ref.digest, peer)
         return data
 
-    async def reclaim(self, digest: bytes) -> bool:
+    async def restore_local_replica(self, digest: bytes) -> bool:
         """Restore this node's evicted or quarantined replica of a chunk if it is intact. Return True on success."""
         try:
-            if not await self._workers.run(self.store.reclaim, digest):
+            if not await self._workers.run(self.store.restore_set_aside, digest):
                 return False
         except (OSError, MemoryError) as error:
             _log.warning("cannot read an evicted replica: %s", error)
             return False
-        self.resolve_damage(digest, self._me)
+        self.resolve_corruption(digest, self._me)
         return True
 
-    def _keep(self, ref: ChunkRef, data: bytes) -> bool:
+    def _try_store(self, ref: ChunkRef, data: bytes) -> bool:
         try:
             self.store.put(ref.digest, data, verified=True)
         except StorageFull:  # already logged by the disk space monitor
@@ -145,28 +149,28 @@ class Replicas(Damages):
 
     async def who_has(self, digests: Sequence[bytes]) -> tuple[dict[bytes, list[str]], bool]:
         """Return the peers that have each chunk, and whether every peer with a data directory responded."""
-        holders: dict[bytes, list[str]] = {digest: [] for digest in digests}
+        sources: dict[bytes, list[str]] = {digest: [] for digest in digests}
         peers = self._peers
-        answers = await asyncio.gather(*(self.ask_have(peer, b"".join(digests)) for peer in peers))
-        for peer, answer in zip(peers, answers, strict=True):
-            for digest, there in zip(digests, answer or b"", strict=False):
+        responses = await asyncio.gather(*(self.query_presence(peer, b"".join(digests)) for peer in peers))
+        for peer, response in zip(peers, responses, strict=True):
+            for digest, there in zip(digests, response or b"", strict=False):
                 if there:
-                    holders[digest].append(peer)
-        silent = {peer for peer, answer in zip(peers, answers, strict=True) if answer is None}
-        return holders, silent.isdisjoint(name for name, _ in self.peer_directories())
+                    sources[digest].append(peer)
+        silent = {peer for peer, response in zip(peers, responses, strict=True) if response is None}
+        return sources, silent.isdisjoint(name for name, _ in self.peer_directories())
 
     def peer_directories(self) -> set[tuple[str, str]]:
         """Return (id, data directory UUID) of the peers that may have chunks: all but those that never connected."""
         members = self._consensus.configuration.members
         return {(one.id, one.uuid) for one in members if one.id != self._me and (one.voter or one.uuid)}
 
-    async def ask_have(self, peer: str, digests: bytes) -> bytes | None:
+    async def query_presence(self, peer: str, digests: bytes) -> bytes | None:
         """Return the result of ``presence_flags`` on a peer, or None if the peer does not respond."""
         try:
             return await self._transport.request(peer, "chunk.have", digests, timeout_s=limits.CHUNK_GET_S_MAX)
         except RaftfsError:
             return None
 
-    def have(self, digests: Sequence[bytes]) -> bytes:
+    def presence_flags(self, digests: Sequence[bytes]) -> bytes:
         """Return one byte for each digest: 1 if this node has the chunk, otherwise 0. Blocks on disk I/O."""
         return bytes(map(self.store.has, digests))

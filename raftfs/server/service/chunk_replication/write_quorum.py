@@ -17,12 +17,12 @@ from raftfs.server.consensus import Configuration
 from raftfs.server.state import Placement
 from raftfs.wording import plural
 
-Goal: TypeAlias = Literal["enough", "copies", "holders"]
+QuorumGoal: TypeAlias = Literal["enough", "copies", "holders"]
 """The members that must have a chunk: ``enough`` for the log to reference it, ``copies`` (the replication factor), or
 ``holders`` (all replica owners)."""
 
 
-class _Chunk(msgspec.Struct):
+class _ChunkQuorum(msgspec.Struct):
     holders: Sequence[str]
     substitutes: Sequence[str]  # in order of preference
     counted: frozenset[str]  # members whose replicas count towards the quorum
@@ -33,104 +33,112 @@ class _Chunk(msgspec.Struct):
     held: dict[str, float] = msgspec.field(default_factory=dict)  # member → start time of its successful put
 
     @property
-    def copies_now(self) -> int:
+    def replica_count(self) -> int:
         return len(self.held.keys() & self.counted)
 
-    def next(self, unfit: Collection[str]) -> list[str]:
+    def choose_targets(self, unhealthy: Collection[str]) -> list[str]:
         """Return the additional members to send the chunk to now, and record them as tried."""
-        coming = sum(member in self.counted and (member in self.held or member not in unfit) for member in self.asked)
-        now = [member for member in self.holders if member not in self.asked and member not in unfit]
-        coming += len(self.counted.intersection(now))
-        others = [member for member in self.substitutes if member not in self.asked and member not in unfit]
-        now += others[: max(0, self.copies - coming)]
-        if coming + len(others) < self.need:  # too few healthy members, so try the unhealthy ones too
-            now += [one for one in (*self.holders, *self.substitutes) if one not in self.asked and one not in now]
-        self.asked += now
-        return now
+        expected = sum(
+            member in self.counted and (member in self.held or member not in unhealthy) for member in self.asked
+        )
+        targets = [member for member in self.holders if member not in self.asked and member not in unhealthy]
+        expected += len(self.counted.intersection(targets))
+        others = [member for member in self.substitutes if member not in self.asked and member not in unhealthy]
+        targets += others[: max(0, self.copies - expected)]
+        if expected + len(others) < self.need:  # too few healthy members, so try the unhealthy ones too
+            targets += [
+                one for one in (*self.holders, *self.substitutes) if one not in self.asked and one not in targets
+            ]
+        self.asked += targets
+        return targets
 
-    def note(self, member: str, began_s: float) -> None:
-        self.held[member] = began_s
+    def record_stored(self, member: str, sent_s: float) -> None:
+        self.held[member] = sent_s
         if member not in self.asked:
             self.asked.append(member)
 
-    def is_enough(self) -> bool:
-        return self.copies_now >= self.need and self.must <= self.held.keys()
+    def is_reached(self) -> bool:
+        return self.replica_count >= self.need and self.must <= self.held.keys()
 
-    def since(self) -> float:
+    def oldest_send_time_s(self) -> float:
         """Return the start time of the oldest put in the quorum that consists of the newest replicas."""
         others = sorted((self.held[one] for one in self.held.keys() & self.counted - self.must), reverse=True)
         return min([*(self.held[one] for one in self.must), *others[: self.need - len(self.must)]])
 
 
-class Spread:
+class WriteQuorum:
     """Tracks the replicas of a set of new chunks. ``me`` is the id of the leader."""
 
     def __init__(
-        self, table: Placement, members: Configuration, me: str, digests: Iterable[bytes], goal: Goal = "enough"
+        self, table: Placement, members: Configuration, me: str, digests: Iterable[bytes], goal: QuorumGoal = "enough"
     ) -> None:
-        self.divided = bool(table.slots)
-        self.choosy = self.divided and goal != "holders"
-        place = _on_holders if table.slots else _on_all
-        self._chunks = {digest: place(table, members, me, digest, goal) for digest in digests}
+        self.is_sharded = bool(table.slots)
+        self.allows_substitutes = self.is_sharded and goal != "holders"
+        build = _sharded_quorum if table.slots else _full_replication_quorum
+        self._chunks = {digest: build(table, members, me, digest, goal) for digest in digests}
 
-    def next(self, unfit: Collection[str]) -> dict[str, list[bytes]]:
+    def choose_targets(self, unhealthy: Collection[str]) -> dict[str, list[bytes]]:
         """Return the members to send chunks to now, each with its digests. Avoid ``unhealthy`` members if possible."""
-        asked: dict[str, list[bytes]] = {}
+        targets: dict[str, list[bytes]] = {}
         for digest, chunk in self._chunks.items():
-            for member in chunk.next(unfit):
-                asked.setdefault(member, []).append(digest)
-        return asked
+            for member in chunk.choose_targets(unhealthy):
+                targets.setdefault(member, []).append(digest)
+        return targets
 
-    def note(self, member: str, digests: Iterable[bytes], began_s: float) -> None:
+    def record_stored(self, member: str, digests: Iterable[bytes], sent_s: float) -> None:
         """Record that the chunks, which were sent at ``sent_s``, are durable on a member."""
         for digest in digests:
-            self._chunks[digest].note(member, began_s)
+            self._chunks[digest].record_stored(member, sent_s)
 
-    def is_begun(self) -> bool:
+    def has_any_replica(self) -> bool:
         return any(chunk.held for chunk in self._chunks.values())
 
-    def is_enough(self) -> bool:
-        return all(chunk.is_enough() for chunk in self._chunks.values())
+    def is_reached(self) -> bool:
+        return all(chunk.is_reached() for chunk in self._chunks.values())
 
-    def can_be_enough(self, coming: Collection[str]) -> bool:
+    def is_still_reachable(self, in_flight: Collection[str]) -> bool:
         """Return True if every chunk reaches its quorum once the transfers to the ``in_flight`` members succeed."""
         return all(
-            len(chunk.counted & (chunk.held.keys() | set(coming).intersection(chunk.asked))) >= chunk.need
+            len(chunk.counted & (chunk.held.keys() | set(in_flight).intersection(chunk.asked))) >= chunk.need
             for chunk in self._chunks.values()
         )
 
-    def fits(self, full: Collection[str]) -> bool:
+    def is_reachable_without(self, full: Collection[str]) -> bool:
         """Return True if the members that are not ``full`` can form a quorum for every chunk."""
         return all(len(chunk.counted.difference(full)) >= chunk.need for chunk in self._chunks.values())
 
-    def since(self) -> float:
+    def oldest_send_time_s(self) -> float:
         """Return the earliest send time among the replicas that form the chunks' quorums. Requires ``is_reached``."""
-        return min(chunk.since() for chunk in self._chunks.values())
+        return min(chunk.oldest_send_time_s() for chunk in self._chunks.values())
 
-    def held_by(self, digest: bytes, since_s: float) -> list[str]:
+    def members_with_replica(self, digest: bytes, since_s: float) -> list[str]:
         """Return the members that have stored a chunk that was sent to them at ``since_s`` or later."""
-        return sorted(member for member, began_s in self._chunks[digest].held.items() if began_s >= since_s)
+        return sorted(member for member, sent_s in self._chunks[digest].held.items() if sent_s >= since_s)
 
-    def short(self) -> list[bytes]:
-        return [digest for digest, chunk in self._chunks.items() if chunk.copies_now < chunk.copies]
+    def under_replicated_digests(self) -> list[bytes]:
+        return [digest for digest, chunk in self._chunks.items() if chunk.replica_count < chunk.copies]
 
-    def describe(self) -> str:
-        chunk = min(self._chunks.values(), key=lambda chunk: chunk.copies_now - chunk.need)
-        return f"a chunk is stored durably on {plural(chunk.copies_now, 'member')}, but {chunk.need} are required"
+    def describe_shortfall(self) -> str:
+        chunk = min(self._chunks.values(), key=lambda chunk: chunk.replica_count - chunk.need)
+        return f"a chunk is stored durably on {plural(chunk.replica_count, 'member')}, but {chunk.need} are required"
 
 
-def _on_all(table: Placement, members: Configuration, me: str, digest: bytes, goal: Goal) -> _Chunk:
+def _full_replication_quorum(
+    table: Placement, members: Configuration, me: str, digest: bytes, goal: QuorumGoal
+) -> _ChunkQuorum:
     voters = members.voters  # replicas on learners do not count
     need = len(voters) if goal == "holders" else len(voters) // 2 + 1
-    return _Chunk([member.id for member in members.members], (), voters, frozenset((me,)), need, len(voters))
+    return _ChunkQuorum([member.id for member in members.members], (), voters, frozenset((me,)), need, len(voters))
 
 
-def _on_holders(table: Placement, members: Configuration, me: str, digest: bytes, goal: Goal) -> _Chunk:
-    holders = [one for one in table.slots[digest[0]] if one in members.ids]
-    others = sorted(members.voters.difference(holders, table.leaving))
-    turn = digest[1] % len(others) if others else 0  # rotate to spread the load over the substitutes
-    need = {"enough": table.copies_min, "copies": table.copies, "holders": max(len(holders), table.copies_min)}[goal]
-    return _Chunk(
-        holders, [] if goal == "holders" else others[turn:] + others[:turn], members.ids.difference(table.leaving),
-        frozenset(holders) if goal == "holders" else frozenset(), need, table.copies,
+def _sharded_quorum(table: Placement, members: Configuration, me: str, digest: bytes, goal: QuorumGoal) -> _ChunkQuorum:
+    owners = [one for one in table.slots[digest[0]] if one in members.ids]
+    others = sorted(members.voters.difference(owners, table.draining))
+    shift = digest[1] % len(others) if others else 0  # rotate to spread the load over the substitutes
+    need = {"enough": table.write_quorum, "copies": table.replicas, "holders": max(len(owners), table.write_quorum)}[
+        goal
+    ]
+    return _ChunkQuorum(
+        owners, [] if goal == "holders" else others[shift:] + others[:shift], members.ids.difference(table.draining),
+        frozenset(owners) if goal == "holders" else frozenset(), need, table.replicas,
     )  # fmt: skip

@@ -8,69 +8,69 @@ from datetime import timedelta
 
 from raftfs import limits
 from raftfs.server.data_directory import made_ms
-from raftfs.server.service.cluster.status import Cluster
-from raftfs.server.service.context import Context
-from raftfs.server.service.proposals import AheadTime, Proposer
-from raftfs.server.state.clock import CLOCKS_SINCE
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.proposals import Proposer, StateTimeAnchor
+from raftfs.server.state.clock import SET_CLOCK_SINCE
 from raftfs.server.state.commands import SetClock
 
 log = logging.getLogger(__name__)
 
 
-class ClockWatch:
+class ClockMonitor:
     """Periodically compares the local clock and, on the leader, the state's time with the cluster time."""
 
-    def __init__(self, context: Context, cluster: Cluster, proposer: Proposer) -> None:
+    def __init__(self, context: ServiceContext, cluster: ClusterView, proposer: Proposer) -> None:
         self._consensus, self._cluster, self._clock = context.consensus, cluster, context.clock
         self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer
         self._data_dir = context.config.data_dir
         # Consecutive rounds in which the local clock was wrong, and in which the state's time was ahead.
-        self._rounds_wrong = self._rounds_ahead = 0
-        self._needed_steady_s = 0.0
-        self._pause_until_s = 0.0  # monotonic time before which no leadership transfer is retried
+        self._wrong_clock_rounds = self._state_ahead_rounds = 0
+        self._required_steady_s = 0.0
+        self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
-    async def round(self) -> None:
-        await self._check_clock()
+    async def run_round(self) -> None:
+        await self._check_local_clock()
         await self._check_state_time()
 
-    async def _check_clock(self) -> None:
+    async def _check_local_clock(self) -> None:
         """Log a wrong local clock. On the leader, also transfer the leadership to a member with a correct clock."""
         ahead_ms = self._consensus.clocks.ahead_ms()
         if abs(ahead_ms) <= limits.CLOCK_WRONG_MS:
-            if self._rounds_wrong >= limits.CLOCK_LOOKS:
+            if self._wrong_clock_rounds >= limits.CLOCK_LOOKS:
                 log.info("this node's clock agrees with the cluster's time again")
-            self._rounds_wrong = 0
+            self._wrong_clock_rounds = 0
             return
-        self._rounds_wrong += 1
-        if self._rounds_wrong == limits.CLOCK_LOOKS:
+        self._wrong_clock_rounds += 1
+        if self._wrong_clock_rounds == limits.CLOCK_LOOKS:
             side = "ahead of" if ahead_ms > 0 else "behind"
             log.error(
                 "this node's clock is %s %s the cluster's time: check its time synchronization (NTP)",
                 timedelta(seconds=abs(ahead_ms) // 1000),
                 side,
             )
-        due = self._rounds_wrong >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._pause_until_s
-        if due and self._consensus.is_leader and (to := await self._successor()) is not None:
+        due = self._wrong_clock_rounds >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._next_transfer_s
+        if due and self._consensus.is_leader and (to := await self._choose_successor()) is not None:
             log.warning("transferring the leadership to %s, whose clock is correct", to)
-            if not await self._consensus.transfer(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
-                self._pause_until_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
+            if not await self._consensus.transfer_leadership(timeout_s=limits.CLOCK_HAND_OVER_S_MAX, to=to):
+                self._next_transfer_s = self._clock.monotonic() + limits.CLOCK_HAND_OVER_PAUSE_S
 
-    async def _successor(self) -> str | None:
+    async def _choose_successor(self) -> str | None:
         """Return the voter with the newest log among those with a correct clock, free space and intact data, if any."""
-        if not (right := self._consensus.clocks.right()):
+        if not (correct := self._consensus.clocks.peers_with_good_clock()):
             return None
-        answers, peers = await self._cluster.ask_all(), self._consensus.status().peers
-        able = {
+        statuses, peers = await self._cluster.ask_all(), self._consensus.status().peers
+        eligible = {
             name: peers[name].match_index or 0
-            for name in sorted(right & peers.keys())
-            if (said := answers.get(name)) is not None and not said.full and said.rejoining is None
+            for name in sorted(correct & peers.keys())
+            if (status := statuses.get(name)) is not None and not status.full and status.rejoining is None
         }
-        return max(able, key=lambda name: able[name], default=None)
+        return max(eligible, key=lambda name: eligible[name], default=None)
 
     async def _check_state_time(self) -> None:
         """If the state's time is ahead, keep it advancing so that leases expire, and set it back when certain."""
         if not self._consensus.is_leader or not self._cluster.time_ahead_ms:
-            self._rounds_ahead, self._proposer.ahead_time = 0, None
+            self._state_ahead_rounds, self._proposer.time_anchor = 0, None
             return
         # Another leader may just have set the time back.
         await self._consensus.barrier(timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
@@ -78,36 +78,38 @@ class ClockWatch:
         if not ahead_ms:
             return
         ahead = timedelta(seconds=ahead_ms // 1000)
-        self._rounds_ahead += 1
-        if self._proposer.ahead_time is None or self._proposer.ahead_time.term != self._consensus.term:
-            self._proposer.ahead_time = AheadTime(self._consensus.term, time_ms + ahead_ms, self._clock.monotonic())
-        if self._rounds_ahead == limits.CLOCK_LOOKS:
+        self._state_ahead_rounds += 1
+        if self._proposer.time_anchor is None or self._proposer.time_anchor.term != self._consensus.term:
+            self._proposer.time_anchor = StateTimeAnchor(
+                self._consensus.term, time_ms + ahead_ms, self._clock.monotonic()
+            )
+        if self._state_ahead_rounds == limits.CLOCK_LOOKS:
             log.error(
                 "the cluster's stored time is %s ahead of the members' clocks: age-based expiry is paused until this "
                 "is corrected",
                 ahead,
             )
-            self._needed_steady_s = await self._find_steady_s(time_ms, ahead_ms)
-        can = self._reader.applied().version >= CLOCKS_SINCE and time_ms >= limits.CLOCK_MS_MIN
+            self._required_steady_s = await self._compute_required_steady_s(time_ms, ahead_ms)
+        can_set_clock = self._reader.applied_position().format >= SET_CLOCK_SINCE and time_ms >= limits.CLOCK_MS_MIN
         if (
-            can
-            and self._rounds_ahead >= limits.CLOCK_LOOKS
-            and self._consensus.clocks.steady_s >= self._needed_steady_s
+            can_set_clock
+            and self._state_ahead_rounds >= limits.CLOCK_LOOKS
+            and self._consensus.clocks.since_last_step_s >= self._required_steady_s
         ):
             log.warning("setting the cluster's stored time back by %s", ahead)
-            self._proposer.ahead_time = None
+            self._proposer.time_anchor = None
             await self._proposer.propose(SetClock(self._consensus.clocks.time_ms()))
 
-    async def _find_steady_s(self, time_ms: int, ahead_ms: int) -> float:
+    async def _compute_required_steady_s(self, time_ms: int, ahead_ms: int) -> float:
         """Return how long the clocks must have been steady before the state's time is set back.
 
         The clocks themselves may be slow, between boot and the first NTP correction. Then file timestamps cover the
         whole interval up to the state's time, or the clocks have never been correct since the data directory was
         created. A forward clock step leaves a gap in the timestamps instead.
         """
-        last, following = await self._housekeeping.call(lambda reader: reader.dates_around(time_ms))
-        if (born_ms := made_ms(self._data_dir)) <= time_ms:
-            last = max(last, born_ms)
+        last, following = await self._housekeeping.call(lambda reader: reader.nearest_changes(time_ms))
+        if (created_ms := made_ms(self._data_dir)) <= time_ms:
+            last = max(last, created_ms)
         if following and (not last or following - last <= time_ms + ahead_ms - following):
             return limits.CLOCK_SURE_S
         return 0.0 if ahead_ms >= limits.CLOCK_LEAP_MS_MIN else limits.CLOCK_PROVED_S

@@ -17,33 +17,33 @@ from collections import Counter
 from collections.abc import Callable, Set
 
 from raftfs import limits
-from raftfs.disk.space import WAY_OUT
+from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import Overloaded, RaftfsError, StorageFull, Unavailable
-from raftfs.server.service.cluster.status import Cluster, NodeStatus
-from raftfs.server.service.context import Context
+from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Placement, commands
 from raftfs.server.state.commands import Command
 
 log = logging.getLogger(__name__)
 
-FITS_ALWAYS = (
+ALLOWED_WHEN_FULL = (
     commands.Remove, commands.Forget, commands.Prune, commands.SetSettings, commands.SetQuota, commands.SnapshotCreate,
     commands.SnapshotDelete, commands.UploadAbort, commands.UploadExpire, commands.UploadChunk,
-    commands.UploadCopy, commands.CompactAppends, commands.FoldPatches,
-    commands.SwitchVersion, commands.TokenCreate, commands.TokenRevoke, commands.LeaseAcquire, commands.LeaseRenew,
+    commands.UploadCopy, commands.CompactAppends, commands.CompactPatches,
+    commands.SwitchFormat, commands.TokenCreate, commands.TokenRevoke, commands.LeaseAcquire, commands.LeaseRenew,
     commands.LeaseRelease, commands.LockSet, commands.SetClock, commands.ShareCreate, commands.ShareRevoke,
-    commands.Place, commands.Delegate, commands.GiveBack, commands.NoteLag, commands.Erase,
+    commands.SetPlacement, commands.Delegate, commands.ReturnDelegation, commands.ReportLag, commands.Erase,
     commands.TruncateContent, commands.ReplaceChunk,
 )  # fmt: skip
 """These commands free space, are needed by clients to free space safely, or reference data that is already stored."""
 
 
-def takes_room(command: Command) -> bool:
+def needs_free_space(command: Command) -> bool:
     if isinstance(command, commands.CommitFile | commands.Append):
         return command.upload is None
     if isinstance(command, commands.Transaction):
-        return any(map(takes_room, command.operations))
-    return not isinstance(command, FITS_ALWAYS)
+        return any(map(needs_free_space, command.operations))
+    return not isinstance(command, ALLOWED_WHEN_FULL)
 
 
 def _is_deletion(command: Command) -> bool:
@@ -52,7 +52,7 @@ def _is_deletion(command: Command) -> bool:
     return isinstance(command, commands.Remove)
 
 
-def _is_undo(command: Command) -> bool:
+def _is_needed_for_promotion(command: Command) -> bool:
     """Return True for a replication transaction that undoes an unfinished step or stores only directories and metadata.
     A full standby cannot be promoted without such transactions."""
     if not isinstance(command, commands.Transaction) or command.marker is None:
@@ -73,45 +73,47 @@ def _inline_bytes(command: Command) -> int:
 class DiskCapacity:
     """Monitors the members' disks, and rejects writes or transfers the leadership when they are full."""
 
-    def __init__(self, context: Context, cluster: Cluster) -> None:
+    def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
         self._workers, self._clock = context.workers, context.clock
         self._reader, self._background = context.reader, context.background
         # Peers whose last status reported a full disk, less than half of the reserve, or a nearly exhausted reserve.
-        self._full: set[str] = set()
-        self._scarce: set[str] = set()
-        self._critical: set[str] = set()
-        self._until_poll_bytes = math.inf  # inline bytes that trigger a poll before the next round
-        self._silent = Counter[str]()  # peer → consecutive polls without a response
-        self._pause_until_s = 0.0  # monotonic time before which no leadership transfer is retried
+        self._full_peers: set[str] = set()
+        self._low_reserve_peers: set[str] = set()
+        self._critical_reserve_peers: set[str] = set()
+        self._bytes_until_poll = math.inf  # inline bytes that trigger a poll before the next round
+        self._missed_polls = Counter[str]()  # peer → consecutive polls without a response
+        self._next_transfer_s = 0.0  # monotonic time before which no leadership transfer is retried
 
     def __repr__(self) -> str:
-        return f"<DiskCapacity, full: {sorted(self._full)}>"
+        return f"<DiskCapacity, full: {sorted(self._full_peers)}>"
 
     @property
     def has_full_member(self) -> bool:
-        return bool(self._full) or self._space.full
+        return bool(self._full_peers) or self._space.full
 
-    def require(self, command: Command) -> None:
+    def require_space_for(self, command: Command) -> None:
         """Raise the error of ``write_rejection`` or ``_check_deletion`` if full disks prevent this command."""
-        if self._full or self._space.full:
-            needs_space = takes_room(command) and not (_is_undo(command) and not self._critical_majority())
-            if needs_space and (refusal := self.refusal(chunks=isinstance(command, commands.UploadBegin))):
-                raise refusal
+        if self._full_peers or self._space.full:
+            needs_space = needs_free_space(command) and not (
+                _is_needed_for_promotion(command) and not self._blocking_critical_voters()
+            )
+            if needs_space and (error := self.write_rejection(chunks=isinstance(command, commands.UploadBegin))):
+                raise error
             if _is_deletion(command):
                 self._check_deletion()
-        self._until_poll_bytes -= _inline_bytes(command)
-        if self._until_poll_bytes < 0:  # within one round, small files could exhaust the reserve of a small disk
-            self._until_poll_bytes = math.inf
-            self._background.spawn(self._poll(), "free space")
+        self._bytes_until_poll -= _inline_bytes(command)
+        if self._bytes_until_poll < 0:  # within one round, small files could exhaust the reserve of a small disk
+            self._bytes_until_poll = math.inf
+            self._background.spawn(self._poll_peer_disks(), "free space")
 
     def _check_deletion(self) -> None:
         """Reject a deletion (not applied) if it could use up the reserve. A deletion takes space until its history is
         pruned, and pruning needs the reserve."""
-        if not (critical := self._critical_majority()):
+        if not (critical := self._blocking_critical_voters()):
             return
         where = f"the reserved disk space on {', '.join(sorted(critical))} is nearly exhausted"
-        if self._reader.prune_is_due(self._consensus.clocks.time_ms()):
+        if self._reader.is_prune_due(self._consensus.clocks.time_ms()):
             detail = f"{where}; deletions resume when old history has been pruned"
             raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.SPACE_POLL_S)
         if self._reader.settings()["history_age_s"]:
@@ -121,16 +123,18 @@ class DiskCapacity:
                 outcome="not_applied",
             )
 
-    def _critical_majority(self) -> Set[str]:
+    def _blocking_critical_voters(self) -> Set[str]:
         """Return the voters whose reserve is nearly exhausted, or an empty set if the other voters form a majority."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
-        critical = (self._critical | {me} if self._space.is_reserve_critical else self._critical) & voters
-        return set() if len(voters - critical - self._away()) > len(voters) // 2 else critical
+        critical = (
+            self._critical_reserve_peers | {me} if self._space.is_reserve_critical else self._critical_reserve_peers
+        ) & voters
+        return set() if len(voters - critical - self._unreachable_peers()) > len(voters) // 2 else critical
 
-    def _away(self) -> set[str]:
-        return {name for name, times in self._silent.items() if times >= limits.SPACE_SILENCES_MAX}
+    def _unreachable_peers(self) -> set[str]:
+        return {name for name, times in self._missed_polls.items() if times >= limits.SPACE_SILENCES_MAX}
 
-    def refusal(self, *, chunks: bool = True) -> RaftfsError | None:
+    def write_rejection(self, *, chunks: bool = True) -> RaftfsError | None:
         """Return the error (not applied) with which this leader rejects a write now, or None. ``chunks``: the write
         stores chunks as well as a log entry. The error is StorageFull if too few members have free space, and
         Unavailable if only the leader's disk is full, because another member will take over soon."""
@@ -138,15 +142,15 @@ class DiskCapacity:
         full = self._full_members() & voters
         if not full:
             return None
-        away, table, majority = self._away(), self._reader.placement(), len(voters) // 2 + 1
+        unreachable, table, majority = self._unreachable_peers(), self._reader.placement(), len(voters) // 2 + 1
         may_use_reserve = bool(table.slots) or len(voters - full) >= majority
-        for_log = voters.difference(self._scarce_members() if may_use_reserve else full, away)
-        for_chunks = voters.difference(full, away, table.leaving)
-        if len(for_log) < majority or (chunks and len(for_chunks) < (table.copies_min or majority)):
+        for_log = voters.difference(self._low_reserve_members() if may_use_reserve else full, unreachable)
+        for_chunks = voters.difference(full, unreachable, table.draining)
+        if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
-            gone = f", and {', '.join(sorted(away - full))} cannot be reached" if away - full else ""
-            return StorageFull(f"{where}{gone}. {WAY_OUT}", outcome="not_applied")
-        if me not in self._without_log_room(table):
+            gone = f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
+            return StorageFull(f"{where}{gone}. {FULL_DISK_ADVICE}", outcome="not_applied")
+        if me not in self._members_too_full_to_lead(table):
             return None
         return Unavailable(
             f"the disk of the leader {me} is full: the leadership is being transferred to a member with free space",
@@ -155,59 +159,69 @@ class DiskCapacity:
         )
 
     def _full_members(self) -> set[str]:
-        return self._full | {self._cluster.node_id} if self._space.full else self._full
+        return self._full_peers | {self._cluster.node_id} if self._space.full else self._full_peers
 
-    def _scarce_members(self) -> set[str]:
-        return self._scarce | {self._cluster.node_id} if self._space.is_reserve_low else self._scarce
+    def _low_reserve_members(self) -> set[str]:
+        return (
+            self._low_reserve_peers | {self._cluster.node_id} if self._space.is_reserve_low else self._low_reserve_peers
+        )
 
-    def _without_log_room(self, table: Placement) -> set[str]:
-        return self._scarce_members() if table.slots else self._full_members()
+    def _members_too_full_to_lead(self, table: Placement) -> set[str]:
+        return self._low_reserve_members() if table.slots else self._full_members()
 
-    async def round(self) -> None:
+    async def run_round(self) -> None:
         """Measure the local disk. On the leader, poll the peers and transfer the leadership if this disk is full."""
         await self._workers.run(self._space.measure)
         if not self._consensus.is_leader:
             return
-        answers = await self._poll()
-        self._silent = Counter({name: self._silent[name] + 1 for name, said in answers.items() if said is None})
-        lacking = self._without_log_room(self._reader.placement())
-        if self._cluster.node_id in lacking and self._clock.monotonic() >= self._pause_until_s:
-            await self._hand_over(answers, lacking)
+        statuses = await self._poll_peer_disks()
+        self._missed_polls = Counter(
+            {name: self._missed_polls[name] + 1 for name, status in statuses.items() if status is None}
+        )
+        too_full = self._members_too_full_to_lead(self._reader.placement())
+        if self._cluster.node_id in too_full and self._clock.monotonic() >= self._next_transfer_s:
+            await self._transfer_leadership(statuses, too_full)
 
-    async def _poll(self) -> dict[str, NodeStatus | None]:
+    async def _poll_peer_disks(self) -> dict[str, NodeStatus | None]:
         """Query the peers' disk status. A peer that does not respond keeps its last known status."""
-        answers = await self._cluster.ask_all()
-        smallest = min(said.total_bytes or math.inf for said in answers.values() if said is not None)
-        self._until_poll_bytes = smallest / limits.SPACE_POLL_DISK_PARTS
-        del answers[self._cluster.node_id]
+        statuses = await self._cluster.ask_all()
+        smallest = min(status.total_bytes or math.inf for status in statuses.values() if status is not None)
+        self._bytes_until_poll = smallest / limits.SPACE_POLL_DISK_PARTS
+        del statuses[self._cluster.node_id]
 
-        def members(before: set[str], applies: Callable[[NodeStatus], bool]) -> set[str]:
-            return {name for name, said in answers.items() if (name in before if said is None else applies(said))}
+        def matching_peers(before: set[str], applies: Callable[[NodeStatus], bool]) -> set[str]:
+            return {
+                name for name, status in statuses.items() if (name in before if status is None else applies(status))
+            }
 
-        self._full = members(self._full, lambda said: said.full)
-        self._scarce = members(self._scarce, _is_scarce)
-        self._critical = members(self._critical, lambda said: said.reserve_critical)
-        return answers
+        self._full_peers = matching_peers(self._full_peers, lambda said: said.full)
+        self._low_reserve_peers = matching_peers(self._low_reserve_peers, _is_reserve_low)
+        self._critical_reserve_peers = matching_peers(self._critical_reserve_peers, lambda said: said.reserve_critical)
+        return statuses
 
-    async def _hand_over(self, answers: dict[str, NodeStatus | None], lacking: Set[str]) -> None:
+    async def _transfer_leadership(self, statuses: dict[str, NodeStatus | None], too_full: Set[str]) -> None:
         voters, peers = self._consensus.configuration.voters, self._consensus.status().peers
-        fit = {
+        eligible = {
             name: peers[name].match_index or 0
-            for name, said in answers.items()
-            if name in voters and name in peers and said is not None and name not in lacking and said.rejoining is None
+            for name, status in statuses.items()
+            if name in voters
+            and name in peers
+            and status is not None
+            and name not in too_full
+            and status.rejoining is None
         }
-        if not fit:
+        if not eligible:
             return
-        best = max(fit, key=lambda name: fit[name])
+        best = max(eligible, key=lambda name: eligible[name])
         log.warning("the disk is full: transferring the leadership to %s", best)
-        if not await self._consensus.transfer(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
-            self._pause_until_s = self._clock.monotonic() + limits.SPACE_HAND_OVER_PAUSE_S
+        if not await self._consensus.transfer_leadership(timeout_s=limits.SPACE_HAND_OVER_S_MAX, to=best):
+            self._next_transfer_s = self._clock.monotonic() + limits.SPACE_HAND_OVER_PAUSE_S
 
 
-def _is_scarce(said: NodeStatus) -> bool:
+def _is_reserve_low(status: NodeStatus) -> bool:
     """Return True if a full disk has less than half of its reserve left. Older releases do not report this, so assume
     the default reserve for them."""
-    if said.reserve_low is not None:
-        return said.reserve_low
-    reserve = min((said.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
-    return said.full and (said.free_bytes or 0) < reserve // 2
+    if status.reserve_low is not None:
+        return status.reserve_low
+    reserve = min((status.total_bytes or 0) * limits.RESERVE_DISK_PERCENTS // 100, limits.RESERVE_BYTES_MAX)
+    return status.full and (status.free_bytes or 0) < reserve // 2

@@ -7,10 +7,10 @@ from typing import Any, Final
 
 import msgspec
 
-from raftfs.server.state import Applied
+from raftfs.server.state import AppliedPosition
 from raftfs.server.state.erasure.batches import ERASURE_SINCE, ErasureIndexes
 
-IN_HISTORY: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
+WAITING_FOR_DELETION: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
 
 
 class ErasureReport(msgspec.Struct, frozen=True, array_like=True):
@@ -30,30 +30,30 @@ class ErasureStatus:
 
     def __init__(self) -> None:
         self.erased_index = 0
-        self.activity = IN_HISTORY
+        self.activity = WAITING_FOR_DELETION
         self.batch_problem: str | None = None  # why this leader cannot finish a batch
         self.wipe_problem: str | None = None  # why this member cannot finish wiping
         self.needs_entry = False
-        self.in_snapshots = 0  # forgotten versions that snapshots still contain
+        self.versions_in_snapshots = 0  # forgotten versions that snapshots still contain
         self._reports: dict[str, ErasureReport | None] = {}
 
-    def report(self, applied: Applied, indexes: ErasureIndexes) -> ErasureReport | None:
+    def local_report(self, applied: AppliedPosition, indexes: ErasureIndexes) -> ErasureReport | None:
         """Return this member's report, or None under an older format. ``indexes`` must be read after ``applied``."""
-        if applied.version < ERASURE_SINCE:
+        if applied.format < ERASURE_SINCE:
             return None
         erased_index = self.erased_index if any(indexes) else applied.index
         problem = self.wipe_problem or self.batch_problem
         activity = problem or self.activity
         return ErasureReport(erased_index, max(indexes), activity, problem is not None, self.needs_entry)
 
-    def note(self, reports: Mapping[str, ErasureReport | None]) -> None:
+    def update_reports(self, reports: Mapping[str, ErasureReport | None]) -> None:
         """Store the members' reports. An unreachable member keeps its last report, because erasure is permanent."""
         self._reports = {name: report or self._reports.get(name) for name, report in reports.items()}
 
-    def has_reached(self, index: int) -> bool:
+    def all_erased_up_to(self, index: int) -> bool:
         return bool(self._reports) and all(one and one.erased_index >= index for one in self._reports.values())
 
-    def describe(self, member: str, *, is_reachable: bool) -> dict[str, Any]:
+    def member_fields(self, member: str, *, is_reachable: bool) -> dict[str, Any]:
         """Return the erasure fields of ``models.Member``, based on the latest reports."""
         report = self._reports.get(member)
         due_index = max((one.due_index for one in self._reports.values() if one is not None), default=0)

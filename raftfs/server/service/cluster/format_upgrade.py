@@ -10,15 +10,15 @@ from collections.abc import Collection
 from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.errors import RaftfsError
-from raftfs.server.service.cluster.status import Cluster, NodeStatus
-from raftfs.server.service.context import Context
+from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.state import SwitchVersion
+from raftfs.server.state import SwitchFormat
 
 log = logging.getLogger(__name__)
 
 
-def next_version(present: int, members: Collection[NodeStatus | None], *, patient: bool) -> int | None:
+def choose_next_format(present: int, members: Collection[NodeStatus | None], *, patient: bool) -> int | None:
     """Return the newest format that all members support, or None to keep the format ``present``.
 
     ``members`` has None for each member that did not respond. Such a member might run an older release, so the cluster
@@ -31,42 +31,44 @@ def next_version(present: int, members: Collection[NodeStatus | None], *, patien
     return newest if newest > present and all(member.format_min <= newest for member in known) else None
 
 
-class FormatSwitcher:
+class FormatUpgrader:
     """Runs on the leader and proposes format upgrades. ``newest``: the newest format that this release supports."""
 
-    def __init__(self, context: Context, cluster: Cluster, proposer: Proposer, *, newest: int = FORMAT_VERSION) -> None:
+    def __init__(
+        self, context: ServiceContext, cluster: ClusterView, proposer: Proposer, *, newest: int = FORMAT_VERSION
+    ) -> None:
         self._reader, self._consensus, self._cluster = context.reader, context.consensus, cluster
-        self._proposer, self._clock, self._newest = proposer, context.clock, newest
-        self._manual = not context.config.auto_switch
-        self._asked_since_s: float | None = None  # monotonic time of this leader's first status query
+        self._proposer, self._clock, self._newest_format = proposer, context.clock, newest
+        self._is_manual_upgrade = not context.config.auto_switch
+        self._polling_since_s: float | None = None  # monotonic time of this leader's first status query
 
     async def run(self) -> None:
         """Check the format periodically until the newest one is active."""
         present = UNDECIDED
-        while present < self._newest:
+        while present < self._newest_format:
             try:
-                present = self._reader.applied().version
-                await self.round(present)
+                present = self._reader.applied_position().format
+                await self.run_round(present)
             except RaftfsError as error:
                 log.info("data format check: %s", error.detail)
             except Exception:
                 log.exception("the data format check failed and will be retried")
             await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else limits.UPGRADE_POLL_S)
 
-    async def round(self, present: int) -> None:
+    async def run_round(self, present: int) -> None:
         """Propose an upgrade from the active format ``present`` if all members support a newer one."""
-        if present == self._newest or not self._consensus.is_leader:
-            self._asked_since_s = None
+        if present == self._newest_format or not self._consensus.is_leader:
+            self._polling_since_s = None
             return
-        if self._manual and present != UNDECIDED:
+        if self._is_manual_upgrade and present != UNDECIDED:
             return
         now_s = self._clock.monotonic()
-        if self._asked_since_s is None:
-            self._asked_since_s = now_s
+        if self._polling_since_s is None:
+            self._polling_since_s = now_s
         # Query all members again: responses to an earlier leader, or from before a restart, may be outdated.
-        answers = await self._cluster.ask_all()
-        patient = now_s - self._asked_since_s < limits.FORMING_S_MAX
-        version = next_version(present, answers.values(), patient=patient)
+        statuses = await self._cluster.ask_all()
+        patient = now_s - self._polling_since_s < limits.FORMING_S_MAX
+        version = choose_next_format(present, statuses.values(), patient=patient)
         if version is not None:
             log.info("switching from data format %d to %d", present, version)
-            await self._proposer.propose(SwitchVersion(present, version, secrets.token_bytes(16)))
+            await self._proposer.propose(SwitchFormat(present, version, secrets.token_bytes(16)))

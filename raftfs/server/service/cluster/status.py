@@ -13,15 +13,15 @@ from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.disk import fsync
 from raftfs.errors import RaftfsError
-from raftfs.http.traffic import Traffic
+from raftfs.http.traffic import TrafficCounters
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.tls import Credentials
 from raftfs.server.consensus import MemberRecord
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureStatus
-from raftfs.server.service.context import Context
-from raftfs.server.service.placement.rebalance_plan import room
-from raftfs.server.service.placement.slot_coverage import count_short
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.placement.rebalance_plan import cluster_capacity
+from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
 from raftfs.server.service.reports import models
 from raftfs.wording import plural
 
@@ -43,13 +43,13 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
     lost_chunks: int = 0  # missing chunks that no other member has either
     total_bytes: int | None = None
     term: int | None = None
-    traffic: Traffic | None = None
+    traffic: TrafficCounters | None = None
     hashes: tuple[tuple[int, bytes], ...] = ()  # (index, state hash) from StateMachine; empty while rejoining
     peer: str | None = None  # its peer address according to its own configuration
     clock_ahead_ms: int | None = None  # offset of its clock from the cluster time
     chunk_grace_s: float = 0.0  # from its configuration; 0 from releases that do not report it
-    placement: int = 0  # placement table that complete_index, missing_chunks and lost_chunks refer to
-    complete: bool = False  # except the newest ones, which may be in flight
+    table_number: int = 0  # placement table that complete_index, missing_chunks and lost_chunks refer to
+    has_all_chunks: bool = False  # except the newest ones, which may be in flight
     held_revisions: tuple[int, ...] = ()  # revisions that its slow reads still need
     reserve_low: bool | None = None  # see Space.is_reserve_low; None from releases that do not report it
     damaged_contents: int | None = None  # corrupt small contents that it has not been able to repair
@@ -60,28 +60,28 @@ class NodeStatus(msgspec.Struct, frozen=True, array_like=True):
 
 _encoder = msgspec.msgpack.Encoder()
 _decoder = msgspec.msgpack.Decoder(NodeStatus)
-_SHARED_FIELDS: Final = (
+_MEMBER_MODEL_FIELDS: Final = (
     "applied_index", "missing_chunks", "missing_bytes", "lost_chunks", "complete_index", "rejoining", "free_bytes",
     "total_bytes", "full", "term", "clock_ahead_ms", "damaged_contents", "cannot_connect",
 )  # fmt: skip
 """The fields of ``NodeStatus`` that are copied to ``models.Member`` under the same names."""
 
 
-class Cluster:
+class ClusterView:
     """Reports the leader, each member's progress, and whether this node is ready for traffic."""
 
     def __init__(
-        self, context: Context, backfill: Backfill, certificates: Sequence[Credentials],
+        self, context: ServiceContext, backfill: Backfill, certificates: Sequence[Credentials],
         hashes: Callable[[], tuple[tuple[int, bytes], ...]],
     ) -> None:  # fmt: skip
         self._config, self._consensus, self._transport = context.config, context.consensus, context.transport
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
-        self._backfill, self._certificates, self._hashes = backfill, certificates, hashes
+        self._backfill, self._certificates, self._state_hashes = backfill, certificates, hashes
         self.node_id, self.cluster_id = context.config.id, context.config.cluster_id
         self._identity: str | None = None
-        self.traffic, self._holds, self.erasure = Traffic(), context.holds, ErasureStatus()
-        self.count_damaged_contents: Callable[[], int] = lambda: 0
-        context.transport.handle("status", self._on_status)
+        self.traffic, self._revision_holds, self.erasure = TrafficCounters(), context.holds, ErasureStatus()
+        self.count_corrupt_contents: Callable[[], int] = lambda: 0
+        context.transport.set_handler("status", self._on_status)
 
     @property
     def is_leader(self) -> bool:
@@ -102,37 +102,37 @@ class Cluster:
 
     async def status(self) -> models.ClusterStatus:
         """Query all members concurrently. Members that miss a short timeout are reported as unreachable."""
-        answers = await self.ask_all()
-        status, applied = self._consensus.status(), self._reader.applied()
-        here = dict(self._hashes())
+        statuses = await self.ask_all()
+        status, applied = self._consensus.status(), self._reader.applied_position()
+        local_hashes = dict(self._state_hashes())
         table, voters = self._reader.placement(), self._consensus.configuration.voters
-        there = {name: answer for name, answer in answers.items() if answer is not None}
-        commit = max(answer.commit_index for answer in there.values())
-        total = {name: answer.total_bytes for name, answer in there.items() if answer.total_bytes is not None}
-        free = {name: answer.free_bytes for name, answer in there.items() if answer.free_bytes is not None}
+        reachable = {name: one for name, one in statuses.items() if one is not None}
+        commit = max(one.commit_index for one in reachable.values())
+        total = {name: one.total_bytes for name, one in reachable.items() if one.total_bytes is not None}
+        free = {name: one.free_bytes for name, one in reachable.items() if one.free_bytes is not None}
         return models.ClusterStatus(
             cluster_id=self._config.cluster_id,
             identity=self.identity,
             revision=applied.revision,
             term=status.term,
             leader=self.leader,
-            members=[self._member(m, answers.get(m.id), commit, here) for m in self._members],
+            members=[self._build_member_model(m, statuses.get(m.id), commit, local_hashes) for m in self._members],
             quorum=status.quorum,
             state_hash=applied.state_hash.hex(),
             applied_index=applied.index,
-            format=applied.version,
+            format=applied.format,
             time_ahead_ms=self.time_ahead_ms,
-            slots_short=count_short(table, answers),
-            total_bytes=room(table, voters, total),
-            free_bytes=room(table, voters, free),
-            node=self.report(),
-            forgotten_in_snapshots=self.erasure.in_snapshots,
+            slots_short=count_under_replicated_slots(table, statuses),
+            total_bytes=cluster_capacity(table, voters, total),
+            free_bytes=cluster_capacity(table, voters, free),
+            node=self.node_report(),
+            forgotten_in_snapshots=self.erasure.versions_in_snapshots,
         )
 
     @property
     def identity(self) -> str | None:
         """The generated identity of the cluster, which never changes; None before data format 5."""
-        self._identity = self._identity or self._reader.identity()
+        self._identity = self._identity or self._reader.cluster_identity()
         return self._identity
 
     @property
@@ -141,9 +141,9 @@ class Cluster:
         ahead_ms = self._reader.clock_ms() - self._consensus.clocks.time_ms()
         return ahead_ms if ahead_ms > limits.CLOCK_WRONG_MS else 0
 
-    def report(self) -> models.NodeReport:
+    def node_report(self) -> models.NodeReport:
         """Return this node's local information: its disk, readiness checks and certificates."""
-        fsync_s = fsync.times.median_s()
+        fsync_s = fsync.latencies.median_s()
         return models.NodeReport(
             id=self.node_id,
             version=raftfs.__version__,
@@ -154,45 +154,45 @@ class Cluster:
             reserve_bytes=self._space.reserve_bytes,
             full=self._space.full,
             fsync_ms=None if fsync_s is None else round(fsync_s * 1000, 3),
-            checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.ready()],
+            checks=[models.Check(name=name, ok=ok, text=text) for name, ok, text in self.readiness_checks()],
             certificates=[models.CertificateReport(name=c.name, expires_ms=c.expires_ms) for c in self._certificates],
             rollback_ms=self._consensus.status().rollback_ms or None,
         )
 
-    def holds_slots(self, member: str) -> bool:
+    def owns_slots(self, member: str) -> bool:
         """Return True if a placement table is active and assigns at least one slot to the member."""
-        return any(member in holders for holders in self._reader.placement().slots)
+        return any(member in owners for owners in self._reader.placement().slots)
 
     async def ask_all(self) -> dict[str, NodeStatus | None]:
         """Return the status of every member, including this one; None for members that miss a short timeout."""
         others = [member.id for member in self._members if member.id != self.node_id]
-        answers = dict(zip(others, await asyncio.gather(*map(self._ask, others)), strict=True))
-        answers[self.node_id] = self._own_status()
-        self.erasure.note({name: one.erasure if one else None for name, one in answers.items()})
-        return answers
+        statuses = dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))
+        statuses[self.node_id] = self._own_status()
+        self.erasure.update_reports({name: one.erasure if one else None for name, one in statuses.items()})
+        return statuses
 
-    def _member(
-        self, member: MemberRecord, answer: NodeStatus | None, commit: int, hashes: Mapping[int, bytes]
+    def _build_member_model(
+        self, member: MemberRecord, status: NodeStatus | None, commit: int, hashes: Mapping[int, bytes]
     ) -> models.Member:
-        link = self._consensus.status().peers.get(member.id)
-        traffic = None if answer is None else answer.traffic
-        said: dict[str, Any] = {name: getattr(answer, name, None) for name in _SHARED_FIELDS}
+        peer = self._consensus.status().peers.get(member.id)
+        traffic = None if status is None else status.traffic
+        shared: dict[str, Any] = {name: getattr(status, name, None) for name in _MEMBER_MODEL_FIELDS}
         return models.Member(
             id=member.id,
             url=member.url,
             peer=member.peer,
             role=self._role(member),
-            reachable=answer is not None,
-            lag=None if answer is None else max(commit - answer.applied_index, 0),
-            formats=None if answer is None else models.FormatRange(min=answer.format_min, max=answer.format_max),
-            refused=None if link is None else link.refused,
-            clone_host=None if link is None else link.clone_host,
+            reachable=status is not None,
+            lag=None if status is None else max(commit - status.applied_index, 0),
+            formats=None if status is None else models.FormatRange(min=status.format_min, max=status.format_max),
+            refused=None if peer is None else peer.refused,
+            clone_host=None if peer is None else peer.clone_host,
             traffic=None if traffic is None else models.TrafficReport(**msgspec.structs.asdict(traffic)),
             uuid=member.uuid or None,
-            differs=None if answer is None else _differs(hashes, answer),
-            leaving=member.id in self._reader.placement().leaving,
-            **said,
-            **self.erasure.describe(member.id, is_reachable=answer is not None),
+            differs=None if status is None else _has_diverged(hashes, status),
+            leaving=member.id in self._reader.placement().draining,
+            **shared,
+            **self.erasure.member_fields(member.id, is_reachable=status is not None),
         )
 
     def _role(self, member: MemberRecord) -> Literal["leader", "follower", "learner"]:
@@ -201,64 +201,64 @@ class Cluster:
         return "leader" if member.id == self._consensus.leader_id else "follower"
 
     def _own_status(self) -> NodeStatus:
-        applied, missing = self._reader.applied(), self._backfill.missing
+        applied, missing = self._reader.applied_position(), self._backfill.missing
         return NodeStatus(
             applied.index, self._consensus.commit_index, applied.revision,
             missing_chunks=None if missing is None else missing.chunks,
             format_min=FORMAT_VERSION_MIN, format_max=FORMAT_VERSION, complete_index=self._backfill.complete_index,
-            rejoining=self._consensus.rejoining, free_bytes=self._space.free_bytes, full=self._space.full,
-            missing_bytes=None if missing is None else missing.bytes, lost_chunks=self._backfill.lost,
+            rejoining=self._consensus.rejoin_reason, free_bytes=self._space.free_bytes, full=self._space.full,
+            missing_bytes=None if missing is None else missing.bytes, lost_chunks=self._backfill.lost_chunk_count,
             total_bytes=self._space.total_bytes, term=self._consensus.term, traffic=self.traffic,
-            hashes=self._hashes() if self._consensus.rejoining is None else (), peer=self._config.me.peer,
+            hashes=self._state_hashes() if self._consensus.rejoin_reason is None else (), peer=self._config.me.peer,
             clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
-            placement=self._backfill.placement, complete=self._backfill.is_complete,
+            table_number=self._backfill.table_number, has_all_chunks=self._backfill.is_complete,
             cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
-            damaged_contents=self.count_damaged_contents(),
-            held_revisions=self._holds.revisions(),
-            erasure=self.erasure.report(applied, self._reader.erasure_indexes()),
+            damaged_contents=self.count_corrupt_contents(),
+            held_revisions=self._revision_holds.revisions(),
+            erasure=self.erasure.local_report(applied, self._reader.erasure_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
         )  # fmt: skip
 
     async def _on_status(self, peer: str, payload: memoryview) -> bytes:
         return _encoder.encode(self._own_status())
 
-    async def _ask(self, peer: str) -> NodeStatus | None:
+    async def _query_status(self, peer: str) -> NodeStatus | None:
         try:
-            answer = await self._transport.request(peer, "status", b"", timeout_s=limits.STATUS_S_MAX)
-            return _decoder.decode(answer)
+            response = await self._transport.request(peer, "status", b"", timeout_s=limits.STATUS_S_MAX)
+            return _decoder.decode(response)
         except (RaftfsError, *UNDECODABLE):
             return None
 
-    def ready(self) -> list[tuple[str, bool, str]]:
+    def readiness_checks(self) -> list[tuple[str, bool, str]]:
         """Return the local checks as (name, passed, explanation). The node is ready for traffic if all of them pass."""
         status = self._consensus.status()
         lag = status.commit_index - status.applied_index
-        rejoining, version = self._consensus.rejoining, self._reader.applied().version
+        rejoining, version = self._consensus.rejoin_reason, self._reader.applied_position().format
         formed = version != UNDECIDED
         return [
             ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_election()}"),
-            ("quorum", *self._check_contact(status.quorum)),
+            ("quorum", *self._check_quorum_contact(status.quorum)),
             ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
             (
                 "format",
                 formed,
                 f"data format {version}" if formed else "the members have not agreed on a data format yet",
             ),
-            ("disk", not self._space.exhausted, self._space.describe()),
+            ("disk", not self._space.is_reserve_exhausted, self._space.describe()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
             ("chunks", True, self._describe_chunks()),  # missing chunks are read from peers, so this always passes
             *([("members", False, status.outdated)] if status.outdated else []),
         ]
 
     def _describe_chunks(self) -> str:
-        missing, lost = self._backfill.missing, self._backfill.lost
+        missing, lost = self._backfill.missing, self._backfill.lost_chunk_count
         if missing is None:
             return "the check for missing chunks has not finished yet"
         text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"
         return f"{text}; no member has an intact replica of {lost} of them" if lost else text
 
     def _describe_election(self) -> str:
-        awaited = self._consensus.awaited
+        awaited = self._consensus.awaited_members
         if not awaited:
             return "none known"
         return (
@@ -266,10 +266,10 @@ class Cluster:
             "either"
         )
 
-    def _check_contact(self, quorum: bool) -> tuple[bool, str]:
+    def _check_quorum_contact(self, quorum: bool) -> tuple[bool, str]:
         """Return (passed, explanation) for the readiness check "quorum"."""
         contact_s = self._consensus.last_contact_s()
-        most_s = 2 * self._config.times.election_timeout_ms_max / 1000
+        limit_s = 2 * self._config.times.election_timeout_ms_max / 1000
         heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"
         if self.is_leader:
             return (
@@ -278,10 +278,10 @@ class Cluster:
                 if quorum
                 else "this leader has no contact with a majority of the voters",
             )
-        return contact_s is not None and contact_s <= most_s, f"last contact with a leader that has a quorum: {heard}"
+        return contact_s is not None and contact_s <= limit_s, f"last contact with a leader that has a quorum: {heard}"
 
 
-def _differs(hashes: Mapping[int, bytes], answer: NodeStatus) -> bool | None:
+def _has_diverged(hashes: Mapping[int, bytes], status: NodeStatus) -> bool | None:
     """Return whether a member's state hashes differ from ``hashes``, or None if they have no log index in common."""
-    common = [hashes[index] != found for index, found in answer.hashes if index in hashes]
+    common = [hashes[index] != found for index, found in status.hashes if index in hashes]
     return any(common) if common else None

@@ -18,57 +18,64 @@ import msgspec
 
 from raftfs import limits, paths
 from raftfs.errors import NotFound, Pruned, RaftfsError, Unavailable
-from raftfs.server.service.cluster.status import Cluster
-from raftfs.server.service.context import Context
-from raftfs.server.service.files.copy_ranges import Filling, Range
-from raftfs.server.service.files.patch_compaction import Folder
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
+from raftfs.server.service.files.patch_compaction import PatchCompactor
 from raftfs.server.service.files.uploads import Uploads
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import Reader, Result
 from raftfs.server.state.commands import Command, Erase, ReplaceChunk, TruncateContent
 from raftfs.server.state.erasure import remnants
-from raftfs.server.state.erasure.remnants import PartialChunk, Queued
+from raftfs.server.state.erasure.remnants import PartialChunk, QueuedVersion
 
 _log = logging.getLogger(__name__)
 
 T = TypeVar("T")
-_FOLD_PASSES_MAX: Final = 4
+_COMPACTION_PASSES_MAX: Final = 4
 
 
-class Eraser:
+class ErasureCoordinator:
     """Runs erasure on the leader. If no version was ever forgotten, each round costs only a single-row query."""
 
-    def __init__(self, context: Context, cluster: Cluster, filling: Filling, folder: Folder, uploads: Uploads) -> None:
+    def __init__(
+        self,
+        context: ServiceContext,
+        cluster: ClusterView,
+        copier: RangeCopier,
+        compactor: PatchCompactor,
+        uploads: Uploads,
+    ) -> None:
         self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
-        self._cluster, self._filling, self._folder, self._uploads = cluster, filling, folder, uploads
+        self._cluster, self._copier, self._compactor, self._uploads = cluster, copier, compactor, uploads
         self._clock, self._period_s, self._erasure = context.clock, context.config.collect_period_s, cluster.erasure
         self._next_batch_s = float("-inf")
-        self._unfinished: list[Queued] = []  # the last batch, if it was sealed while remnants remained
+        self._unfinished_batch: list[QueuedVersion] = []  # the last batch, if it was sealed while remnants remained
 
-    async def round(self) -> None:
+    async def run_round(self) -> None:
         """Erase the next batch if it is due, and append an entry if a member needs one to truncate its log."""
         if not self._consensus.is_leader or not any(self._reader.erasure_indexes()):
             self._erasure.batch_problem = None
             return
-        if self._clock.monotonic() >= self._next_batch_s and (batch := await self._find(remnants.find_deleted)):
+        if self._clock.monotonic() >= self._next_batch_s and (batch := await self._query(remnants.find_next_batch)):
             self._next_batch_s = self._clock.monotonic() + self._period_s
-            await self._erase(batch)
-        if not self._erasure.has_reached(self._reader.erasure_indexes().sealed):
-            answers = await self._cluster.ask_all()
-            if any(one and one.erasure and one.erasure.needs_entry for one in answers.values()):
-                await self._propose(Erase())
+            await self._erase_batch(batch)
+        if not self._erasure.all_erased_up_to(self._reader.erasure_indexes().sealed):
+            statuses = await self._cluster.ask_all()
+            if any(one and one.erasure and one.erasure.needs_entry for one in statuses.values()):
+                await self._propose_throttled(Erase())
 
-    async def _find(self, query: Callable[..., T], *arguments: Any) -> T:
-        return await self._housekeeping.call(lambda reader: reader.run(query, *arguments))
+    async def _query(self, query: Callable[..., T], *arguments: Any) -> T:
+        return await self._housekeeping.call(lambda reader: reader.run_query(query, *arguments))
 
-    async def _propose(self, command: Command) -> Result:
+    async def _propose_throttled(self, command: Command) -> Result:
         """Propose a command, then pause so that other requests can run."""
-        began_s = self._clock.monotonic()
-        result = await self._filling.proposer.propose(command)
-        await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
+        started_s = self._clock.monotonic()
+        result = await self._copier.proposer.propose(command)
+        await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
         return result
 
-    async def _erase(self, batch: list[Queued]) -> None:
+    async def _erase_batch(self, batch: list[QueuedVersion]) -> None:
         """Remove the remnants of a batch, and seal it. If new chunks cannot be stored (no free space, too few members),
         the versions stay queued, but the rest is sealed so that members can wipe it in the meantime."""
         await self._remove_metadata(batch)
@@ -79,62 +86,68 @@ class Eraser:
                 f"cannot rewrite files that share data with permanently deleted versions: {error.detail}"
             )
             _log.warning("erasure of permanently deleted versions: %s", self._erasure.batch_problem)
-            if batch != self._unfinished:
-                await self._seal([])
-                self._unfinished = batch
+            if batch != self._unfinished_batch:
+                await self._seal_batch([])
+                self._unfinished_batch = batch
             return
-        await self._seal([one.id for one in batch])
-        self._erasure.batch_problem, self._unfinished = None, []
+        await self._seal_batch([one.id for one in batch])
+        self._erasure.batch_problem, self._unfinished_batch = None, []
 
-    async def _seal(self, versions: Sequence[int]) -> None:
-        while await self._find(remnants.has_freed_contents):
-            await self._propose(Erase())
+    async def _seal_batch(self, versions: Sequence[int]) -> None:
+        while await self._query(remnants.has_freed_contents):
+            await self._propose_throttled(Erase())
         for first in range(0, len(versions) or 1, limits.PRUNE_ROWS_MAX):
-            await self._propose(Erase(versions=list(versions[first : first + limits.PRUNE_ROWS_MAX]), seal=True))
+            await self._propose_throttled(
+                Erase(versions=list(versions[first : first + limits.PRUNE_ROWS_MAX]), seal=True)
+            )
 
-    async def _remove_metadata(self, batch: Sequence[Queued]) -> None:
+    async def _remove_metadata(self, batch: Sequence[QueuedVersion]) -> None:
         versions = {(one.inode, one.revision) for one in batch if one.has_metadata}
         after = 0 if versions else None
         while after is not None:
-            found, after = await self._find(remnants.find_outcomes, versions, after)
+            found, after = await self._query(remnants.find_results_to_redact, versions, after)
             for first in range(0, len(found), limits.PRUNE_ROWS_MAX):
-                await self._propose(Erase(outcomes=found[first : first + limits.PRUNE_ROWS_MAX]))
+                await self._propose_throttled(Erase(outcomes=found[first : first + limits.PRUNE_ROWS_MAX]))
 
-    async def _remove_hidden_bytes(self, batch: Sequence[Queued]) -> None:
-        for _ in range(_FOLD_PASSES_MAX):
-            patched, ends = await self._housekeeping.call(partial(_find_hidden, batch))
+    async def _remove_hidden_bytes(self, batch: Sequence[QueuedVersion]) -> None:
+        for _ in range(_COMPACTION_PASSES_MAX):
+            patched, ends = await self._housekeeping.call(partial(_find_hidden_bytes, batch))
             for content, size in ends.items():
-                while (await self._propose(TruncateContent(content, size))).pruned:
+                while (await self._propose_throttled(TruncateContent(content, size))).pruned:
                     pass
             if not patched:
                 break
             for content in patched:
-                await self._folder.fold(content, limits.ERASURE_FOLD_S_MAX)
+                await self._compactor.compact(content, limits.ERASURE_COMPACTION_S_MAX)
         else:
             raise Unavailable("the files' patches (small writes stored separately) could not be compacted into chunks")
         after: tuple[int, int] | None = (0, 0)
         while after is not None:
-            pieces, after = await self._find(remnants.find_partial_chunks, after)
+            pieces, after = await self._query(remnants.find_partial_chunks, after)
             for piece in pieces:
                 with suppress(NotFound, Pruned):  # deleted in the meantime
-                    await self._replace(piece)
+                    await self._replace_partial_chunk(piece)
 
-    async def _replace(self, piece: PartialChunk) -> None:
+    async def _replace_partial_chunk(self, piece: PartialChunk) -> None:
         """Copy a piece into a chunk of its own, without the bytes that follow it in its current chunk."""
-        write, sender = WriteOptions(), self._filling.sender
-        source = msgspec.structs.replace(Range.whole(piece.content, piece.offset + piece.length), start=piece.offset)
-        async with sender.memory.take(3 * limits.CHUNK_BYTES):
-            upload = await self._uploads.begin(paths.ROOT, write)
+        write, sender = WriteOptions(), self._copier.sender
+        source = msgspec.structs.replace(
+            SourceRange.whole(piece.content, piece.offset + piece.length), start=piece.offset
+        )
+        async with sender.memory.hold(3 * limits.CHUNK_BYTES):
+            upload = await self._uploads.start(paths.ROOT, write)
             try:
-                await self._filling.fill(upload, [source], write, piece.length)
-                await sender.wait_for_copies([upload])
-                await self._filling.proposer.propose(ReplaceChunk(piece.content, piece.offset, upload))
+                await self._copier.copy_to_upload(upload, [source], write, piece.length)
+                await sender.wait_for_replicas([upload])
+                await self._copier.proposer.propose(ReplaceChunk(piece.content, piece.offset, upload))
             except RaftfsError:
                 self._uploads.abort(upload)
                 raise
 
 
-def _find_hidden(batch: Sequence[Queued], reader: Reader) -> tuple[list[int], dict[int, int]]:
+def _find_hidden_bytes(batch: Sequence[QueuedVersion], reader: Reader) -> tuple[list[int], dict[int, int]]:
     """Run both queries on the same state: ``find_hidden_tails`` omits what ``find_contents_to_compact`` returns."""
-    with reader.snapshot():
-        return reader.run(remnants.find_patched_over, batch), reader.run(remnants.find_hidden_ends, batch)
+    with reader.transaction():
+        return reader.run_query(remnants.find_contents_to_compact, batch), reader.run_query(
+            remnants.find_hidden_tails, batch
+        )

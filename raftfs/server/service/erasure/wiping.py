@@ -15,124 +15,124 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.disk.space import no_room
+from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.chunks import ChunkStore
-from raftfs.server.service.cluster.erasure_status import IN_HISTORY
-from raftfs.server.service.cluster.status import Cluster
-from raftfs.server.service.context import Context
+from raftfs.server.service.cluster.erasure_status import WAITING_FOR_DELETION
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.garbage_collection.collector import GarbageCollector
 from raftfs.server.state.erasure.batches import ErasureProgress, load_progress
 from raftfs.server.state.wiping import wipe_state
 
 _log = logging.getLogger(__name__)
 
-WIPED: Final = "wiped"
+WIPED_INDEX_FILE: Final = "wiped"
 """The file in the data directory that records the last fully wiped seal. Losing it only costs another pass."""
 
 
-class _LogGoal(NamedTuple):
+class _LogTruncation(NamedTuple):
     """A pending deletion of the log entries before index ``seal``, which has been waiting since ``since_s``."""
 
     seal: int
     since_s: float
 
 
-class Wiper:
+class ErasureWiper:
     """Wipes the log, the state and the chunks, each at its own pace. A seal is finished when all three reach it."""
 
     def __init__(
-        self, context: Context, cluster: Cluster, collector: GarbageCollector, store: ChunkStore,
-        on_damage: Callable[[], None],
+        self, context: ServiceContext, cluster: ClusterView, collector: GarbageCollector, store: ChunkStore,
+        on_corruption: Callable[[], None],
     ) -> None:  # fmt: skip
-        self._on_damage = on_damage
+        self._on_corruption = on_corruption
         self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
         self._clock, self._space, self._workers = context.clock, context.space, context.workers
         self._cluster, self._collector, self._store, self._status = cluster, collector, store, cluster.erasure
         self._data_dir, self._grace_s = context.config.data_dir, context.config.chunk_grace_s
-        self._finished = self._state_index = self._chunks_index = self._load_finished()
-        self._covered: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
-        self._log_goal: _LogGoal | None = None
+        self._finished_index = self._state_index = self._chunks_index = self._load_finished_index()
+        self._covered_indexes: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
+        self._log_truncation: _LogTruncation | None = None
         self._next_state_s = float("-inf")
         self._problem: str | None = None  # why the state could not be wiped
-        if self._finished:
-            self._update(self._reader.run(load_progress))
+        if self._finished_index:
+            self._update_status(self._reader.run_query(load_progress))
 
-    def _load_finished(self) -> int:
+    def _load_finished_index(self) -> int:
         """Return the stored index, or 0 if the log or state was since replaced, which may have restored the bytes."""
-        path = self._data_dir / WIPED
+        path = self._data_dir / WIPED_INDEX_FILE
         with suppress(OSError, ValueError):
             index = int(path.read_bytes())
             is_valid = index <= min(self._reader.erasure_indexes().sealed, self._consensus.log_start)
-            if is_valid and self._consensus.rejoining is None:
+            if is_valid and self._consensus.rejoin_reason is None:
                 return index
             path.unlink()
         return 0
 
-    async def round(self) -> None:
+    async def run_round(self) -> None:
         if not any(self._reader.erasure_indexes()):
             return
-        if self._consensus.rejoining is not None:
+        if self._consensus.rejoin_reason is not None:
             self._status.activity = "waiting until it has rejoined the cluster"
             return
-        progress = await self._housekeeping.call(lambda reader: reader.run(load_progress))
+        progress = await self._housekeeping.call(lambda reader: reader.run_query(load_progress))
         sealed = progress.sealed
-        if sealed > self._finished:
-            self._covered[sealed] = progress.covered
-            self._update(progress)
-            await self._cut_log(sealed)
+        if sealed > self._finished_index:
+            self._covered_indexes[sealed] = progress.covered
+            self._update_status(progress)
+            await self._truncate_log(sealed)
             await self._wipe_state(sealed)
-            await self._delete_chunks()
-            await self._finish()
-        self._update(progress)
+            await self._delete_chunk_remnants()
+            await self._record_finished_seal()
+        self._update_status(progress)
 
-    async def _cut_log(self, sealed: int) -> None:
+    async def _truncate_log(self, sealed: int) -> None:
         """Close the current log segment, and delete it and all older ones once every member has their entries. A member
         that still lacks them after a timeout will need a state snapshot."""
-        consensus, goal = self._consensus, self._log_goal
+        consensus, goal = self._consensus, self._log_truncation
         if goal is None or consensus.log_start >= goal.seal:
-            goal = self._log_goal = _LogGoal(sealed, self._clock.monotonic())
-        first_kept = None if consensus.log_start >= goal.seal else consensus.end_segment(goal.seal)
-        self._status.needs_entry = first_kept is None and consensus.log_start < goal.seal
-        if first_kept is None or consensus.applied_index < first_kept:
+            goal = self._log_truncation = _LogTruncation(sealed, self._clock.monotonic())
+        first_retained = None if consensus.log_start >= goal.seal else consensus.end_log_segment(goal.seal)
+        self._status.needs_entry = first_retained is None and consensus.log_start < goal.seal
+        if first_retained is None or consensus.applied_index < first_retained:
             return
-        if consensus.retained_index is not None and consensus.retained_index < first_kept:
+        if consensus.retained_index is not None and consensus.retained_index < first_retained:
             # A member is fetching a state snapshot. Give it time to install it, or it would keep needing a newer one.
-            self._log_goal = _LogGoal(goal.seal, self._clock.monotonic())
+            self._log_truncation = _LogTruncation(goal.seal, self._clock.monotonic())
             return
-        patience_s = max(self._grace_s / 2, limits.ERASURE_PATIENCE_S_MIN)
-        if self._clock.monotonic() - goal.since_s < patience_s:
-            answers = await self._cluster.ask_all()
-            if any(answer is None or answer.applied_index < first_kept for answer in answers.values()):
+        timeout_s = max(self._grace_s / 2, limits.ERASURE_LOG_RETENTION_S_MIN)
+        if self._clock.monotonic() - goal.since_s < timeout_s:
+            statuses = await self._cluster.ask_all()
+            if any(status is None or status.applied_index < first_retained for status in statuses.values()):
                 return
-        consensus.expire_log(first_kept)
+        consensus.expire_log(first_retained)
 
     async def _wipe_state(self, sealed: int) -> None:
         if self._state_index >= sealed or self._clock.monotonic() < self._next_state_s:
             return
-        steps = await self._consensus.between_entries(wipe_state)
+        steps = await self._consensus.run_between_entries(wipe_state)
         try:
-            await self._run(steps)
+            await self._run_steps(steps)
         except (StorageFull, CorruptData, OSError) as error:
             self._problem = f"cannot wipe its database and packs: {error}"
             _log.warning("erasure of permanently deleted versions: %s", self._problem)
             if isinstance(error, CorruptData):
-                self._on_damage()
+                self._on_corruption()
         else:
             self._state_index, self._problem = sealed, None
         self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
 
-    async def _run(self, steps: Iterator[bool]) -> None:
+    async def _run_steps(self, steps: Iterator[bool]) -> None:
         """Run each step between two log entries, and pause after it."""
         backoff_s, activity = limits.RECLAIM_RETRY_S, self._status.activity
         while True:
-            began_s = self._clock.monotonic()
-            result = await self._consensus.between_entries(lambda _: next(steps, None))
+            started_s = self._clock.monotonic()
+            result = await self._consensus.run_between_entries(lambda _: next(steps, None))
             if result is None:
                 return
             if result:
                 backoff_s, self._status.activity = limits.RECLAIM_RETRY_S, activity
-                await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
+                await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))
             else:
                 self._status.activity = (
                     "waiting for a long read of its state database to finish, or for disk space to checkpoint it"
@@ -140,37 +140,37 @@ class Wiper:
                 await asyncio.sleep(backoff_s)
                 backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
 
-    async def _delete_chunks(self) -> None:
+    async def _delete_chunk_remnants(self) -> None:
         """Delete the quarantined and evicted replicas of a seal's chunks once garbage collection has covered it."""
-        index = max((seal for seal in self._covered if seal <= self._collector.collected_index), default=0)
+        index = max((seal for seal in self._covered_indexes if seal <= self._collector.collected_index), default=0)
         if index > self._chunks_index:
-            await self._housekeeping.call(lambda reader: self._store.delete_set_aside(reader.is_referenced))
+            await self._housekeeping.call(lambda reader: self._store.delete_set_aside(reader.is_chunk_referenced))
             self._chunks_index = index
 
-    async def _finish(self) -> None:
+    async def _record_finished_seal(self) -> None:
         reached = min(self._consensus.log_start, self._state_index, self._chunks_index)
-        index = max((seal for seal in self._covered if seal <= reached), default=0)
-        if index <= self._finished or self._kept_folders():
+        index = max((seal for seal in self._covered_indexes if seal <= reached), default=0)
+        if index <= self._finished_index or self._leftover_directories():
             return
         try:
-            await self._workers.run(fsync.write_durably, self._data_dir / WIPED, b"%d\n" % index)
+            await self._workers.run(fsync.write_durably, self._data_dir / WIPED_INDEX_FILE, b"%d\n" % index)
         except OSError as error:
-            if not no_room(error):
+            if not is_out_of_space(error):
                 raise
-        self._finished, self._status.erased_index = index, self._covered[index]
-        self._covered = {seal: covered for seal, covered in self._covered.items() if seal > index}
+        self._finished_index, self._status.erased_index = index, self._covered_indexes[index]
+        self._covered_indexes = {seal: covered for seal, covered in self._covered_indexes.items() if seal > index}
         _log.info("erased the versions that were permanently deleted up to log index %d", self._status.erased_index)
 
-    def _kept_folders(self) -> list[str]:
+    def _leftover_directories(self) -> list[str]:
         """Return the directories left by repairs and recoveries. Only the operator deletes them, because they may hold
         the last copy of some data."""
         return sorted(str(path) for name in ("damaged-*", "former-*", "survey") for path in self._data_dir.glob(name))
 
-    def _update(self, progress: ErasureProgress) -> None:
+    def _update_status(self, progress: ErasureProgress) -> None:
         status, sealed = self._status, progress.sealed
-        status.in_snapshots, status.wipe_problem = progress.in_snapshots, self._problem
-        if sealed <= self._finished:
-            status.erased_index, status.activity = progress.covered, IN_HISTORY
+        status.versions_in_snapshots, status.wipe_problem = progress.in_snapshots, self._problem
+        if sealed <= self._finished_index:
+            status.erased_index, status.activity = progress.covered, WAITING_FOR_DELETION
         elif self._state_index < sealed:
             status.activity = "wiping its database and packs"
         elif self._consensus.log_start < sealed:
@@ -179,8 +179,8 @@ class Wiper:
             )
         elif self._chunks_index < sealed:
             status.activity = "waiting for the grace period of unreferenced chunks (chunk_grace_s)"
-        elif folders := self._kept_folders():
+        elif directories := self._leftover_directories():
             status.wipe_problem = (
-                f"{', '.join(folders)} may still contain permanently deleted data: delete it manually to finish the "
+                f"{', '.join(directories)} may still contain permanently deleted data: delete it manually to finish the "
                 "erasure"
             )

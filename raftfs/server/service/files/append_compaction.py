@@ -10,7 +10,7 @@ from raftfs import limits
 from raftfs.errors import RaftfsError
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import ChunkRef, CompactAppends
@@ -22,37 +22,37 @@ _log = logging.getLogger(__name__)
 class AppendCompactor:
     """Compacts small appends into chunks, on the leader. After a failover, a later append resumes unfinished work."""
 
-    def __init__(self, context: Context, proposer: Proposer, replicas: Replicas, repair: ContentRepair) -> None:
+    def __init__(self, context: ServiceContext, proposer: Proposer, replicas: Replicas, repair: ContentRepair) -> None:
         self._proposer, self._replicas, self._reader = proposer, replicas, context.housekeeping
         self._workers, self._background, self._clock = context.workers, context.background, context.clock
         self._grace_s, self._repair = context.config.chunk_grace_s, repair
         self._compacting: set[int] = set()  # inodes of the files that are being compacted
 
-    def note_append(self, inode: int, size: int, by: int) -> None:
+    def on_append(self, inode: int, size: int, appended: int) -> None:
         """Start a compaction if one is due after ``appended`` bytes have brought a file to ``size`` bytes."""
-        before = size - by
+        before = size - appended
         # A large append is a chunk of its own, so it ends the preceding run of small appends.
-        if by > limits.INLINE_BYTES_MAX:
+        if appended > limits.INLINE_BYTES_MAX:
             self._start_compacting(inode, before, limits.SEALED_BETWEEN_BYTES_MIN)
         elif before // limits.SEALED_BYTES_MIN < size // limits.SEALED_BYTES_MIN:
             self._start_compacting(inode, size, limits.SEALED_BYTES_MIN)
 
-    def _start_compacting(self, inode: int, stop: int, least: int) -> None:
+    def _start_compacting(self, inode: int, stop: int, min_bytes: int) -> None:
         """Compact the small appends before offset ``stop`` in the background, if they total at least ``min_bytes``."""
-        if stop < least or inode in self._compacting:
+        if stop < min_bytes or inode in self._compacting:
             return
         self._compacting.add(inode)
-        task = self._background.spawn(self._compact(inode, stop, least), f"sealing of inode {inode}")
+        task = self._background.spawn(self._compact(inode, stop, min_bytes), f"sealing of inode {inode}")
         task.add_done_callback(lambda _: self._compacting.discard(inode))
 
-    async def _compact(self, inode: int, stop: int, least: int) -> None:
-        read = partial(self._reader.call, lambda reader: reader.inline_run(inode, stop))
+    async def _compact(self, inode: int, stop: int, min_bytes: int) -> None:
+        read = partial(self._reader.call, lambda reader: reader.find_inline_run(inode, stop))
         while True:
-            found = await self._repair.retrying(read, f"inode {inode}")
-            if found is None or len(found.data) < least:
+            found = await self._repair.read_with_repair(read, f"inode {inode}")
+            if found is None or len(found.data) < min_bytes:
                 return
             try:
-                await self._replace(found)
+                await self._replace_with_chunk(found)
             except RaftfsError as error:
                 _log.info(
                     "could not move %d appended bytes from the state database into a chunk yet: %s",
@@ -61,19 +61,19 @@ class AppendCompactor:
                 )
                 return
 
-    async def _replace(self, found: InlineRun) -> None:
+    async def _replace_with_chunk(self, found: InlineRun) -> None:
         """Replace bytes in the database with a chunk. As in an upload, members store the chunk first, and the grace
         period protects it until the log references it. Every member had these bytes, so the chunk must reach the full
         replication factor, not just a write quorum."""
         digest = await self._workers.run(hash_chunk, found.data)
         self._replicas.store.pin(digest)
         try:
-            copies = await self._replicas.putter.put(
+            copies = await self._replicas.pusher.put(
                 {digest: found.data}, goal="copies", retry=lambda: False, timeout_s=self._proposer.timeout_s(None)
             )
             if self._clock.monotonic() - copies.since > self._grace_s / 2:
                 return
-            ref, held_by = ChunkRef(digest, len(found.data)), self._replicas.putter.held_by(copies, digest)
+            ref, held_by = ChunkRef(digest, len(found.data)), self._replicas.pusher.members_with_replica(copies, digest)
             command = CompactAppends(found.content, found.offset, ref, held_by)
             await self._proposer.propose(command, timeout_s=min(self._proposer.timeout_s(None), self._grace_s / 2))
         finally:

@@ -24,7 +24,7 @@ from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import ChunkRef, ContentRange, FileVersion, Reader, Result, Stat, UploadChunk, UploadCopy
 
 
-class Range(msgspec.Struct, frozen=True):
+class SourceRange(msgspec.Struct, frozen=True):
     """The bytes [start, stop) of a file version, of an upload, or of new data."""
 
     version: FileVersion
@@ -32,12 +32,12 @@ class Range(msgspec.Struct, frozen=True):
     stop: int
 
     @classmethod
-    def whole(cls, content: int, size: int, data: bytes | None = None) -> Range:
+    def whole(cls, content: int, size: int, data: bytes | None = None) -> SourceRange:
         """Return a range that covers a whole content, given its id. For new bytes, pass ``data`` and the id 0."""
         return cls(FileVersion(Stat("", False, 0, size, 0, 0, 0), content, data), 0, size)
 
 
-class Filling:
+class RangeCopier:
     """Reads byte ranges and copies them into uploads, on the leader."""
 
     def __init__(
@@ -46,55 +46,59 @@ class Filling:
         self.reader, self.proposer, self.sender = reader, proposer, sender
         self._replicas, self._memory, self._repair = replicas, ReadMemory(), repair
 
-    def read(self, one: Range, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+    def read(self, source: SourceRange, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         info = ReadInfo(0, False, None)
-        return OpenFile(one.version, info, self.reader, self._replicas, self._memory, self._repair).read(start, stop)
+        return OpenFile(source.version, info, self.reader, self._replicas, self._memory, self._repair).read(start, stop)
 
-    async def fill(self, upload: int, ranges: Sequence[Range], write: WriteOptions, written_max: int) -> None:
+    async def copy_to_upload(
+        self, upload: int, ranges: Sequence[SourceRange], write: WriteOptions, written_max: int
+    ) -> None:
         """Copy ranges into an empty upload, using the memory of three chunks. Raises TooLarge if more than
         ``written_max`` bytes must be rewritten, and Conflict if a range has lost its chunks in the meantime."""
-        await _Filler(self, upload, write, written_max).run(ranges)
+        await _UploadBuilder(self, upload, write, written_max).run(ranges)
 
 
-class _Filler:
+class _UploadBuilder:
     """Appends ranges to an empty upload. The data not yet added to the upload are the existing chunks in
     ``_references``, followed by the bytes in ``_buffer``, which will become new chunks."""
 
-    def __init__(self, filling: Filling, upload: int, write: WriteOptions, written_max: int) -> None:
-        self._reader, self._proposer, self._sender = filling.reader, filling.proposer, filling.sender
-        self._upload, self._write, self._read, self._written_max = upload, write, filling.read, written_max
+    def __init__(self, copier: RangeCopier, upload: int, write: WriteOptions, written_max: int) -> None:
+        self._reader, self._proposer, self._sender = copier.reader, copier.proposer, copier.sender
+        self._upload, self._write, self._read, self._written_max = upload, write, copier.read, written_max
         self._offset = self._written = 0  # length of the upload; bytes written as new chunks
         self._references: list[ContentRange] = []
         self._buffer = bytearray()
 
-    async def run(self, ranges: Sequence[Range]) -> None:
+    async def run(self, ranges: Sequence[SourceRange]) -> None:
         for one in ranges:
             await self._add_range(one)
         await self._flush_buffer()
         await self._flush_references()
 
-    async def _add_range(self, one: Range) -> None:
+    async def _add_range(self, source: SourceRange) -> None:
         """Reference the whole chunks of a range, and buffer the bytes between them."""
-        at = looked = one.start
-        while looked < one.stop:
-            chunks, looked = self._reader.whole_chunks(one.version.content, looked, one.stop, limits.COMPOSE_CHUNKS_MAX)
+        at = scanned = source.start
+        while scanned < source.stop:
+            chunks, scanned = self._reader.reusable_chunks(
+                source.version.content, scanned, source.stop, limits.COMPOSE_CHUNKS_MAX
+            )
             for content, offset, chunk in chunks:
-                await self._buffer_range(one, at, offset)
+                await self._buffer_range(source, at, offset)
                 at = offset + chunk.length
                 if chunk.length < limits.SEALED_BYTES_MIN or 0 < len(self._buffer) < limits.SEALED_BYTES_MIN:
-                    await self._buffer_range(one, offset, at)
+                    await self._buffer_range(source, offset, at)
                 else:
                     await self._flush_buffer()
-                    self._refer_to(ContentRange(content, offset, chunk.length))
-            if looked < one.stop:
+                    self._add_reference(ContentRange(content, offset, chunk.length))
+            if scanned < source.stop:
                 await self._flush_references()
-        await self._buffer_range(one, at, one.stop)
+        await self._buffer_range(source, at, source.stop)
 
-    async def _buffer_range(self, one: Range, start: int, stop: int) -> None:
+    async def _buffer_range(self, source: SourceRange, start: int, stop: int) -> None:
         """Read part of a range into the buffer, and write a chunk whenever the buffer is large enough."""
         if start == stop:
             return
-        async with aclosing(self._read(one, start, stop)) as pieces:
+        async with aclosing(self._read(source, start, stop)) as pieces:
             async for piece in pieces:
                 self._buffer += piece
                 if len(self._buffer) >= 2 * limits.CHUNK_BYTES:  # leave enough for a full-sized next chunk
@@ -119,13 +123,13 @@ class _Filler:
                 outcome="not_applied",
             )
         sender = self._sender
-        (digest,) = await sender.digests(data)
-        with sender.pinned(digest):
-            again = partial(sender.send, {digest: data}, self._write)
+        (digest,) = await sender.hash_chunks(data)
+        with sender.pin_chunks(digest):
+            resend = partial(sender.send, {digest: data}, self._write)
             command = UploadChunk(self._upload, self._offset, ChunkRef(digest, len(data)))
-            self._note_extended(await sender.refer(command, await again(), again, self._write))
+            self._update_offset(await sender.propose_with_resend(command, await resend(), resend, self._write))
 
-    def _refer_to(self, more: ContentRange) -> None:
+    def _add_reference(self, more: ContentRange) -> None:
         last = self._references[-1] if self._references else None
         if last is not None and (last.content, last.start + last.length) == (more.content, more.start):
             self._references[-1] = ContentRange(last.content, last.start, last.length + more.length)
@@ -136,8 +140,8 @@ class _Filler:
         if self._references:
             ranges, self._references = self._references, []
             command = UploadCopy(self._upload, self._offset, ranges)
-            self._note_extended(await self._proposer.propose(command, timeout_s=self._write.timeout_s))
+            self._update_offset(await self._proposer.propose(command, timeout_s=self._write.timeout_s))
 
-    def _note_extended(self, result: Result) -> None:
+    def _update_offset(self, result: Result) -> None:
         assert result.upload is not None, "the state machine answers these commands with the upload"
         self._offset = result.upload.offset

@@ -14,7 +14,7 @@ from raftfs.server.service.authorization import Caller
 
 
 @dataclass(eq=False, slots=True)
-class Slot:
+class ActiveDownload:
     """A ZIP download in progress. ``waiting_since_s``: the event loop time since which the client has not accepted the
     next piece; None while the node is producing that piece."""
 
@@ -28,39 +28,39 @@ class DownloadSlots:
     slots, as do all share visitors together. A stalled download loses its slot when another download needs it."""
 
     def __init__(self) -> None:
-        self.stall_s = ARCHIVE_STALL_S
-        self._slots: set[Slot] = set()
+        self.stall_timeout_s = ARCHIVE_STALL_S
+        self._slots: set[ActiveDownload] = set()
 
     def __repr__(self) -> str:
         return f"<DownloadSlots, {len(self._slots)} in use>"
 
     @contextmanager
-    def take(self, caller: Caller | None) -> Iterator[Slot]:
+    def acquire(self, caller: Caller | None) -> Iterator[ActiveDownload]:
         """Hold a slot for the current task, which is cancelled if it loses the slot. Raises Overloaded."""
         owner = None if caller is None else "visitors of shares" if caller.share is not None else repr(caller.name)
         if owner is not None:
             own = [slot for slot in self._slots if slot.owner == owner]
-            self._make_room(own, ARCHIVES_PER_CALLER_MAX, f" to {owner}")
-        self._make_room(list(self._slots), ARCHIVES_MAX, "")
+            self._ensure_free_slot(own, ARCHIVES_PER_CALLER_MAX, f" to {owner}")
+        self._ensure_free_slot(list(self._slots), ARCHIVES_MAX, "")
         task = asyncio.current_task()
         assert task is not None
-        slot = Slot(owner, task)
+        slot = ActiveDownload(owner, task)
         self._slots.add(slot)
         try:
             yield slot
         finally:
             self._slots.discard(slot)
 
-    def _make_room(self, rivals: list[Slot], limit: int, which: str) -> None:
-        if len(rivals) < limit:
+    def _ensure_free_slot(self, competing: list[ActiveDownload], limit: int, which: str) -> None:
+        if len(competing) < limit:
             return
         now_s = asyncio.get_running_loop().time()
-        waited_s = {slot: now_s - slot.waiting_since_s for slot in rivals if slot.waiting_since_s is not None}
+        waited_s = {slot: now_s - slot.waiting_since_s for slot in competing if slot.waiting_since_s is not None}
         slowest = max(waited_s, key=waited_s.__getitem__, default=None)
-        if slowest is None or waited_s[slowest] < self.stall_s:
+        if slowest is None or waited_s[slowest] < self.stall_timeout_s:
             raise Overloaded(
                 f"this node is sending {limit} ZIP files{which}, which is the limit: try again later, or download "
-                "single files", retry_after_s=self.stall_s,
+                "single files", retry_after_s=self.stall_timeout_s,
             )  # fmt: skip
         self._slots.remove(slowest)
         slowest.task.cancel()

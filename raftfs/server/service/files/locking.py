@@ -16,53 +16,53 @@ import msgspec
 from raftfs import limits, paths
 from raftfs.errors import DeadlineExceeded, InvalidRequest, NotFound, Pruned, RaftfsError
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.service.authorization import current_caller, may, require
-from raftfs.server.service.context import Context
+from raftfs.server.service.authorization import current_caller, has_role, require_role
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Claim, Delegate, Delegation, Lock, LockSet, Result
 
-_KIND: Final = "locks.recalls"
-_ASKED: Final = msgspec.msgpack.Decoder(tuple[int, int | None])
-_RECALLED: Final = msgspec.msgpack.Decoder(list[int])
+_RECALLS_RPC: Final = "locks.recalls"
+_REQUEST_DECODER: Final = msgspec.msgpack.Decoder(tuple[int, int | None])
+_RESPONSE_DECODER: Final = msgspec.msgpack.Decoder(list[int])
 
 
-class Locking:
+class LockService:
     """Sets and lists file locks, and reports to delegates which of their files other clients are waiting for."""
 
-    def __init__(self, context: Context, proposer: Proposer) -> None:
+    def __init__(self, context: ServiceContext, proposer: Proposer) -> None:
         self._reader, self._consensus, self._transport = context.reader, context.consensus, context.transport
         self._proposer, self._access = proposer, proposer.access
         self._recalls: dict[tuple[int, int], float] = {}  # (token, number) → expiry, in event loop time
-        self._transport.handle(_KIND, self._answer)
+        self._transport.set_handler(_RECALLS_RPC, self._on_recalls_request)
 
-    async def set(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
+    async def set_lock(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
         """Acquire or release a lock, on the leader. ``revision``: see ``_check_inode``. Raises NotFound,
         DeadlineExceeded, and the errors of ``Proposer.write``."""
         self._proposer.require_leader()
-        self._access.allow(command)
+        self._access.authorize(command)
         if command.kind != "none":
             self._check_inode("writer" if command.kind == "write" else "reader", command.path, command.inode, revision)
-            await self._recall(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
+            await self._recall_delegation(command.path, command.inode, self._proposer.timeout_s(write.timeout_s))
         return await self._proposer.write(command, write)
 
     async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
         """Delegate the locks of a file, on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
         self._proposer.require_leader()
-        self._access.allow(command)
+        self._access.authorize(command)
         self._check_inode("writer", command.path, command.inode, revision)
         return await self._proposer.write(command, write)
 
-    async def locks(
+    async def list_locks(
         self, path: str, timeout_s: float, inode: int | None = None, revision: int | None = None
     ) -> list[Lock]:
         """Return the locks on a file. Raises Forbidden, NotFound, and the errors of a linearizable read."""
-        require("reader", path)
+        require_role("reader", path)
         await self._access.require_valid_caller(timeout_s)
         self._check_inode("reader", path, inode, revision)
         while True:
-            await self._recall(path, inode, timeout_s)
-            with self._reader.snapshot():
+            await self._recall_delegation(path, inode, timeout_s)
+            with self._reader.transaction():
                 now_ms = self._access.lease_time_ms()
                 if self._reader.delegation(path, now_ms, inode) is None:
                     return self._reader.locks(path, now_ms, inode)
@@ -70,7 +70,7 @@ class Locking:
     def _check_inode(self, role: str, path: str, inode: int | None, revision: int | None) -> None:
         """Raise NotFound unless the inode is at ``path``, now or at ``revision``. Permissions apply to paths, so
         without this check a caller could lock files outside its scope by inode number."""
-        if inode is None or may(role, paths.ROOT):
+        if inode is None or has_role(role, paths.ROOT):
             return
         for at in {None, revision}:
             with suppress(Pruned, InvalidRequest):
@@ -78,53 +78,55 @@ class Locking:
                     return
         raise NotFound(f"the file with inode {inode} is not at {path}: look up its current path and try again")
 
-    async def delegations(self, lease: Claim, timeout_s: float) -> list[tuple[Delegation, bool]]:
+    async def list_delegations(self, lease: Claim, timeout_s: float) -> list[tuple[Delegation, bool]]:
         """Return a lease's delegations, each with whether it is recalled. The read is linearizable."""
-        require("writer", lease.name)
+        require_role("writer", lease.name)
         await self._access.require_valid_caller(timeout_s)
-        recalled, caller = await self._ask_leader(lease.token, None), current_caller()
+        recalled, caller = await self._query_leader_recalls(lease.token, None), current_caller()
         return [
             (one, one.number in recalled) for one in self._reader.delegations(lease, self._access.lease_time_ms())
-            if caller is None or one.inode is not None or caller.may("reader", one.path)
+            if caller is None or one.inode is not None or caller.has_role("reader", one.path)
         ]  # fmt: skip
 
-    async def _recall(self, path: str, inode: int | None, timeout_s: float) -> None:
+    async def _recall_delegation(self, path: str, inode: int | None, timeout_s: float) -> None:
         """Recall a file's delegation, and wait until this node sees it end. Raises DeadlineExceeded (not applied)."""
-        loop, pause_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
-        ends_s = loop.time() + timeout_s
+        loop, backoff_s = asyncio.get_running_loop(), limits.RECALL_LOOK_S_MIN
+        deadline_s = loop.time() + timeout_s
         while (found := self._reader.delegation(path, self._access.lease_time_ms(), inode)) is not None:
-            if loop.time() >= ends_s:
-                holder = found.holder if may("reader", paths.ROOT) else "another client"
+            if loop.time() >= deadline_s:
+                holder = found.holder if has_role("reader", paths.ROOT) else "another client"
                 raise DeadlineExceeded(
                     f"the locks of {path} are delegated to {holder}, which has not returned the delegation yet: try "
                     "again",
                     outcome="not_applied",
                 )
             with suppress(RaftfsError):
-                await self._ask_leader(found.token, found.number)
-            await asyncio.sleep(pause_s)
-            pause_s = min(1.2 * pause_s, limits.RECALL_LOOK_S_MAX)
+                await self._query_leader_recalls(found.token, found.number)
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(1.2 * backoff_s, limits.RECALL_LOOK_S_MAX)
 
-    async def _ask_leader(self, token: int, number: int | None) -> list[int]:
+    async def _query_leader_recalls(self, token: int, number: int | None) -> list[int]:
         """Recall delegation ``number`` (if not None) of a lease, and return all its recalled delegation numbers."""
         leader = self._consensus.leader_id
         if leader is None or self._consensus.is_leader:
-            return self._note(token, number)
-        asked = msgspec.msgpack.encode((token, number))
+            return self._update_recalls(token, number)
+        request = msgspec.msgpack.encode((token, number))
         with suppress(InvalidRequest, *UNDECODABLE):  # a leader of an older release has no delegations
-            return _RECALLED.decode(await self._transport.request(leader, _KIND, asked, timeout_s=limits.RECALL_S))
+            return _RESPONSE_DECODER.decode(
+                await self._transport.request(leader, _RECALLS_RPC, request, timeout_s=limits.RECALL_S)
+            )
         return []
 
-    async def _answer(self, _peer: str, payload: memoryview) -> bytes:
+    async def _on_recalls_request(self, _peer: str, payload: memoryview) -> bytes:
         try:
-            token, number = _ASKED.decode(payload)
+            token, number = _REQUEST_DECODER.decode(payload)
         except UNDECODABLE:
             raise InvalidRequest("invalid request for delegation recalls") from None
-        return msgspec.msgpack.encode(self._note(token, number))
+        return msgspec.msgpack.encode(self._update_recalls(token, number))
 
-    def _note(self, token: int, number: int | None) -> list[int]:
+    def _update_recalls(self, token: int, number: int | None) -> list[int]:
         now_s = asyncio.get_running_loop().time()
         self._recalls = {recall: until_s for recall, until_s in self._recalls.items() if until_s > now_s}
         if number is not None:
             self._recalls[token, number] = now_s + limits.RECALL_S
-        return [number for whose, number in self._recalls if whose == token]
+        return [number for owner, number in self._recalls if owner == token]

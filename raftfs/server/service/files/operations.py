@@ -12,17 +12,17 @@ import msgspec
 from raftfs.errors import ChunkUnavailable, DeadlineExceeded, NotFound
 from raftfs.paths import normalize
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service.authorization import refuse_past, require_present, tops_below
+from raftfs.server.service.authorization import readable_subtrees, require_history_access, require_revision_access
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.download_limit import DownloadSlots
-from raftfs.server.service.files.reads import Freshness, OpenFile, ReadMemory
-from raftfs.server.service.lru import remember
+from raftfs.server.service.files.reads import OpenFile, ReadGate, ReadMemory
+from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.workers import ReaderThread
-from raftfs.server.state import ChunkRef, Exported, ExportPage, Page, Reader, cursor_revision
+from raftfs.server.state import ChunkRef, ExportedEntry, ExportPage, Page, Reader, cursor_revision
 from raftfs.server.state.commands import FileVersion, Remove, Result, Stat
 
 T = TypeVar("T")
@@ -38,51 +38,51 @@ class Files:
     """
 
     def __init__(
-        self, context: Context, lists: ReaderThread, freshness: Freshness, proposer: Proposer, replicas: Replicas,
+        self, context: ServiceContext, lists: ReaderThread, read_gate: ReadGate, proposer: Proposer, replicas: Replicas,
         repair: ContentRepair,
     ) -> None:  # fmt: skip
-        self._reader, self._lists, self._freshness = context.reader, lists, freshness
+        self._reader, self._list_thread, self._read_gate = context.reader, lists, read_gate
         self._proposer, self._replicas, self._repair = proposer, replicas, repair
         self._read_memory, self._workers = ReadMemory(), context.workers
         self.holds, self.archive_slots = context.holds, DownloadSlots()
-        self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``Exported``) → its digest
+        self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``ExportedEntry``) → its digest
         self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
         """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
         only as an ancestor of readable paths."""
-        found, info = await self._find(path, read, self._reader.stat)
-        return msgspec.structs.replace(found, metadata={}) if tops_below(found.path) else found, info
+        found, info = await self._look_up(path, read, self._reader.stat)
+        return msgspec.structs.replace(found, metadata={}) if readable_subtrees(found.path) else found, info
 
     async def open(self, path: str, read: ReadOptions) -> OpenFile:
         """Open a version of the file for reading. Raises NotFound, IsADirectory."""
-        version, info = await self._find(path, read, self._reader.open)
-        return self._opened(version, info, read.revision)
+        version, info = await self._look_up(path, read, self._reader.open)
+        return self._open_version(version, info, read.revision)
 
-    def open_now(self, path: str, info: ReadInfo) -> OpenFile:
+    def open_unchecked(self, path: str, info: ReadInfo) -> OpenFile:
         """Open the file at a normalized path in the current state, which ``info`` describes, without a read barrier.
         Permissions must already have been checked. Raises NotFound, IsADirectory."""
         version = self._reader.open(path)
         if version is None:
             raise NotFound(f"{path} does not exist")
-        return self._opened(version, info, None)
+        return self._open_version(version, info, None)
 
-    def _opened(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
-        hold = partial(self.holds.download, info.revision if revision is None else revision, "file")
+    def _open_version(self, version: FileVersion, info: ReadInfo, revision: int | None) -> OpenFile:
+        hold = partial(self.holds.hold_for_download, info.revision if revision is None else revision, "file")
         return OpenFile(version, info, self._reader, self._replicas, self._read_memory, self._repair, hold)
 
-    async def _find(
+    async def _look_up(
         self, path: str, read: ReadOptions, get: Callable[[str, int | None], T | None]
     ) -> tuple[T, ReadInfo]:
         path = normalize(path)
-        only_leads = bool(tops_below(path))
-        age_ms = await self._freshness.authorize_and_sync(None if only_leads else path, read)
-        with self._reader.snapshot():
-            info = self._freshness.info(self._reader, read, age_ms)
+        is_ancestor = bool(readable_subtrees(path))
+        age_ms = await self._read_gate.authorize_and_wait(None if is_ancestor else path, read)
+        with self._reader.transaction():
+            info = self._read_gate.read_info(self._reader, read, age_ms)
             if read.revision is not None:
-                require_present(self._reader, path, read.revision)
+                require_revision_access(self._reader, path, read.revision)
             found = get(path, read.revision)
-        if found is None or (only_leads and not (isinstance(found, Stat) and found.is_directory)):
+        if found is None or (is_ancestor and not (isinstance(found, Stat) and found.is_directory)):
             raise NotFound(f"{path} does not exist")
         return found, info
 
@@ -93,27 +93,27 @@ class Files:
         None, ``get`` must itself omit whatever the caller may not read. ``cursor`` comes from the previous page. Raises
         the errors of ``get``, and DeadlineExceeded."""
         # A cursor pins the revision of the first page, which this node may not have reached yet.
-        begun = None if cursor is None else cursor_revision(cursor)
-        shown = read if begun is None else msgspec.structs.replace(read, revision=begun)
+        pinned = None if cursor is None else cursor_revision(cursor)
+        shown = read if pinned is None else msgspec.structs.replace(read, revision=pinned)
         if shown.revision is not None:
-            refuse_past()
-        ends_s = asyncio.get_running_loop().time() + self._freshness.timeout_s(read)
-        age_ms = await self._freshness.authorize_and_sync(path, read)
+            require_history_access()
+        deadline_s = asyncio.get_running_loop().time() + self._read_gate.timeout_s(read)
+        age_ms = await self._read_gate.authorize_and_wait(path, read)
 
         def work(reader: Reader) -> tuple[T, ReadInfo]:
-            with reader.snapshot():
-                info = self._freshness.info(reader, shown, age_ms)
+            with reader.transaction():
+                info = self._read_gate.read_info(reader, shown, age_ms)
                 return get(reader), info
 
         try:
-            async with asyncio.timeout_at(ends_s):
-                found, info = await self._lists.call(work)
+            async with asyncio.timeout_at(deadline_s):
+                found, info = await self._list_thread.call(work)
         except TimeoutError:
             raise DeadlineExceeded(
                 f"listing {path or 'all files'} timed out, because other listings are queued before it"
             ) from None
-        if begun is not None and isinstance(found, Page | ExportPage):
-            self.holds.note_page(begun, is_last=found.next is None)
+        if pinned is not None and isinstance(found, Page | ExportPage):
+            self.holds.on_listing_page(pinned, is_last=found.next is None)
         return found, info
 
     async def export(
@@ -126,19 +126,19 @@ class Files:
             return reader.export(path, limit=limit, cursor=cursor, revision=read.revision, since=since, lost=lost)
 
         query = partial(self.query, path, read, get, cursor=cursor)
-        page, info = await self._repair.retrying(query, f"a file in {path}", lost)
-        waiting = list[ChunkUnavailable]()
+        page, info = await self._repair.read_with_repair(query, f"a file in {path}", lost)
+        retryable = list[ChunkUnavailable]()
         entries = [
-            await self._with_digests(entry, page.revision, info, waiting) if entry.recipes else entry
+            await self._add_missing_digests(entry, page.revision, info, retryable) if entry.recipes else entry
             for entry in page.entries
         ]
-        if waiting:
-            raise waiting[0]
+        if retryable:
+            raise retryable[0]
         return msgspec.structs.replace(page, entries=entries), info
 
-    async def _with_digests(
-        self, entry: Exported, revision: int, info: ReadInfo, waiting: list[ChunkUnavailable]
-    ) -> Exported:
+    async def _add_missing_digests(
+        self, entry: ExportedEntry, revision: int, info: ReadInfo, retryable: list[ChunkUnavailable]
+    ) -> ExportedEntry:
         """Compute the digests of an entry's partial and patched chunks, which are not stored.
 
         Bytes that remain unreadable get a digest that matches no data, so that only the transfer of their file fails.
@@ -147,7 +147,7 @@ class Files:
         version = self._reader.open(entry.stat.path, revision)
         if version is None:
             raise NotFound(f"{entry.stat.path} does not exist")
-        opened, recipes = self._opened(version, info, revision), iter(entry.recipes)
+        opened, recipes = self._open_version(version, info, revision), iter(entry.recipes)
         chunks, at = [], entry.offset
         for chunk in entry.chunks:
             if not chunk.digest:
@@ -156,11 +156,11 @@ class Files:
                     if (digest := self._digests.get(recipe)) is None:
                         data = b"".join([piece async for piece in opened.read(at, at + chunk.length)])
                         digest = await self._workers.run(hash_chunk, data)
-                    remember(self._digests, recipe, digest, _DIGESTS_CACHED)
+                    lru_put(self._digests, recipe, digest, _DIGESTS_CACHED)
                 except ChunkUnavailable as error:
                     failures, digest = self._failed_reads.get(recipe, 0) + 1, hash_chunk(b"unreadable" + recipe)
-                    remember(self._failed_reads, recipe, failures, _DIGESTS_CACHED)
-                    waiting += [error] * (failures < _READ_ATTEMPTS_MIN)
+                    lru_put(self._failed_reads, recipe, failures, _DIGESTS_CACHED)
+                    retryable += [error] * (failures < _READ_ATTEMPTS_MIN)
                 chunk = ChunkRef(digest, chunk.length)
             chunks.append(chunk)
             at += chunk.length

@@ -12,17 +12,17 @@ import sys
 
 from raftfs import limits, paths
 from raftfs.errors import Conflict, DeadlineExceeded, NotFound, Pruned, RaftfsError, Unavailable, UnknownOutcome
-from raftfs.server.service.context import Context
-from raftfs.server.service.files.copy_ranges import Filling, Range
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.uploads import Uploads
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.state import FoldPatches
-from raftfs.server.state.storage.patches import Patched
+from raftfs.server.state import CompactPatches
+from raftfs.server.state.storage.patches import PatchedContent
 
 _log = logging.getLogger(__name__)
 
 
-def fullness(patched: Patched) -> float:
+def patch_fill_ratio(patched: PatchedContent) -> float:
     """Return how full a patch series is: at 1 it is compacted, and at 2 it accepts no more patches."""
     return max(
         patched.bytes / limits.FOLD_BYTES_MAX, patched.patches / limits.FOLD_PATCHES_MAX,
@@ -30,70 +30,78 @@ def fullness(patched: Patched) -> float:
     )  # fmt: skip
 
 
-def _is_due(patched: Patched) -> bool:
+def _is_compaction_due(patched: PatchedContent) -> bool:
     written = min(patched.size, patched.chunks * limits.CHUNK_BYTES)
-    return fullness(patched) >= 1 or patched.bytes >= max(limits.SEALED_BYTES_MIN, written / limits.FOLD_COST_TIMES)
+    return patch_fill_ratio(patched) >= 1 or patched.bytes >= max(
+        limits.SEALED_BYTES_MIN, written / limits.FOLD_COST_TIMES
+    )
 
 
-class Folder:
+class PatchCompactor:
     """Compacts patches into chunks, on the leader. A new leader resumes unfinished work."""
 
-    def __init__(self, context: Context, filling: Filling, uploads: Uploads) -> None:
+    def __init__(self, context: ServiceContext, copier: RangeCopier, uploads: Uploads) -> None:
         self._reader, self._consensus, self._background = context.reader, context.consensus, context.background
-        self._filling, self._proposer, self._sender, self._uploads = filling, filling.proposer, filling.sender, uploads
-        self._folding: dict[int, asyncio.Task[None]] = {}  # by patch series
-        self._places = asyncio.Semaphore(limits.FOLDS_AT_ONCE_MAX)
+        self._copier, self._proposer, self._sender, self._uploads = copier, copier.proposer, copier.sender, uploads
+        self._compactions: dict[int, asyncio.Task[None]] = {}  # by patch series
+        self._semaphore = asyncio.Semaphore(limits.FOLDS_AT_ONCE_MAX)
         self._clock, self._failed_s = context.clock, float("-inf")
-        self._seen = 0  # the newest series that the previous round saw
+        self._last_seen_series = 0  # the newest series that the previous round saw
 
-    def note_patch(self, path: str) -> None:
+    def on_patch(self, path: str) -> None:
         """Start a compaction if one is due after the file at this path was patched."""
         version = self._reader.open(path)
-        patched = None if version is None else self._reader.patched(version.content)
-        if patched is not None and _is_due(patched) and self._clock.monotonic() > self._failed_s + limits.FOLD_PAUSE_S:
-            self._start(patched)
+        patched = None if version is None else self._reader.patched_content(version.content)
+        if (
+            patched is not None
+            and _is_compaction_due(patched)
+            and self._clock.monotonic() > self._failed_s + limits.FOLD_PAUSE_S
+        ):
+            self._start_compaction(patched)
 
-    async def round(self) -> None:
+    async def run_round(self) -> None:
         """Compact the patch series that already existed in the previous round."""
-        due, after = self._seen, 0
-        while self._consensus.is_leader and (page := self._reader.open_series(after, limits.PAGE_ENTRIES_MAX)):
-            after = self._seen = page[-1][0]
+        due, after = self._last_seen_series, 0
+        while self._consensus.is_leader and (page := self._reader.uncompacted_series(after, limits.PAGE_ENTRIES_MAX)):
+            after = self._last_seen_series = page[-1][0]
             for series, newest in page:
-                if series <= due and self._consensus.is_leader and (patched := self._reader.patched(newest)):
-                    await asyncio.wait([self._start(patched)])
+                if series <= due and self._consensus.is_leader and (patched := self._reader.patched_content(newest)):
+                    await asyncio.wait([self._start_compaction(patched)])
 
-    async def fold(self, content: int, timeout_s: float) -> None:
+    async def compact(self, content: int, timeout_s: float) -> None:
         """Compact this content, or wait for a running compaction of its series. Raises DeadlineExceeded, after which
         the compaction continues, and the errors of writes; all with the outcome "not_applied"."""
-        if (patched := self._reader.patched(content)) is None:
+        if (patched := self._reader.patched_content(content)) is None:
             return
-        folding = self._start(patched)
-        if not (await asyncio.wait([folding], timeout=timeout_s))[0]:
+        compaction = self._start_compaction(patched)
+        if not (await asyncio.wait([compaction], timeout=timeout_s))[0]:
             raise DeadlineExceeded(
                 "earlier patches of the file (small writes stored separately) are still being compacted into its "
                 "chunks: try again",
                 outcome="not_applied",
             )
-        if isinstance(error := folding.exception(), UnknownOutcome):
+        if isinstance(error := compaction.exception(), UnknownOutcome):
             raise Unavailable(error.detail, outcome="not_applied", retry_after_s=limits.FAILOVER_S)
         if isinstance(error, RaftfsError) and not isinstance(error, NotFound | Pruned | Conflict):
             raise type(error)(error.detail, outcome="not_applied", retry_after_s=error.retry_after_s)
 
-    def _start(self, patched: Patched) -> asyncio.Task[None]:
+    def _start_compaction(self, patched: PatchedContent) -> asyncio.Task[None]:
         """Return the task that compacts the content's series, starting one if none is running."""
-        if (task := self._folding.get(patched.series)) is None:
-            task = self._background.spawn(self._fold(patched), f"folding of content {patched.content}")
-            self._folding[patched.series] = task
+        if (task := self._compactions.get(patched.series)) is None:
+            task = self._background.spawn(self._run_compaction(patched), f"folding of content {patched.content}")
+            self._compactions[patched.series] = task
         return task
 
-    async def _fold(self, patched: Patched) -> None:
+    async def _run_compaction(self, patched: PatchedContent) -> None:
         write, upload = WriteOptions(), None
         try:
-            async with self._places, self._sender.memory.take(3 * limits.CHUNK_BYTES):
-                upload = await self._uploads.begin(paths.ROOT, write)
-                await self._filling.fill(upload, [Range.whole(patched.content, patched.size)], write, sys.maxsize)
-                await self._sender.wait_for_copies([upload])
-                await self._proposer.propose(FoldPatches(patched.content, upload))
+            async with self._semaphore, self._sender.memory.hold(3 * limits.CHUNK_BYTES):
+                upload = await self._uploads.start(paths.ROOT, write)
+                await self._copier.copy_to_upload(
+                    upload, [SourceRange.whole(patched.content, patched.size)], write, sys.maxsize
+                )
+                await self._sender.wait_for_replicas([upload])
+                await self._proposer.propose(CompactPatches(patched.content, upload))
         except RaftfsError as error:
             _log.info(
                 "could not compact %d bytes of patches (small writes stored separately) yet: %s",
@@ -105,4 +113,4 @@ class Folder:
                 self._uploads.abort(upload)
             raise
         finally:
-            del self._folding[patched.series]
+            del self._compactions[patched.series]

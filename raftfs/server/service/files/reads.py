@@ -14,33 +14,33 @@ import msgspec
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Overloaded, Pruned, RangeNotSatisfiable, Unavailable
 from raftfs.net.file_parts import LocalPart, MemoryPart
-from raftfs.server.service.authorization import Access, require
+from raftfs.server.service.authorization import AccessControl, require_role
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.context import Context
-from raftfs.server.service.lru import remember
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion, Stat
-from raftfs.server.state.storage.patches import overwritten
+from raftfs.server.state.storage.patches import apply_patches
 from raftfs.server.state.storage.pieces import Piece
 
 _LOOKUP_BYTES: Final = 256 * limits.CHUNK_BYTES  # the pieces of a longer range are looked up in steps of this size
 _PATCHED_LOOKUP_BYTES: Final = 16 * limits.CHUNK_BYTES  # the step size if patch data is read as well
 
 
-class Freshness:
+class ReadGate:
     """Admits a read: checks the caller's permissions, and waits until the local state has the requested consistency."""
 
-    def __init__(self, context: Context, access: Access) -> None:
+    def __init__(self, context: ServiceContext, access: AccessControl) -> None:
         self._consensus, self._timeout_s, self._access = context.consensus, context.config.request_deadline_s, access
 
     def timeout_s(self, read: ReadOptions) -> float:
         """Return the read's timeout, or the node's default."""
         return self._timeout_s if read.timeout_s is None else read.timeout_s
 
-    async def authorize_and_sync(self, path: str | None, read: ReadOptions) -> int | None:
+    async def authorize_and_wait(self, path: str | None, read: ReadOptions) -> int | None:
         """Prepare a read at or below a normalized path. If ``path`` is None, the query checks permissions itself.
         Return the maximum staleness of the state in milliseconds; None if it is unknown or the read is linearizable.
 
@@ -48,17 +48,17 @@ class Freshness:
         bounded read, or if this node is still restoring corrupt data.
         """
         if path is not None:
-            require("reader", path)
-        if self._consensus.rejoining is not None:
+            require_role("reader", path)
+        if self._consensus.rejoin_reason is not None:
             raise Unavailable(
-                f"this node is restoring corrupt or lost data ({self._consensus.rejoining}); send the request to "
+                f"this node is restoring corrupt or lost data ({self._consensus.rejoin_reason}); send the request to "
                 "another node",
                 retry_after_s=1.0,
             )
         if read.consistency == "linearizable":
             await self._consensus.barrier(timeout_s=self.timeout_s(read))
             return None
-        age_s = self._consensus.age_s()
+        age_s = self._consensus.staleness_s()
         if read.consistency == "bounded" and (age_s is None or age_s > read.max_staleness_s):
             known = "has not caught up yet" if age_s is None else f"was last known to be up to date {age_s:.1f} s ago"
             raise Unavailable(
@@ -66,10 +66,10 @@ class Freshness:
             )
         return None if age_s is None else round(age_s * 1000)
 
-    def info(self, reader: Reader, read: ReadOptions, age_ms: int | None) -> ReadInfo:
+    def read_info(self, reader: Reader, read: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and staleness to report for a read. Raises InvalidRequest if the requested revision does
         not exist yet (Unavailable if this node may be lagging), and Unauthorized if the token is no longer valid."""
-        self._access.confirm(reader)
+        self._access.check_credentials(reader)
         stale = read.consistency != "linearizable"
         if read.revision is not None and read.revision > (newest := reader.newest_revision()):
             detail = f"revision {read.revision} was requested, but this node is at revision {newest}"
@@ -77,28 +77,28 @@ class Freshness:
         return ReadInfo(reader.revision(), stale, age_ms)
 
 
-class _Part(msgspec.Struct, frozen=True):
+class _PieceRange(msgspec.Struct, frozen=True):
     """The bytes [start, stop) of one piece (a chunk or inline data) of a file."""
 
     piece: Piece
     start: int
     stop: int
 
-    def cut(self, data: bytes | LocalPart) -> bytes | LocalPart:
+    def extract(self, data: bytes | LocalPart) -> bytes | LocalPart:
         """Return this range of the piece's data, with patches applied. A ``LocalPart`` is already cut to the range."""
         if not isinstance(data, LocalPart) and self.stop - self.start != len(data):
             data = data[self.start : self.stop]
         if not self.piece.patches:
             return data
         assert isinstance(data, bytes), "a patched chunk is not fetched as a part"
-        return overwritten(data, self.piece.offset + self.start, self.piece.patches)
+        return apply_patches(data, self.piece.offset + self.start, self.piece.patches)
 
 
 class _Prefetch(msgspec.Struct, frozen=True):
     """A chunk fetch in flight. Its length is reserved in ``budget`` until the consumer has received its bytes."""
 
     task: asyncio.Task[bytes | LocalPart]
-    part: _Part
+    part: _PieceRange
     budget: WeightedSemaphore
 
     def release_memory(self) -> None:
@@ -110,12 +110,12 @@ class ReadMemory:
     another download's next chunk."""
 
     def __init__(self) -> None:
-        self.needed = WeightedSemaphore(limits.READ_BYTES_MAX)  # for the chunk that each download is sending
-        self.ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
+        self.current_chunks = WeightedSemaphore(limits.READ_BYTES_MAX)  # for the chunk that each download is sending
+        self.read_ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
         self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # for patches, which a download loads first
-        self.wait_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
+        self.wait_timeout_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
         # LRU cache of partially read chunks, by digest, so that small range reads do not each verify a whole chunk
-        self.recent: dict[bytes, bytes] = {}
+        self.chunk_cache: dict[bytes, bytes] = {}
 
 
 class OpenFile:
@@ -145,19 +145,19 @@ class OpenFile:
             raise RangeNotSatisfiable(
                 f"the range from {start} to {stop} is outside the file, which has {self.stat.size} bytes"
             )
-        return self._bytes(start, stop)
+        return self._stream_bytes(start, stop)
 
     def read_parts(self, start: int, stop: int) -> AsyncGenerator[bytes | LocalPart, None]:
         """Like ``read``, but may yield ``LocalPart`` objects (file ranges or buffers) for a thread to send. The caller
         must finish with each one before requesting the next. Requires 0 <= start <= stop <= size."""
         return self._stream(start, stop, as_parts=True)
 
-    def small(self, start: int, stop: int) -> bytes | None:
+    def read_inline(self, start: int, stop: int) -> bytes | None:
         """Return the valid range [start, stop) if the file is stored inline; None if ``read`` must fetch it."""
         return None if self._version.data is None else self._version.data[start:stop]
 
-    async def _bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
-        if (data := self.small(start, stop)) is not None:
+    async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
+        if (data := self.read_inline(start, stop)) is not None:
             if data:
                 yield data
             return
@@ -168,42 +168,46 @@ class OpenFile:
 
     async def _stream(self, start: int, stop: int, *, as_parts: bool) -> AsyncGenerator[bytes | LocalPart, None]:
         """Yield the bytes [start, stop) piece by piece, prefetching later chunks while one is being sent."""
-        patched = self._reader.patched(self._version.content) if stop - start > limits.CHUNK_BYTES else None
+        patched = self._reader.patched_content(self._version.content) if stop - start > limits.CHUNK_BYTES else None
         patch_bytes = 0 if patched is None else min(patched.bytes, stop - start, limits.READ_PATCH_BYTES_MAX)
         if patch_bytes:
             await self._wait_for_memory(self._memory.patches, patch_bytes)
-        parts: deque[_Part] = deque()
-        coming: deque[_Prefetch] = deque()
+        parts: deque[_PieceRange] = deque()
+        prefetches: deque[_Prefetch] = deque()
         spare: list[memoryview] = []  # the previous chunk's buffer; reusing memory is much faster than allocating it
         protected = ExitStack()
         try:
-            await self._look_up(start, stop, _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES, parts, protected)
-            while parts or coming:
-                if not coming:
+            await self._look_up_and_pin(
+                start, stop, _PATCHED_LOOKUP_BYTES if patch_bytes else _LOOKUP_BYTES, parts, protected
+            )
+            while parts or prefetches:
+                if not prefetches:
                     part = parts.popleft()
                     if part.piece.data is not None:
-                        yield part.cut(part.piece.data)
+                        yield part.extract(part.piece.data)
                         continue
-                    await self._wait_for_memory(self._memory.needed, part.piece.length)
-                    coming.append(self._start_fetch(part, as_parts))
-                self._read_ahead(parts, coming, as_parts, spare)
+                    await self._wait_for_memory(self._memory.current_chunks, part.piece.length)
+                    prefetches.append(self._start_fetch(part, as_parts))
+                self._read_ahead(parts, prefetches, as_parts, spare)
                 spare.clear()  # no memory budget accounts for it
-                part, data = coming[0].part, await coming[0].task
-                self._read_ahead(parts, coming, as_parts, spare)
-                yield part.cut(data)
+                part, data = prefetches[0].part, await prefetches[0].task
+                self._read_ahead(parts, prefetches, as_parts, spare)
+                yield part.extract(data)
                 if isinstance(data, MemoryPart) and not data.data.readonly:
                     spare.append(data.data)
                 del data
-                coming.popleft().release_memory()
+                prefetches.popleft().release_memory()
         finally:
-            for chunk in coming:
+            for chunk in prefetches:
                 chunk.task.cancel()
                 chunk.release_memory()
             self._memory.patches.release(patch_bytes)
             with protected:
-                await asyncio.gather(*(chunk.task for chunk in coming), return_exceptions=True)
+                await asyncio.gather(*(chunk.task for chunk in prefetches), return_exceptions=True)
 
-    async def _look_up(self, start: int, stop: int, step: int, parts: deque[_Part], protected: ExitStack) -> None:
+    async def _look_up_and_pin(
+        self, start: int, stop: int, step: int, parts: deque[_PieceRange], protected: ExitStack
+    ) -> None:
         """Append the parts of the range [start, stop) to ``parts``, yielding to other requests between steps. They stay
         readable until ``protected`` is closed, because a slow client may outlast the file's history."""
         # A pin protects only this node's replica of a chunk.
@@ -211,7 +215,9 @@ class OpenFile:
             protected.enter_context(self._hold())
         while start < stop:
             end = min(stop, start - start % limits.CHUNK_BYTES + step)
-            found = await self._repair.retrying(partial(self._parts, start, end), self.stat.path or "the file")
+            found = await self._repair.read_with_repair(
+                partial(self._find_parts, start, end), self.stat.path or "the file"
+            )
             digests = [part.piece.digest for part in found if part.piece.digest is not None]
             self._replicas.store.pin(*digests)
             protected.callback(self._replicas.store.unpin, *digests)
@@ -222,7 +228,7 @@ class OpenFile:
 
     async def _wait_for_memory(self, budget: WeightedSemaphore, length: int) -> None:
         try:
-            async with asyncio.timeout(self._memory.wait_s):
+            async with asyncio.timeout(self._memory.wait_timeout_s):
                 await budget.acquire(length)
         except TimeoutError:
             raise Overloaded(
@@ -231,48 +237,53 @@ class OpenFile:
             ) from None
 
     def _read_ahead(
-        self, parts: deque[_Part], coming: deque[_Prefetch], as_parts: bool, spare: list[memoryview]
+        self, parts: deque[_PieceRange], prefetches: deque[_Prefetch], as_parts: bool, spare: list[memoryview]
     ) -> None:
         """Prefetch the chunks after the current one, as far as memory allows."""
-        while parts and parts[0].piece.data is None and len(coming) <= limits.READ_AHEAD_CHUNKS:
-            if not self._memory.ahead.try_acquire(parts[0].piece.length):
+        while parts and parts[0].piece.data is None and len(prefetches) <= limits.READ_AHEAD_CHUNKS:
+            if not self._memory.read_ahead.try_acquire(parts[0].piece.length):
                 return
             part = parts.popleft()
             if as_parts and not part.piece.patches:
-                fetching = self._fetch_ahead(part, spare.pop() if spare else None)
+                fetching = self._fetch_into_buffer(part, spare.pop() if spare else None)
             else:
                 fetching = self._fetch(part, False)
-            coming.append(_Prefetch(asyncio.create_task(fetching), part, self._memory.ahead))
+            prefetches.append(_Prefetch(asyncio.create_task(fetching), part, self._memory.read_ahead))
 
-    def _start_fetch(self, part: _Part, as_parts: bool) -> _Prefetch:
-        return _Prefetch(asyncio.create_task(self._fetch(part, as_parts)), part, self._memory.needed)
+    def _start_fetch(self, part: _PieceRange, as_parts: bool) -> _Prefetch:
+        return _Prefetch(asyncio.create_task(self._fetch(part, as_parts)), part, self._memory.current_chunks)
 
-    async def _fetch_ahead(self, part: _Part, buffer: memoryview | None) -> bytes | LocalPart:
+    async def _fetch_into_buffer(self, part: _PieceRange, buffer: memoryview | None) -> bytes | LocalPart:
         chunk = part.piece.chunk
         if part.stop - part.start == limits.CHUNK_BYTES and not self._replicas.store.has_verified(chunk.digest):
-            data = await self._replicas.load(chunk, buffer)
+            data = await self._replicas.load_local(chunk, buffer)
             if data is not None:
                 return MemoryPart(data)
             found = await self._fetch(part, True)
             return MemoryPart(memoryview(found)) if isinstance(found, bytes) else found
         return await self._fetch(part, True)
 
-    async def _fetch(self, part: _Part, as_parts: bool) -> bytes | LocalPart:
+    async def _fetch(self, part: _PieceRange, as_parts: bool) -> bytes | LocalPart:
         chunk, as_parts = part.piece.chunk, as_parts and not part.piece.patches
-        if as_parts and (file := await self._replicas.find_part(chunk, part.start, part.stop)) is not None:
+        if as_parts and (file := await self._replicas.open_local_range(chunk, part.start, part.stop)) is not None:
             return file
-        data = self._memory.recent.get(chunk.digest)
-        if data is None and (alone := await self._replicas.get_part(chunk, part.start, part.stop)) is not None:
-            return alone
+        data = self._memory.chunk_cache.get(chunk.digest)
+        if (
+            data is None
+            and (partial_data := await self._replicas.try_fetch_range(chunk, part.start, part.stop)) is not None
+        ):
+            return partial_data
         data = data or await self._replicas.get(chunk)
         if part.stop < part.piece.length:
-            remember(self._memory.recent, chunk.digest, data, limits.READ_RECENT_CHUNKS_MAX)
+            lru_put(self._memory.chunk_cache, chunk.digest, data, limits.READ_RECENT_CHUNKS_MAX)
         return data
 
-    async def _parts(self, start: int, stop: int) -> list[_Part]:
+    async def _find_parts(self, start: int, stop: int) -> list[_PieceRange]:
         """Return the parts of the range [start, stop). Raises Pruned if the version was pruned after it was opened."""
         pieces = self._reader.read_pieces(self._version.content, start, stop)
-        parts = [_Part(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces]
+        parts = [
+            _PieceRange(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces
+        ]
         if sum(part.stop - part.start for part in parts) != stop - start:
             raise Pruned(f"revision {self.stat.revision} of {self.stat.path} is no longer retained")
         return parts

@@ -11,10 +11,10 @@ from collections.abc import Iterable
 
 from raftfs import limits
 from raftfs.errors import Unavailable
-from raftfs.server.service.authorization import require_upload
+from raftfs.server.service.authorization import require_upload_access
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.context import Context
-from raftfs.server.service.lru import remember
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state.commands import UploadAbort, UploadState
@@ -23,16 +23,16 @@ _log = logging.getLogger(__name__)
 _PAGE_BYTES = limits.BACKFILL_PAGE_CHUNKS * limits.CHUNK_BYTES
 
 
-class ResumedUploads:
+class UploadVerifier:
     """Verifies that a resumed upload still has all its chunks. Once per process is enough: recovery needs a restart."""
 
-    def __init__(self, context: Context, proposer: Proposer, replicas: Replicas) -> None:
+    def __init__(self, context: ServiceContext, proposer: Proposer, replicas: Replicas) -> None:
         self._reader, self._workers = context.reader, context.workers
         self._proposer, self._replicas = proposer, replicas
         self._intact: dict[int, None] = {}
 
-    def note_intact(self, upload: int) -> None:
-        remember(self._intact, upload, None, limits.UPLOADS_VERIFIED_MAX)
+    def mark_intact(self, upload: int) -> None:
+        lru_put(self._intact, upload, None, limits.UPLOADS_VERIFIED_MAX)
 
     async def verify(self, names: Iterable[str], write: WriteOptions) -> None:
         """Abort any of the named uploads that has lost a chunk. The local state must be up to date. Raises Forbidden,
@@ -41,9 +41,9 @@ class ResumedUploads:
             upload = self._reader.find_upload(name)
             if upload is None or upload.id in self._intact:
                 continue
-            require_upload(upload.path)
+            require_upload_access(upload.path)
             if await self._has_all_chunks(upload):
-                self.note_intact(upload.id)
+                self.mark_intact(upload.id)
             else:
                 _log.warning(
                     "aborting the upload to %s, because some of its chunks are missing on all members", upload.path
@@ -52,13 +52,13 @@ class ResumedUploads:
 
     async def _has_all_chunks(self, upload: UploadState) -> bool:
         for start in range(0, upload.offset, _PAGE_BYTES):
-            digests = [ref.digest for _, ref in self._reader.pieces(upload.id, start, start + _PAGE_BYTES)]
-            here = await self._workers.run(self._replicas.have, digests)
+            digests = [ref.digest for _, ref in self._reader.upload_chunks(upload.id, start, start + _PAGE_BYTES)]
+            here = await self._workers.run(self._replicas.presence_flags, digests)
             if elsewhere := [digest for digest, is_here in zip(digests, here, strict=True) if not is_here]:
-                holders, all_answered = await self._replicas.who_has(elsewhere)
-                if all(holders.values()):
+                owners, all_responded = await self._replicas.who_has(elsewhere)
+                if all(owners.values()):
                     continue
-                if all_answered:
+                if all_responded:
                     return False
                 raise Unavailable(
                     f"no reachable member has all chunks of the upload to {upload.path}; start the members that are "

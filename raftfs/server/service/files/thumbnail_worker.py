@@ -17,8 +17,8 @@ import sys
 from contextlib import suppress
 from typing import Final
 
-NO_PILLOW: Final = 3
-_QUALITY: Final = 78
+EXIT_NO_PILLOW: Final = 3
+_WEBP_QUALITY: Final = 78
 _PROFILE_BYTES_MAX: Final = 4096  # enough for the colour profiles of cameras and phones, but not of printers
 
 try:
@@ -38,7 +38,7 @@ try:
         WebPImagePlugin,
     )
 except ImportError:
-    sys.exit(NO_PILLOW)
+    sys.exit(EXIT_NO_PILLOW)
 with suppress(ImportError):  # since Pillow 11.3
     from PIL import AvifImagePlugin
 
@@ -67,13 +67,13 @@ def give_up_rights(memory_bytes: int, seconds: int) -> None:
             resource.setrlimit(limit, (value, value))
 
 
-def draw(picture: bytes, side: int, pixels_max: int) -> bytes:
+def render_thumbnail(data: bytes, side: int, pixels_max: int) -> bytes:
     """Return a WebP thumbnail that fits a square of ``side`` pixels. Raises ValueError with the reason if the image is
     unsupported; Pillow raises many other errors for corrupt images."""
     Image.MAX_IMAGE_PIXELS = None  # checked below, once the decoded size is known
     formats = [each for each in (*_FORMATS, "AVIF") if each in Image.OPEN]
     try:
-        image: Image.Image = Image.open(io.BytesIO(picture), formats=formats)
+        image: Image.Image = Image.open(io.BytesIO(data), formats=formats)
     except UnidentifiedImageError:
         raise ValueError("it is not an image in a supported format") from None
     image.draft(None, (2 * side, 2 * side))  # a JPEG is decoded at an eighth, a quarter or a half of its size
@@ -92,14 +92,16 @@ def draw(picture: bytes, side: int, pixels_max: int) -> bytes:
     has_alpha = image.mode in ("RGBA", "LA", "PA", "RGBa", "La") or "transparency" in image.info
     small = image.convert("RGBA" if has_alpha else "RGB")
     target = io.BytesIO()
-    small.save(target, "WEBP", quality=_QUALITY, icc_profile=profile if len(profile) <= _PROFILE_BYTES_MAX else b"")
+    small.save(
+        target, "WEBP", quality=_WEBP_QUALITY, icc_profile=profile if len(profile) <= _PROFILE_BYTES_MAX else b""
+    )
     return target.getvalue()
 
 
 def main(side: int, pixels_max: int, memory_bytes: int, seconds: int) -> None:
     give_up_rights(memory_bytes, seconds)
     try:
-        sys.stdout.buffer.write(draw(sys.stdin.buffer.read(), side, pixels_max))
+        sys.stdout.buffer.write(render_thumbnail(sys.stdin.buffer.read(), side, pixels_max))
     except MemoryError:
         sys.exit("it needs too much memory")
     except ValueError as error:

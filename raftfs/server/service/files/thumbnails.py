@@ -18,9 +18,9 @@ from raftfs import limits
 from raftfs.errors import NoThumbnail, Overloaded
 from raftfs.server.service.files.reads import OpenFile
 
-_PROGRAM: Final = str(Path(__file__).with_name("thumbnail_worker.py"))
-_NO_PILLOW: Final = 3
-_ARGUMENTS: Final = (
+_WORKER_SCRIPT: Final = str(Path(__file__).with_name("thumbnail_worker.py"))
+_EXIT_NO_PILLOW: Final = 3
+_WORKER_ARGUMENTS: Final = (
     limits.THUMBNAIL_SIDE_PIXELS, limits.THUMBNAIL_PIXELS_MAX, limits.THUMBNAIL_MEMORY_BYTES_MAX,
     round(limits.THUMBNAIL_S_MAX),
 )  # fmt: skip
@@ -31,26 +31,26 @@ class Thumbnails:
 
     def __init__(self) -> None:
         # (inode, content revision) → the thumbnail, or the reason why there is none
-        self._kept: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
-        self._kept_bytes = 0
-        self._turns = asyncio.Semaphore(limits.THUMBNAILS_AT_ONCE_MAX)
+        self._cache: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()
+        self._cached_bytes = 0
+        self._semaphore = asyncio.Semaphore(limits.THUMBNAILS_AT_ONCE_MAX)
         self._waiting = 0
 
     async def get(self, opened: OpenFile, timeout_s: float) -> bytes:
         """Return the WebP thumbnail of an image. Raises NoThumbnail, Overloaded, and the errors of reads."""
         stat = opened.stat
         key = stat.inode, stat.contents_revision
-        found = self._find(key)
+        found = self._get_cached(key)
         if found is None:
             if self._waiting >= limits.THUMBNAILS_WAITING_MAX:
                 raise Overloaded("too many thumbnails were requested at once", retry_after_s=1.0)
             self._waiting += 1
             try:
-                async with asyncio.timeout(timeout_s), self._turns:
-                    found = self._find(key)  # another request may have generated it in the meantime
+                async with asyncio.timeout(timeout_s), self._semaphore:
+                    found = self._get_cached(key)  # another request may have generated it in the meantime
                     if found is None:
-                        found = await _make(opened)
-                        self._keep(key, found)
+                        found = await _generate_thumbnail(opened)
+                        self._add_to_cache(key, found)
             except TimeoutError:
                 raise Overloaded("timed out waiting for other thumbnails to be generated", retry_after_s=1.0) from None
             finally:
@@ -59,48 +59,48 @@ class Thumbnails:
             raise NoThumbnail(f"cannot create a thumbnail of {stat.path}: {found}")
         return found
 
-    def _find(self, key: tuple[int, int]) -> bytes | str | None:
-        if key in self._kept:
-            self._kept.move_to_end(key)
-        return self._kept.get(key)
+    def _get_cached(self, key: tuple[int, int]) -> bytes | str | None:
+        if key in self._cache:
+            self._cache.move_to_end(key)
+        return self._cache.get(key)
 
-    def _keep(self, key: tuple[int, int], found: bytes | str) -> None:
-        self._kept[key] = found
-        self._kept_bytes += _size(found)
-        while self._kept_bytes > limits.THUMBNAILS_KEPT_BYTES_MAX:
-            self._kept_bytes -= _size(self._kept.popitem(last=False)[1])
+    def _add_to_cache(self, key: tuple[int, int], found: bytes | str) -> None:
+        self._cache[key] = found
+        self._cached_bytes += _cache_entry_bytes(found)
+        while self._cached_bytes > limits.THUMBNAILS_KEPT_BYTES_MAX:
+            self._cached_bytes -= _cache_entry_bytes(self._cache.popitem(last=False)[1])
 
 
-def _size(found: bytes | str) -> int:
+def _cache_entry_bytes(found: bytes | str) -> int:
     return len(found) + 200  # approximate overhead of the entry
 
 
-async def _make(opened: OpenFile) -> bytes | str:
+async def _generate_thumbnail(opened: OpenFile) -> bytes | str:
     """Return the thumbnail, or the reason for a permanent failure. Other failures raise NoThumbnail or Overloaded."""
     if opened.stat.size > limits.THUMBNAIL_PICTURE_BYTES_MAX:
         return f"it has {opened.stat.size:,} bytes, and the limit is {limits.THUMBNAIL_PICTURE_BYTES_MAX:,}"
     process = await asyncio.create_subprocess_exec(
-        sys.executable, "-I", _PROGRAM, *map(str, _ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
+        sys.executable, "-I", _WORKER_SCRIPT, *map(str, _WORKER_ARGUMENTS), stdin=PIPE, stdout=PIPE, stderr=PIPE
     )
     try:
         # The worker limits its own CPU time; this timeout covers a busy machine or slow input.
         async with asyncio.timeout(2 * limits.THUMBNAIL_S_MAX):
-            await _send(opened, process)
-            picture, problem = await process.communicate()
+            await _send_image(opened, process)
+            image, problem = await process.communicate()
     except TimeoutError:
         raise Overloaded(f"the thumbnail of {opened.stat.path} was not ready in time", retry_after_s=1.0) from None
     finally:
         if process.returncode is None:
             process.kill()
             await process.wait()
-    if process.returncode == _NO_PILLOW:
+    if process.returncode == _EXIT_NO_PILLOW:
         raise NoThumbnail("this node cannot create thumbnails, because Pillow is not installed")
-    if process.returncode == 0 and picture:
-        return picture
+    if process.returncode == 0 and image:
+        return image
     return problem.decode("utf-8", "replace").strip()[-300:] or "it needs too much memory or time"
 
 
-async def _send(opened: OpenFile, process: Process) -> None:
+async def _send_image(opened: OpenFile, process: Process) -> None:
     """Write the image to the worker's stdin. The worker may exit before it has read everything."""
     assert process.stdin is not None
     async with aclosing(opened.read(0, opened.stat.size)) as pieces:

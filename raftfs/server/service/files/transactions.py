@@ -11,28 +11,28 @@ from collections.abc import Mapping, Sequence
 import msgspec
 
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.append_compaction import AppendCompactor
 from raftfs.server.service.files.chunk_writer import ChunkSender
-from raftfs.server.service.files.compose import Composer, Part, Ready
-from raftfs.server.service.files.resumed_uploads import ResumedUploads
+from raftfs.server.service.files.compose import CompleteCommand, ComposePart, Composer
+from raftfs.server.service.files.resumed_uploads import UploadVerifier
 from raftfs.server.service.files.uploads import NO_UPLOAD
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Append, CommitFile, Operation, Result, Transaction
 
 
-class Transactions:
+class TransactionRunner:
     def __init__(
-        self, context: Context, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor, composer: Composer,
-        resumed: ResumedUploads,
+        self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor, composer: Composer,
+        verifier: UploadVerifier,
     ) -> None:  # fmt: skip
         self._reader, self._proposer, self._sender = context.reader, proposer, sender
-        self._compactor, self._composer, self._resumed = compactor, composer, resumed
+        self._compactor, self._composer, self._verifier = compactor, composer, verifier
 
     async def run(
         self, command: Transaction, uploads: Mapping[int, str], write: WriteOptions,
-        composed: Mapping[int, Sequence[Part]] | None = None,
+        composed: Mapping[int, Sequence[ComposePart]] | None = None,
     ) -> Result:  # fmt: skip
         """Execute a transaction with normalized paths, on the leader. Both mappings are keyed by operation index.
         ``uploads``: the name of the staged upload (``Uploads.stage``) for each CommitFile or Append that has a size but
@@ -41,41 +41,49 @@ class Transactions:
         Raises the error of the first rejected operation, PreconditionFailed for a condition (named in the detail),
         TooLarge, UploadNotFound, and the errors of other writes.
         """
-        self._proposer.require_ack(write)
-        asked: tuple[object, ...] = (command, sorted(uploads.items()))
+        self._proposer.check_ack_possible(write)
+        request: tuple[object, ...] = (command, sorted(uploads.items()))
         if composed:
-            asked = (*asked, sorted(composed.items()))
-        mark = hash_chunk(msgspec.msgpack.encode(asked, order="deterministic")) if write.key else b""
+            request = (*request, sorted(composed.items()))
+        request_hash = hash_chunk(msgspec.msgpack.encode(request, order="deterministic")) if write.key else b""
         if uploads:
-            await self._proposer.make_current(write)
-            await self._resumed.verify(uploads.values(), write)
-            with self._reader.snapshot():
-                operations = [self._with_bytes(one, uploads.get(n)) for n, one in enumerate(command.operations)]
+            await self._proposer.leader_barrier(write)
+            await self._verifier.verify(uploads.values(), write)
+            with self._reader.transaction():
+                operations = [self._with_upload_id(one, uploads.get(n)) for n, one in enumerate(command.operations)]
             command = msgspec.structs.replace(command, operations=operations)
-            await self._sender.wait_for_copies(one.upload for one in operations if isinstance(one, CommitFile | Append))
+            await self._sender.wait_for_replicas(
+                one.upload for one in operations if isinstance(one, CommitFile | Append)
+            )
         if composed:
-            result = await self._compose(command, composed, mark, write)
+            result = await self._compose_and_propose(command, composed, request_hash, write)
         else:
-            result = await self._proposer.propose(command, timeout_s=write.timeout_s, key=write.key, mark=mark)
+            result = await self._proposer.propose(
+                command, timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
+            )
         if not result.replayed:
-            self._note_appends(command, result)
+            self._report_appends(command, result)
         await self._proposer.await_ack(write, result)
         return result
 
-    async def _compose(
-        self, command: Transaction, composed: Mapping[int, Sequence[Part]], mark: bytes, write: WriteOptions
+    async def _compose_and_propose(
+        self,
+        command: Transaction,
+        composed: Mapping[int, Sequence[ComposePart]],
+        request_hash: bytes,
+        write: WriteOptions,
     ) -> Result:
         files = {n: one for n, one in enumerate(command.operations) if n in composed and isinstance(one, CommitFile)}
 
-        def with_content(ready: list[Ready]) -> Transaction:
-            made = dict(zip(files, ready, strict=True))
-            operations = [made.get(n, one) for n, one in enumerate(command.operations)]
+        def with_content(ready: list[CompleteCommand]) -> Transaction:
+            completed = dict(zip(files, ready, strict=True))
+            operations = [completed.get(n, one) for n, one in enumerate(command.operations)]
             return msgspec.structs.replace(command, operations=operations)
 
-        asked = [(one, composed[n]) for n, one in files.items()]
-        return await self._composer.propose(asked, with_content, mark, write)
+        compositions = [(one, composed[n]) for n, one in files.items()]
+        return await self._composer.propose(compositions, with_content, request_hash, write)
 
-    def _with_bytes(self, operation: Operation, name: str | None) -> Operation:
+    def _with_upload_id(self, operation: Operation, name: str | None) -> Operation:
         """Return the operation with the id of its upload. If the upload no longer exists, the operation is still
         proposed, because the transaction may already have been applied under its idempotency key."""
         if name is None:
@@ -83,7 +91,7 @@ class Transactions:
         found = self._reader.find_upload(name)
         return msgspec.structs.replace(operation, upload=NO_UPLOAD if found is None else found.id)
 
-    def _note_appends(self, command: Transaction, result: Result) -> None:
-        for operation, done in zip(command.operations, result.done, strict=True):
+    def _report_appends(self, command: Transaction, result: Result) -> None:
+        for operation, done in zip(command.operations, result.operations, strict=True):
             if isinstance(operation, Append):
-                self._compactor.note_append(done.inode, done.size, operation.size)
+                self._compactor.on_append(done.inode, done.size, operation.size)

@@ -19,15 +19,22 @@ import msgspec
 from raftfs import errors, limits, paths
 from raftfs.net.stall_timeout import stall_timeout
 from raftfs.net.tokens import part_name
-from raftfs.server.service.authorization import require, require_upload
-from raftfs.server.service.context import Context
+from raftfs.server.service.authorization import require_role, require_upload_access
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.append_compaction import AppendCompactor
-from raftfs.server.service.files.body import Body
-from raftfs.server.service.files.chunk_writer import ChunkSender, ChunkWriter, Content, Piece, ended_early, put_together
-from raftfs.server.service.files.resumed_uploads import ResumedUploads
-from raftfs.server.service.lru import remember
+from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.files.chunk_writer import (
+    ChunkAtOffset,
+    ChunkSender,
+    ChunkWriter,
+    SmallUpload,
+    interrupted_upload_error,
+    write_small_uploads,
+)
+from raftfs.server.service.files.resumed_uploads import UploadVerifier
+from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
-from raftfs.server.service.proposals import Proposer, check, fingerprint, under_lease
+from raftfs.server.service.proposals import Proposer, fingerprint, raise_if_rejected, under_lease
 from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.commands import (
     Append,
@@ -45,7 +52,7 @@ _log = logging.getLogger(__name__)
 NO_UPLOAD: Final = 0
 """An upload id that never exists."""
 
-Commit: TypeAlias = CommitFile | Append
+CommitCommand: TypeAlias = CommitFile | Append
 """The commands that make uploaded bytes visible."""
 
 
@@ -64,47 +71,49 @@ class Uploads:
 
     def __init__(
         self,
-        context: Context,
+        context: ServiceContext,
         proposer: Proposer,
         sender: ChunkSender,
         compactor: AppendCompactor,
-        resumed: ResumedUploads,
+        verifier: UploadVerifier,
     ) -> None:
-        self.resumed = resumed
+        self.verifier = verifier
         self._proposer, self._sender, self._compactor = proposer, sender, compactor
         self._background, self._reader = context.background, context.reader
         self._expiry_ms = round(context.config.upload_expiry_s * 1000)  # how long an upload waits for its next body
         self.slots = WeightedSemaphore(limits.UPLOADS_AT_ONCE_MAX)
         self._waiting = 0  # requests waiting for one of the ``slots``
         # upload name → the body of its latest request, and an event that is set when that request ends
-        self._requests: dict[str, tuple[Body | None, asyncio.Event]] = {}
+        self._requests: dict[str, tuple[UploadBody | None, asyncio.Event]] = {}
         # upload id → an offset, and the SHA-256 state of the bytes before it
         self._hashes: dict[int, tuple[int, hashlib._Hash]] = {}
 
     def __repr__(self) -> str:
         return f"<Uploads, {len(self._requests)} under way, {self._waiting} waiting>"
 
-    async def begin(
-        self, path: str, write: WriteOptions, name: str | None = None, present: UploadState | None = None
+    async def start(
+        self, path: str, write: WriteOptions, name: str | None = None, existing: UploadState | None = None
     ) -> int:
         """Start an upload, unless ``existing`` is given, and return its id."""
-        if present is None:
+        if existing is None:
             command = UploadBegin(path, self._expiry_ms, name)
-            present = (await self._proposer.propose(command, timeout_s=write.timeout_s)).upload
-            assert present is not None, "the state machine answers this command with an upload"
-            if name is not None and not present.offset:
-                self.resumed.note_intact(present.id)
-        return present.id
+            existing = (await self._proposer.propose(command, timeout_s=write.timeout_s)).upload
+            assert existing is not None, "the state machine answers this command with an upload"
+            if name is not None and not existing.offset:
+                self.verifier.mark_intact(existing.id)
+        return existing.id
 
-    async def finish(self, upload: int, command: Commit, write: WriteOptions, sha256: bytes | None = None) -> Result:
+    async def finish(
+        self, upload: int, command: CommitCommand, write: WriteOptions, sha256: bytes | None = None
+    ) -> Result:
         """Commit the upload's bytes, or the command's inline data if it has any."""
         if command.data is None:
             command = msgspec.structs.replace(command, upload=upload)
-            await self._sender.wait_for_copies([upload])
+            await self._sender.wait_for_replicas([upload])
         try:
             result = await self._proposer.submit(command, write, sha256=sha256)
         except (errors.UploadNotFound, errors.Conflict) as error:
-            raise ended_early(error) from error
+            raise interrupted_upload_error(error) from error
         if result.replayed or command.upload is None:  # the upload was not used
             self.abort(upload)
         return result
@@ -123,7 +132,7 @@ class Uploads:
     # Writing and appending to files
 
     async def put(
-        self, command: Commit, body: Body, write: WriteOptions, *, sha256: bytes | None = None, name: str | None = None,
+        self, command: CommitCommand, body: UploadBody, write: WriteOptions, *, sha256: bytes | None = None, name: str | None = None,
         more: bool = False, size: int | None = None,
     ) -> Result:  # fmt: skip
         """Atomically write the body as a new version of a file, or append it. ``command``: the write, without size and
@@ -137,163 +146,175 @@ class Uploads:
         Unavailable, NotLeader, UnknownOutcome, and Conflict if the body does not start at the upload's offset.
         """
         self._proposer.require_leader()
-        self._proposer.access.allow(command)
-        body.bound(body.size_max)
-        async with nullcontext() if name is None else self.turn(name, body):
+        self._proposer.access.authorize(command)
+        body.limit_size(body.size_max)
+        async with nullcontext() if name is None else self.take_over(name, body):
             is_part = more or body.start > 0
-            head = b"" if is_part else await body.head(limits.INLINE_BYTES_MAX)
+            head = b"" if is_part else await body.read_head(limits.INLINE_BYTES_MAX)
             if body.ended and not is_part:
                 result = await self._put_inline(command, head, sha256, write)
             else:
                 result = await self._put_chunks(command, body, sha256, write, name, head, more=more, size=size)
         if isinstance(command, Append) and result.stat is not None and not result.replayed:
-            self._compactor.note_append(result.stat.inode, result.stat.size, body.total)
+            self._compactor.on_append(result.stat.inode, result.stat.size, body.position)
         if result.stat is not None:
             await self._proposer.await_ack(write, result)
         return result
 
-    async def _put_inline(self, command: Commit, data: bytes, sha256: bytes | None, write: WriteOptions) -> Result:
+    async def _put_inline(
+        self, command: CommitCommand, data: bytes, sha256: bytes | None, write: WriteOptions
+    ) -> Result:
         """Write a small body inline, in the log and the state."""
-        self._proposer.require_ack(write)
+        self._proposer.check_ack_possible(write)
         if sha256 is not None:
             check_digest("sha-256", hashlib.sha256(data).digest(), sha256)
         command = msgspec.structs.replace(command, size=len(data), data=data)
         return await self._proposer.submit(command, write, sha256=sha256)
 
     async def _put_chunks(
-        self, command: Commit, body: Body, sha256: bytes | None, write: WriteOptions, name: str | None,
+        self, command: CommitCommand, body: UploadBody, sha256: bytes | None, write: WriteOptions, name: str | None,
         head: bytes, *, more: bool, size: int | None,
     ) -> Result:  # fmt: skip
         """Write a large body, or one part of a file, to an upload. Commit the upload if it is complete."""
         size = size if more else body.size
         if write.key is not None or name is not None:
-            await self._proposer.make_current(write)
-        if (replayed := self._replay(command, size, sha256, write)) is not None:
+            await self._proposer.leader_barrier(write)
+        if (replayed := self._replay_result(command, size, sha256, write)) is not None:
             return replayed
-        await self.resumed.verify([] if name is None else [name], write)
-        present = None if name is None else self._reader.find_upload(name)
-        if present is not None:
-            require_upload(present.path)
-        require_offset(present, body)
-        await self._refuse_early(command, size, sha256, write)
-        async with self.slot(write):
+        await self.verifier.verify([] if name is None else [name], write)
+        existing = None if name is None else self._reader.find_upload(name)
+        if existing is not None:
+            require_upload_access(existing.path)
+        require_offset(existing, body)
+        await self._reject_early(command, size, sha256, write)
+        async with self.acquire_slot(write):
             # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
             # before the id is known, the upload must still be aborted.
-            upload = self._background.spawn(self.begin(command.path, write, name, present), f"upload to {command.path}")
+            upload = self._background.spawn(
+                self.start(command.path, write, name, existing), f"upload to {command.path}"
+            )
             try:
-                sum = None if sha256 is None else await self._hash_received(present)
-                found = await ChunkWriter(
+                checksum = None if sha256 is None else await self._hash_existing_bytes(existing)
+                upload_id = await ChunkWriter(
                     self._sender,
                     body,
                     write,
                     upload,
-                    tail=self._tail(present),
+                    tail=self._tail_chunks(existing),
                     file_size=size,
-                    keep=name is not None,
-                    sum=sum,
+                    keep_partial=name is not None,
+                    checksum=checksum,
                 ).run(head)
                 if name is not None and more:
-                    if sum is not None:
-                        remember(self._hashes, found, (body.total, sum), limits.UPLOADS_AT_ONCE_MAX)
-                    return Result(Code.OK, 0, upload=self._find(name))
-                if sum is not None and sha256 is not None:
-                    check_digest("sha-256", sum.digest(), sha256)
-                return await self.finish(found, msgspec.structs.replace(command, size=body.total), write, sha256)
+                    if checksum is not None:
+                        lru_put(self._hashes, upload_id, (body.position, checksum), limits.UPLOADS_AT_ONCE_MAX)
+                    return Result(Code.OK, 0, upload=self._get_upload(name))
+                if checksum is not None and sha256 is not None:
+                    check_digest("sha-256", checksum.digest(), sha256)
+                return await self.finish(upload_id, msgspec.structs.replace(command, size=body.position), write, sha256)
             except BaseException as error:
-                if name is None or is_final(error):
+                if name is None or is_permanent_error(error):
                     self.abort(upload)
                 raise
 
-    async def _hash_received(self, present: UploadState | None) -> hashlib._Hash:
+    async def _hash_existing_bytes(self, existing: UploadState | None) -> hashlib._Hash:
         """Return the SHA-256 state of the upload's bytes so far. Bytes that another leader received are read back; if
         the request times out during that, the next request continues from the same point."""
-        if present is None:
+        if existing is None:
             return hashlib.sha256()
-        offset, sha256 = self._hashes.get(present.id, (0, hashlib.sha256()))
+        offset, sha256 = self._hashes.get(existing.id, (0, hashlib.sha256()))
         sha256 = sha256.copy()
-        while offset < present.offset:
-            pieces = self._reader.pieces(present.id, offset - limits.CHUNK_BYTES + 1, offset + 1)
+        while offset < existing.offset:
+            pieces = self._reader.upload_chunks(existing.id, offset - limits.CHUNK_BYTES + 1, offset + 1)
             if not pieces:
                 raise errors.UploadNotFound("the upload was aborted, or has expired", outcome="not_applied")
             start, ref = pieces[-1]
-            await self._sender.add_to(sha256, (await self._sender.get(ref))[offset - start :])
+            await self._sender.update_checksum(sha256, (await self._sender.read_chunk(ref))[offset - start :])
             offset = start + ref.length
-            remember(self._hashes, present.id, (offset, sha256.copy()), limits.UPLOADS_AT_ONCE_MAX)
+            lru_put(self._hashes, existing.id, (offset, sha256.copy()), limits.UPLOADS_AT_ONCE_MAX)
         return sha256
 
-    def _tail(self, upload: UploadState | None) -> list[Piece]:
+    def _tail_chunks(self, upload: UploadState | None) -> list[ChunkAtOffset]:
         """Return the upload's chunks after the last multiple of CHUNK_BYTES."""
         return (
-            [] if upload is None else self._reader.pieces(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
+            []
+            if upload is None
+            else self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
         )
 
-    def _replay(self, command: Commit, size: int | None, sha256: bytes | None, write: WriteOptions) -> Result | None:
+    def _replay_result(
+        self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
+    ) -> Result | None:
         """Return the earlier result for the idempotency key, if any, so that a retry need not resend its bytes."""
-        found = None if write.key is None else self._reader.outcome(write.key)
+        found = None if write.key is None else self._reader.stored_result(write.key)
         if found is None:
             return None
         if size is None:
             if found[1].stat is None or isinstance(command, Append):
                 return None  # only the commit can show whether it is the same request
             size = found[1].stat.size
-        return self._proposer.recall(write, fingerprint(msgspec.structs.replace(command, size=size), sha256))
+        return self._proposer.find_earlier_result(
+            write, fingerprint(msgspec.structs.replace(command, size=size), sha256)
+        )
 
-    async def _refuse_early(self, command: Commit, size: int | None, sha256: bytes | None, write: WriteOptions) -> None:
+    async def _reject_early(
+        self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
+    ) -> None:
         """Reject a write before its bytes are sent, if its commit would be rejected.
 
         The local state is only a hint. If it suggests a rejection, ask the state machine by committing an upload that
         cannot exist. The state machine either rejects the command, and records that under the idempotency key, or
         reports the missing upload, which means that nothing else is wrong.
         """
-        if size is None or not self._looks_refused(command):
+        if size is None or not self._may_be_rejected(command):
             return
         command = msgspec.structs.replace(command, size=size, upload=NO_UPLOAD)
         with suppress(errors.UploadNotFound):
             await self._proposer.submit(command, write, sha256=sha256)
 
-    def _looks_refused(self, command: Commit) -> bool:
+    def _may_be_rejected(self, command: CommitCommand) -> bool:
         """Return True if the local state suggests a rejection. Always True with quotas, which depend on the size."""
-        present, above = self._reader.stat(command.path), self._reader.stat(paths.split(command.path)[0])
+        existing, parent = self._reader.stat(command.path), self._reader.stat(paths.split(command.path)[0])
         if isinstance(command, Append):
-            refused = command.offset not in (None, 0 if present is None else present.size)
-            refused |= present is None and not command.create
+            rejected = command.offset not in (None, 0 if existing is None else existing.size)
+            rejected |= existing is None and not command.create
         else:
-            refused = present is not None and command.if_absent
-        if present is not None:
-            refused |= present.is_directory
+            rejected = existing is not None and command.if_absent
+        if existing is not None:
+            rejected |= existing.is_directory
         else:
-            refused |= not command.parents if above is None else not above.is_directory
-        refused |= command.if_match not in (None, present and present.revision)
-        return refused or self._reader.has_quotas() or self._reader.is_read_only()
+            rejected |= not command.parents if parent is None else not parent.is_directory
+        rejected |= command.if_match not in (None, existing and existing.revision)
+        return rejected or self._reader.has_quotas() or self._reader.is_read_only()
 
     # Staged uploads: data for a later transaction, which may commit them to other paths.
 
-    async def stage(self, name: str, path: str, body: Body, write: WriteOptions) -> Progress:
+    async def stage(self, name: str, path: str, body: UploadBody, write: WriteOptions) -> Progress:
         """Write a body, or the rest of one, to the named upload. Only a transaction turns it into a file."""
         write = msgspec.structs.replace(write, key=None)  # the key belongs to the transaction
         await self.put(CommitFile(paths.normalize(path), 0), body, write, name=name, more=True)
-        return self.peek(name)
+        return self.peek_progress(name)
 
     async def stage_many(self, name: str, path: str, contents: Sequence[bytes], write: WriteOptions) -> None:
         """Stage several small contents in separate uploads, named ``part_name(name, 0)`` and so on. Idempotent."""
         path = paths.normalize(path)
-        require("writer", path)
-        async with self.turn(name):
-            await self._proposer.make_current(write)
-            await self.resumed.verify((part_name(name, number) for number in range(len(contents))), write)
-            missing = list[Content]()
-            with self._reader.snapshot():
+        require_role("writer", path)
+        async with self.take_over(name):
+            await self._proposer.leader_barrier(write)
+            await self.verifier.verify((part_name(name, number) for number in range(len(contents))), write)
+            missing = list[SmallUpload]()
+            with self._reader.transaction():
                 for number, data in enumerate(contents):
                     upload = self._reader.find_upload(part := part_name(name, number))
                     if upload is not None:
-                        require_upload(upload.path)
+                        require_upload_access(upload.path)
                     if upload is None or upload.offset != len(data):
-                        require_offset(upload, Body(data, len(data)))
-                        missing.append(Content(part, upload, data))
+                        require_offset(upload, UploadBody(data, len(data)))
+                        missing.append(SmallUpload(part, upload, data))
             if missing:
-                async with self.slot(write):
-                    await put_together(
-                        self._sender, missing, write, lambda one: self.begin(path, write, one.name, one.upload)
+                async with self.acquire_slot(write):
+                    await write_small_uploads(
+                        self._sender, missing, write, lambda one: self.start(path, write, one.name, one.upload)
                     )
 
     # Planned uploads: the plan describes the resulting file, and the last byte commits it. The commit uses an
@@ -306,137 +327,146 @@ class Uploads:
         self._proposer.require_leader()
         path = paths.normalize(path)
         # The key belongs to the start of the upload, so the outcome of this check must not be stored under it.
-        await self._refuse_early(_file(path, plan), plan.size, None, msgspec.structs.replace(write, key=None))
+        await self._reject_early(
+            _command_from_plan(path, plan), plan.size, None, msgspec.structs.replace(write, key=None)
+        )
         result = await self._proposer.submit(UploadBegin(path, self._expiry_ms, name, plan), write)
         assert result.upload is not None, "the state machine answers this command with an upload"
-        require_upload(result.upload.path)  # an upload with this name may already have existed
-        return await self._progress(result.upload, write)
+        require_upload_access(result.upload.path)  # an upload with this name may already have existed
+        return await self._commit_if_complete(result.upload, write)
 
     async def append(
-        self, name: str, body: Body, write: WriteOptions, *, algorithm: str = "", digest: bytes = b""
+        self, name: str, body: UploadBody, write: WriteOptions, *, algorithm: str = "", digest: bytes = b""
     ) -> Progress:
         """Append a body, which must start at the upload's offset (Conflict). If the body is interrupted, the received
         bytes are retained. With a ``digest`` (of a hashlib ``algorithm``), either all bytes are accepted or none."""
-        async with self.turn(name, body):
+        async with self.take_over(name, body):
             now = await self._current_progress(name, write)
             require_offset(now, body)
-            body.bound(body.size_max if now.size is None else now.size)
+            body.limit_size(body.size_max if now.size is None else now.size)
             upload = self._reader.find_upload(name)
             if upload is None:  # already finished, and this body adds nothing
                 return now
-            sum = hashlib.new(algorithm) if algorithm else None
-            verify = None if sum is None else lambda: check_digest(algorithm, sum.digest(), digest)
-            write = _as_planned(upload, write)
-            async with self.slot(write):
-                known = self._background.spawn(self.begin(upload.path, write, name, upload), f"upload to {upload.path}")
+            checksum = hashlib.new(algorithm) if algorithm else None
+            verify = None if checksum is None else lambda: check_digest(algorithm, checksum.digest(), digest)
+            write = _with_planned_ack(upload, write)
+            async with self.acquire_slot(write):
+                upload_id = self._background.spawn(
+                    self.start(upload.path, write, name, upload), f"upload to {upload.path}"
+                )
                 await ChunkWriter(
                     self._sender,
                     body,
                     write,
-                    known,
-                    tail=self._tail(upload),
+                    upload_id,
+                    tail=self._tail_chunks(upload),
                     file_size=body.size_max,
-                    keep=True,
-                    sum=sum,
+                    keep_partial=True,
+                    checksum=checksum,
                     verify=verify,
                 ).run()
-            return await self._progress(self._reader.find_upload(name) or upload, write)
+            return await self._commit_if_complete(self._reader.find_upload(name) or upload, write)
 
-    async def _progress(self, upload: UploadState, write: WriteOptions) -> Progress:
+    async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> Progress:
         """Commit the upload if it is complete, and return its progress."""
         plan, name = upload.plan, upload.name or ""
         if plan is None or upload.offset != plan.size:
-            return _unfinished(upload)
-        command, write = _file(upload.path, plan), msgspec.structs.replace(_as_planned(upload, write), key=_key(name))
+            return _pending_progress(upload)
+        command, write = (
+            _command_from_plan(upload.path, plan),
+            msgspec.structs.replace(_with_planned_ack(upload, write), key=_commit_key(name)),
+        )
         if not upload.offset:  # an empty file has no chunks; its content is inline
             command = msgspec.structs.replace(command, data=b"")
         with under_lease(plan.lease):  # the plan's lease applies, not this request's
             try:
                 result = await self.finish(upload.id, command, write)
             except errors.RaftfsError as error:
-                if is_final(error):
+                if is_permanent_error(error):
                     self.abort(upload.id)
                 raise
         await self._proposer.await_ack(write, result)
-        return _finished(name, result)
+        return _final_progress(name, result)
 
     # All named uploads.
 
     async def progress(self, name: str, write: WriteOptions) -> Progress:
         """Return an upload's progress after ending any running request for it. If the upload is complete but its last
         request failed to commit the file, commit it now."""
-        async with self.turn(name):
+        async with self.take_over(name):
             return await self._current_progress(name, write)
 
-    def peek(self, name: str) -> Progress:
+    def peek_progress(self, name: str) -> Progress:
         """Return a lower bound of an upload's progress, without interrupting a request that is writing to it."""
         self._proposer.require_leader()
-        return _unfinished(self._find(name))
+        return _pending_progress(self._get_upload(name))
 
-    async def end(self, name: str, write: WriteOptions) -> None:
+    async def terminate(self, name: str, write: WriteOptions) -> None:
         """Abort the named upload, or the uploads staged together under this name. A committed file is not affected."""
-        async with self.turn(name):
-            await self._proposer.make_current(write)
-            outcome = self._reader.outcome(_key(name))
+        async with self.take_over(name):
+            await self._proposer.leader_barrier(write)
+            outcome = self._reader.stored_result(_commit_key(name))
             if outcome is not None and (file := outcome[1].stat) is not None:
-                require_upload(file.path)
+                require_upload_access(file.path)
                 return
             found = list[UploadState]()  # uploads of ``stage_many`` that no transaction has consumed
             while (part := self._reader.find_upload(part_name(name, len(found)))) is not None:
-                require_upload(part.path)
+                require_upload_access(part.path)
                 found.append(part)
-            aborts = (UploadAbort(one.id) for one in found or [self._find(name)])
+            aborts = (UploadAbort(one.id) for one in found or [self._get_upload(name)])
             await asyncio.gather(*(self._proposer.propose(abort, timeout_s=write.timeout_s) for abort in aborts))
 
     async def _current_progress(self, name: str, write: WriteOptions) -> Progress:
         """Return an upload's progress, or its resulting file, after a read barrier."""
-        await self._proposer.make_current(write)
-        outcome = self._reader.outcome(_key(name))
+        await self._proposer.leader_barrier(write)
+        outcome = self._reader.stored_result(_commit_key(name))
         if outcome is not None:
-            return _finished(name, check(outcome[1]))
-        await self.resumed.verify([name], write)
-        return await self._progress(self._find(name), write)
+            return _final_progress(name, raise_if_rejected(outcome[1]))
+        await self.verifier.verify([name], write)
+        return await self._commit_if_complete(self._get_upload(name), write)
 
-    def _find(self, name: str) -> UploadState:
+    def _get_upload(self, name: str) -> UploadState:
         """Return the named upload. Raises UploadNotFound, and Forbidden if the caller may not write to its path."""
         upload = self._reader.find_upload(name)
         if upload is None:
             raise errors.UploadNotFound(
                 f"there is no upload {name}: it was finished or aborted, or has expired", outcome="not_applied"
             )
-        require_upload(upload.path)
+        require_upload_access(upload.path)
         return upload
 
     @asynccontextmanager
-    async def turn(self, name: str, body: Body | None = None) -> AsyncIterator[None]:
+    async def take_over(self, name: str, body: UploadBody | None = None) -> AsyncIterator[None]:
         """Give this request exclusive access to the named upload. Interrupt the previous request's body: the client
         would not have sent another request if its connection still worked."""
-        before, mine = self._requests.get(name), (body, asyncio.Event())
-        if before is not None and (upload := self._reader.find_upload(name)) is not None:
-            require_upload(upload.path)  # check before interrupting the running request
-        self._requests[name] = mine
+        previous, current = self._requests.get(name), (body, asyncio.Event())
+        if previous is not None and (upload := self._reader.find_upload(name)) is not None:
+            require_upload_access(upload.path)  # check before interrupting the running request
+        self._requests[name] = current
         try:
-            if before is not None:
-                if before[0] is not None:
-                    before[0].stop()
-                await before[1].wait()
+            if previous is not None:
+                if previous[0] is not None:
+                    previous[0].interrupt()
+                await previous[1].wait()
             yield
         finally:
-            mine[1].set()
-            if self._requests.get(name) is mine:
+            current[1].set()
+            if self._requests.get(name) is current:
                 del self._requests[name]
 
     # Limits shared by all uploads.
 
     @asynccontextmanager
-    async def slot(self, write: WriteOptions) -> AsyncIterator[None]:
+    async def acquire_slot(self, write: WriteOptions) -> AsyncIterator[None]:
         """Hold one of the upload slots. Raises Overloaded, and Unavailable if ``ack="all"`` cannot be met."""
-        self._proposer.require_ack(write)
+        self._proposer.check_ack_possible(write)
         too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
         self._waiting += 1
         try:
-            with self._sender.links.waiting_for(lambda: () if too_many else self._sender.links.slow()) as moved_s:
+            with self._sender.links.track_wait(
+                lambda: () if too_many else self._sender.links.slow_members()
+            ) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self.slots.acquire(1)
         except TimeoutError:
@@ -454,54 +484,54 @@ class Uploads:
             self.slots.release(1)
 
 
-def is_final(error: BaseException) -> bool:
+def is_permanent_error(error: BaseException) -> bool:
     """Return True if the request itself was rejected, so that resuming the upload would not help."""
     return isinstance(error, errors.RaftfsError) and error.status < 500 and not isinstance(error, errors.IncompleteBody)
 
 
-def require_offset(upload: UploadState | Progress | None, body: Body) -> None:
+def require_offset(upload: UploadState | Progress | None, body: UploadBody) -> None:
     """Raise Conflict (not applied) unless the body starts at the upload's offset."""
-    held = 0 if upload is None else upload.offset
-    if held != body.start:
+    offset = 0 if upload is None else upload.offset
+    if offset != body.start:
         raise errors.Conflict(
-            f"the upload is at offset {held}, but the data that was sent begins at offset {body.start}",
+            f"the upload is at offset {offset}, but the data that was sent begins at offset {body.start}",
             outcome="not_applied",
         )
 
 
-def check_digest(algorithm: str, actual: bytes, announced: bytes) -> None:
-    if actual != announced:
+def check_digest(algorithm: str, actual: bytes, declared: bytes) -> None:
+    if actual != declared:
         raise errors.DigestMismatch(
-            f"the {algorithm} of the request body is {actual.hex()}, but the request declared {announced.hex()}",
+            f"the {algorithm} of the request body is {actual.hex()}, but the request declared {declared.hex()}",
             outcome="not_applied",
         )
 
 
-def _key(name: str) -> str:
+def _commit_key(name: str) -> str:
     """Return the idempotency key with which a planned upload is committed."""
     return f"upload {name}"
 
 
-def _file(path: str, plan: UploadPlan) -> CommitFile:
+def _command_from_plan(path: str, plan: UploadPlan) -> CommitFile:
     return CommitFile(
         path, plan.size, content_type=plan.content_type, metadata=plan.metadata, if_match=plan.if_match,
         if_absent=plan.if_absent, parents=plan.parents,
     )  # fmt: skip
 
 
-def _as_planned(upload: UploadState, write: WriteOptions) -> WriteOptions:
+def _with_planned_ack(upload: UploadState, write: WriteOptions) -> WriteOptions:
     """Return the write options, with ``ack="all"`` if the upload was started with it."""
-    everywhere = upload.plan is not None and upload.plan.everywhere
-    return msgspec.structs.replace(write, ack="all") if everywhere else write
+    ack_all = upload.plan is not None and upload.plan.ack_all
+    return msgspec.structs.replace(write, ack="all") if ack_all else write
 
 
-def _unfinished(upload: UploadState) -> Progress:
+def _pending_progress(upload: UploadState) -> Progress:
     size, note = (None, "") if upload.plan is None else (upload.plan.size, upload.plan.note)
     return Progress(upload.name or "", upload.offset, size, note, upload.expires_at_ms)
 
 
-def _finished(name: str, result: Result) -> Progress:
+def _final_progress(name: str, result: Result) -> Progress:
     """Return the progress of a committed upload. Raises Forbidden if the caller may not write to its path."""
     assert result.stat is not None, "the state machine answers this command with a stat"
-    require_upload(result.stat.path)
+    require_upload_access(result.stat.path)
     return Progress(name, result.stat.size, result.stat.size, file=result.stat)

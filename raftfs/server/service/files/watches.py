@@ -15,30 +15,32 @@ from typing import Any
 from raftfs import limits
 from raftfs.errors import Overloaded, Pruned
 from raftfs.paths import ROOT, normalize
-from raftfs.server.service.authorization import Access, Caller, current_caller, tops_below
-from raftfs.server.service.context import Context
-from raftfs.server.service.files.reads import Freshness
-from raftfs.server.service.garbage_collection.collector import periodically
+from raftfs.server.service.authorization import AccessControl, Caller, current_caller, readable_subtrees
+from raftfs.server.service.context import ServiceContext
+from raftfs.server.service.files.reads import ReadGate
+from raftfs.server.service.garbage_collection.collector import run_periodically
 from raftfs.server.service.options import ReadOptions
 from raftfs.server.service.workers import ReaderThread
-from raftfs.server.state import Event, Reader, seen_from
+from raftfs.server.state import Event, Reader, changes_for_prefix
 
 
-class Watches:
+class WatchRegistry:
     """The open watches on one node. ``thread`` reads the state for all of them."""
 
-    def __init__(self, context: Context, thread: ReaderThread, freshness: Freshness, access: Access) -> None:
-        self._reader, self._thread, self._freshness, self._access = context.reader, thread, freshness, access
+    def __init__(
+        self, context: ServiceContext, thread: ReaderThread, read_gate: ReadGate, access: AccessControl
+    ) -> None:
+        self._reader, self._thread, self._read_gate, self._access = context.reader, thread, read_gate, access
         self._consensus, self._background = context.consensus, context.background
-        self._polling: asyncio.Task[Any] | None = None  # polls for new revisions while any watch is open
+        self._poll_task: asyncio.Task[Any] | None = None  # polls for new revisions while any watch is open
         self._revision = 0  # the newest revision seen
         self._revision_changed = asyncio.Event()  # set and replaced at each new revision
         # revision → the read in flight for the events after it
-        self._pages: dict[int, asyncio.Future[list[Event]]] = {}
-        self.open: set[Watch] = set()
+        self._pending_reads: dict[int, asyncio.Future[list[Event]]] = {}
+        self.open_watches: set[Watch] = set()
 
     def __repr__(self) -> str:
-        return f"<Watches, {len(self.open)} open, revision {self._revision}>"
+        return f"<WatchRegistry, {len(self.open_watches)} open, revision {self._revision}>"
 
     @asynccontextmanager
     async def watch(
@@ -51,40 +53,40 @@ class Watches:
         does not exist yet), Unavailable, DeadlineExceeded.
         """
         prefix = normalize(prefix)
-        watch = Watch(self, tops_below(prefix) or [prefix], current_caller(), progress=progress)
-        if len(self.open) >= limits.WATCHERS_MAX:
+        watch = Watch(self, readable_subtrees(prefix) or [prefix], current_caller(), progress=progress)
+        if len(self.open_watches) >= limits.WATCHERS_MAX:
             raise Overloaded(
-                f"this node already has {len(self.open)} open watches, which is the limit", retry_after_s=1.0
+                f"this node already has {len(self.open_watches)} open watches, which is the limit", retry_after_s=1.0
             )
-        if (caller := watch.caller) is not None and not caller.may("admin", ROOT):
-            held = sum(one.caller is not None and one.caller.token == caller.token for one in self.open)
-            if held >= limits.WATCHERS_MAX - len(self.open):
+        if (caller := watch.caller) is not None and not caller.has_role("admin", ROOT):
+            held = sum(one.caller is not None and one.caller.token == caller.token for one in self.open_watches)
+            if held >= limits.WATCHERS_MAX - len(self.open_watches):
                 raise Overloaded(
                     f"this token has {held} watches on this node, and the remaining capacity is reserved for other "
                     "tokens",
                     retry_after_s=1.0,
                 )
-        self.open.add(watch)
-        if self._polling is None:
-            self._polling = self._background.spawn(
-                periodically(limits.WATCH_POLL_S, self._notice_revision, "watches"), "watches"
+        self.open_watches.add(watch)
+        if self._poll_task is None:
+            self._poll_task = self._background.spawn(
+                run_periodically(limits.WATCH_POLL_S, self._poll_revision, "watches"), "watches"
             )
         try:
             # The client's last event may have come from a node that was ahead of this one.
-            await self._freshness.authorize_and_sync(None, ReadOptions(timeout_s=timeout_s))
-            await self._notice_revision()
-            self.confirm(watch.caller)
+            await self._read_gate.authorize_and_wait(None, ReadOptions(timeout_s=timeout_s))
+            await self._poll_revision()
+            self.check_credentials(watch.caller)
             if since is not None:
                 if timeline is not None:
                     self._reader.check_bookmark(since, timeline)
-                await self._read(since)
+                await self._read_events(since)
             watch.revision = self._revision if since is None else since
             yield watch
         finally:
-            self.open.remove(watch)
-            if not self.open:
-                self._polling.cancel()
-                self._polling = None
+            self.open_watches.remove(watch)
+            if not self.open_watches:
+                self._poll_task.cancel()
+                self._poll_task = None
 
     async def events_after(self, revision: int, wait_s: float) -> list[Event]:
         """Wait up to ``wait_s`` for events after a revision, and return them (none on timeout). Raises Pruned."""
@@ -94,41 +96,43 @@ class Watches:
                     await self._revision_changed.wait()
         except TimeoutError:
             return []
-        return await self._read(revision)
+        return await self._read_events(revision)
 
-    def confirm(self, caller: Caller | None) -> None:
+    def check_credentials(self, caller: Caller | None) -> None:
         """Raise Unauthorized if the caller's token is no longer valid."""
-        self._access.confirm(self._reader, caller)
+        self._access.check_credentials(self._reader, caller)
 
-    def is_current(self) -> bool:
+    def has_leader_contact(self) -> bool:
         """Return True if this node has recently heard from a leader, and therefore receives changes."""
         contact_s = self._consensus.last_contact_s()
-        return self._consensus.rejoining is None and contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
+        return (
+            self._consensus.rejoin_reason is None and contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
+        )
 
-    async def _notice_revision(self) -> None:
+    async def _poll_revision(self) -> None:
         revision = self._reader.revision()
         if revision != self._revision:
             self._revision = revision
             moved, self._revision_changed = self._revision_changed, asyncio.Event()
             moved.set()
 
-    async def _read(self, since: int) -> list[Event]:
+    async def _read_events(self, since: int) -> list[Event]:
         """Return the events after a revision. Most watches are at the same revision, so they share one read."""
-        page = self._pages.get(since)
+        page = self._pending_reads.get(since)
         if page is None:
-            page = self._pages[since] = asyncio.ensure_future(self._read_anew(since))
+            page = self._pending_reads[since] = asyncio.ensure_future(self._load_events(since))
         return await asyncio.shield(page)
 
-    async def _read_anew(self, since: int) -> list[Event]:
+    async def _load_events(self, since: int) -> list[Event]:
         try:
-            return await self._thread.call(partial(_shown_events, since))
+            return await self._thread.call(partial(_visible_events, since))
         finally:
-            del self._pages[since]  # before the future completes: a later watch needs newer events than these
+            del self._pending_reads[since]  # before the future completes: a later watch needs newer events than these
 
 
-def _shown_events(since: int, reader: Reader) -> list[Event]:
+def _visible_events(since: int, reader: Reader) -> list[Event]:
     """Return a page of the events after a revision, except those whose changes are not yet visible to reads."""
-    with reader.snapshot():
+    with reader.transaction():
         return [event for event in reader.events(since) if event.revision <= reader.revision()]
 
 
@@ -136,12 +140,12 @@ class Watch:
     """One open watch. ``_roots``: the watched paths, none inside another. ``revision``: every change up to this
     revision has been sent or is outside those paths."""
 
-    def __init__(self, watches: Watches, tops: Sequence[str], caller: Caller | None, *, progress: bool) -> None:
-        self._watches, self._tops, self.caller, self.revision = watches, tops, caller, 0
+    def __init__(self, watches: WatchRegistry, roots: Sequence[str], caller: Caller | None, *, progress: bool) -> None:
+        self._watches, self._roots, self.caller, self.revision = watches, roots, caller, 0
         self._progress = progress
 
     def __repr__(self) -> str:
-        return f"<Watch of {', '.join(self._tops)} at revision {self.revision}>"
+        return f"<Watch of {', '.join(self._roots)} at revision {self.revision}>"
 
     async def events(self) -> AsyncGenerator[Sequence[Event], None]:
         """Yield batches of events, and an empty batch after WATCH_HEARTBEAT_S without any. End when the client must
@@ -149,16 +153,19 @@ class Watch:
         Unauthorized once the caller's token is no longer valid."""
         loop = asyncio.get_running_loop()
         due_s = loop.time() + limits.WATCH_HEARTBEAT_S
-        while self._watches.is_current():
+        while self._watches.has_leader_contact():
             try:
                 found = await self._watches.events_after(self.revision, max(0.0, due_s - loop.time()))
             except Pruned:
                 return
             if found:
                 self.revision = found[-1].revision
-            shown = ((event, [each for top in self._tops for each in seen_from(event.changes, top)]) for event in found)
+            shown = (
+                (event, [each for top in self._roots for each in changes_for_prefix(event.changes, top)])
+                for event in found
+            )
             seen = [event._replace(changes=changes) for event, changes in shown if changes]
             if seen or (found and self._progress) or loop.time() >= due_s:
-                self._watches.confirm(self.caller)
+                self._watches.check_credentials(self.caller)
                 yield seen
                 due_s = loop.time() + limits.WATCH_HEARTBEAT_S

@@ -14,19 +14,19 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest, Pruned, RaftfsError, Unavailable
 from raftfs.server.chunks import ChunkStore, CollectReport
 from raftfs.server.service.cluster.disk_capacity import DiskCapacity
-from raftfs.server.service.cluster.status import Cluster, NodeStatus
-from raftfs.server.service.context import Context
+from raftfs.server.service.cluster.status import ClusterView, NodeStatus
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import Prune, SnapshotCreate, SnapshotDelete, UploadExpire
-from raftfs.server.state.files.snapshots import HELD, HOLDS_SINCE
+from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX, READ_HOLDS_SINCE
 
 _log = logging.getLogger(__name__)
 
-_HOLDS_FRESH_S: Final = 1.0  # how often a long pruning run queries the members for their revision holds
+_HOLDS_REFRESH_S: Final = 1.0  # how often a long pruning run queries the members for their revision holds
 
 
-async def periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
+async def run_periodically(period_s: float, work: Callable[[], Awaitable[object]], name: str) -> None:
     """Call ``work`` once per period, forever; immediately if the last call overran. Log errors and continue."""
     loop = asyncio.get_running_loop()
     while True:
@@ -46,34 +46,34 @@ class GarbageCollector:
     has acknowledged. The longest grace period configured on any member applies to all, because the leader relies on its
     own value and expects the others to retain a write's chunks until the log references them."""
 
-    def __init__(self, context: Context, store: ChunkStore, cluster: Cluster) -> None:
+    def __init__(self, context: ServiceContext, store: ChunkStore, cluster: ClusterView) -> None:
         self._store, self._reader, self._consensus = store, context.housekeeping, context.consensus
         self._cluster, self._timeout_s = cluster, context.config.request_deadline_s
         self.collected_index = 0
         """The latest erasure seal (see ``erasure``) whose unreferenced chunks have all been deleted."""
-        self._seals: deque[tuple[int, float]] = deque()  # (later seal, end time of the first round after it)
+        self._pending_seals: deque[tuple[int, float]] = deque()  # (later seal, end time of the first round after it)
 
-    async def round(self) -> CollectReport:
+    async def run_round(self) -> CollectReport:
         """Run one collection. Raises Unavailable or DeadlineExceeded if the read barrier fails, the local state is
         corrupt, or the leader does not respond."""
-        began_s = self._store.clock()
+        started_s = self._store.clock()
         await self._consensus.barrier(timeout_s=self._timeout_s)
-        answers = await self._cluster.ask_all()
-        if answers.get(self._consensus.leader_id or "") is None:
+        statuses = await self._cluster.ask_all()
+        if statuses.get(self._consensus.leader_id or "") is None:
             raise Unavailable(
                 "cannot delete unreferenced chunks: the leader did not report its grace period (chunk_grace_s)"
             )
-        due_s = began_s - max(answer.chunk_grace_s for answer in answers.values() if answer is not None)
-        if self._consensus.rejoining is not None:
+        due_s = started_s - max(status.chunk_grace_s for status in statuses.values() if status is not None)
+        if self._consensus.rejoin_reason is not None:
             raise Unavailable(
-                f"this member cannot determine which chunks are still referenced: {self._consensus.rejoining}"
+                f"this member cannot determine which chunks are still referenced: {self._consensus.rejoin_reason}"
             )
         return await self._reader.call(lambda reader: self._collect(reader, due_s))
 
     def _collect(self, reader: Reader, due_s: float) -> CollectReport:
-        store, seals, sealed = self._store, self._seals, reader.erasure_indexes().sealed
-        report = store.collect(lambda first: reader.chunks_under(first).keys(), reader.is_referenced, due_s)
-        if sealed > (seals[-1][0] if seals else self.collected_index) and store.has_noted_all:
+        store, seals, sealed = self._store, self._pending_seals, reader.erasure_indexes().sealed
+        report = store.collect(lambda first: reader.chunks_in_slot(first).keys(), reader.is_chunk_referenced, due_s)
+        if sealed > (seals[-1][0] if seals else self.collected_index) and store.tracks_all_garbage:
             seals.append((sealed, store.clock()))
         oldest_s = store.unreferenced_since_s() if seals else math.inf
         while seals and seals[0][1] < oldest_s:
@@ -81,77 +81,79 @@ class GarbageCollector:
         return report
 
 
-class HoldKeeper:
+class HoldPublisher:
     """Publishes the members' revision holds (``revision_holds``) as snapshots, and deletes those no longer needed. The
     leader does this just before it prunes, so a read that ends before the next pruning costs no write."""
 
-    def __init__(self, context: Context, proposer: Proposer, cluster: Cluster) -> None:
+    def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
         self._reader, self._clock, self._space = context.reader, context.clock, context.space
         self._consensus, self._proposer, self._cluster = context.consensus, proposer, cluster
-        self._silent_since_s: dict[tuple[int, str], float] = {}  # by term and member
+        self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
 
-    async def update(self, *, will_prune: bool) -> None:
-        present = self._reader.held_snapshots()
-        if not (present or will_prune) or self._reader.applied().version < HOLDS_SINCE:
+    async def update_snapshots(self, *, will_prune: bool) -> None:
+        existing = self._reader.read_hold_snapshots()
+        if not (existing or will_prune) or self._reader.applied_position().format < READ_HOLDS_SINCE:
             return
-        answers = await self._cluster.ask_all()
+        statuses = await self._cluster.ask_all()
         now_s = self._clock.monotonic()
-        silent = [(self._consensus.term, member) for member, answer in answers.items() if answer is None]
-        known = self._silent_since_s if present else {}  # without snapshots, the last round may be long ago
-        self._silent_since_s = {key: known.get(key, now_s) for key in silent}
-        wanted = {f"{HELD}{one}": one for answer in answers.values() if answer for one in answer.held_revisions}
-        if self._is_cluster_full(answers):  # readers must not prevent it from freeing space
-            wanted = {}
-        elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._silent_since_s.values()):
-            present &= wanted.keys()  # the rest may belong to an unreachable member
-        for name in sorted(wanted.keys() - present) if will_prune else ():
+        unreachable = [(self._consensus.term, member) for member, status in statuses.items() if status is None]
+        known = self._unreachable_since_s if existing else {}  # without snapshots, the last round may be long ago
+        self._unreachable_since_s = {key: known.get(key, now_s) for key in unreachable}
+        needed = {
+            f"{READ_HOLD_PREFIX}{one}": one for status in statuses.values() if status for one in status.held_revisions
+        }
+        if self._is_cluster_full(statuses):  # readers must not prevent it from freeing space
+            needed = {}
+        elif any(now_s - since_s < limits.HOLD_GRACE_S for since_s in self._unreachable_since_s.values()):
+            existing &= needed.keys()  # the rest may belong to an unreachable member
+        for name in sorted(needed.keys() - existing) if will_prune else ():
             with suppress(Pruned, InvalidRequest):  # too late for that read; the other holds still count
-                await self._proposer.propose(SnapshotCreate(name, wanted[name], None))
-        for name in sorted(present - wanted.keys()):
+                await self._proposer.propose(SnapshotCreate(name, needed[name], None))
+        for name in sorted(existing - needed.keys()):
             await self._proposer.propose(SnapshotDelete(name))
 
-    def _is_cluster_full(self, answers: Mapping[str, NodeStatus | None]) -> bool:
+    def _is_cluster_full(self, statuses: Mapping[str, NodeStatus | None]) -> bool:
         """Return True if the leader's disk is full, or if so many disks are full that large files are rejected."""
         voters = self._consensus.configuration.voters
-        full = [answer.full for name, answer in answers.items() if answer is not None and name in voters]
-        needed = max(len(voters) // 2 + 1, self._reader.placement().copies_min)
+        full = [status.full for name, status in statuses.items() if status is not None and name in voters]
+        needed = max(len(voters) // 2 + 1, self._reader.placement().write_quorum)
         return self._space.full or (any(full) and full.count(False) < needed)
 
 
-class Expiry:
+class RetentionEnforcer:
     """Expires uploads and prunes history, on the leader, and only while the cluster time is reliable."""
 
-    def __init__(self, context: Context, proposer: Proposer, cluster: Cluster) -> None:
+    def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
         self._consensus, self._clock, self._clocks = context.consensus, context.clock, context.consensus.clocks
-        self._holds = HoldKeeper(context, proposer, cluster)
-        self._pruning = asyncio.Lock()
+        self._holds = HoldPublisher(context, proposer, cluster)
+        self._prune_lock = asyncio.Lock()
 
     @property
-    def _may_end(self) -> bool:
-        return self._consensus.is_leader and self._clocks.is_proved and not self._cluster.time_ahead_ms
+    def _can_expire(self) -> bool:
+        return self._consensus.is_leader and self._clocks.is_trusted and not self._cluster.time_ahead_ms
 
-    async def end_uploads(self) -> None:
-        if self._may_end and self._reader.has_expired_uploads(self._clocks.time_ms()):
+    async def expire_uploads(self) -> None:
+        if self._can_expire and self._reader.has_expired_uploads(self._clocks.time_ms()):
             await self._proposer.propose(UploadExpire())
 
     async def prune_history(self) -> None:
         """Delete all history that is past its retention, in bounded steps with pauses for other requests."""
-        async with self._pruning:
+        async with self._prune_lock:
             await self._prune()
 
-    async def prune_early(self, capacity: DiskCapacity) -> None:
+    async def prune_if_disk_full(self, capacity: DiskCapacity) -> None:
         if self._consensus.is_leader and capacity.has_full_member:
             await self.prune_history()
 
     async def _prune(self) -> None:
         holds_until_s = -math.inf
-        if self._may_end and not self._reader.prune_is_due(self._clocks.time_ms()):
-            await self._holds.update(will_prune=False)
-        while self._may_end and self._reader.prune_is_due(self._clocks.time_ms()):
+        if self._can_expire and not self._reader.is_prune_due(self._clocks.time_ms()):
+            await self._holds.update_snapshots(will_prune=False)
+        while self._can_expire and self._reader.is_prune_due(self._clocks.time_ms()):
             if self._clock.monotonic() >= holds_until_s:
-                await self._holds.update(will_prune=True)
-                holds_until_s = self._clock.monotonic() + _HOLDS_FRESH_S
-            began_s = self._clock.monotonic()
+                await self._holds.update_snapshots(will_prune=True)
+                holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S
+            started_s = self._clock.monotonic()
             await self._proposer.propose(Prune())
-            await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - began_s))
+            await asyncio.sleep(limits.PRUNE_REST_TIMES * (self._clock.monotonic() - started_s))

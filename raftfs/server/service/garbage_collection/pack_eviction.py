@@ -17,10 +17,10 @@ import msgspec
 
 from raftfs.errors import RaftfsError, StorageFull, Unavailable
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import StateMachine
-from raftfs.server.state.database_copies import estimate_copy
-from raftfs.server.state.storage.packs import Packs, delete_pack
+from raftfs.server.state.database_copies import estimate_copy_bytes
+from raftfs.server.state.storage.packs import PackReader, delete_pack
 
 _log = logging.getLogger(__name__)
 
@@ -32,81 +32,83 @@ class _StateSize(NamedTuple):
     size: int
 
 
-_decode = msgspec.msgpack.Decoder(_StateSize).decode
+_decode_state_size = msgspec.msgpack.Decoder(_StateSize).decode
 
 
-def serve_sizes(context: Context) -> None:
+def serve_snapshot_size(context: ServiceContext) -> None:
     """Register the handler for the peer request ``snapshot.size``."""
 
     async def on_size(_peer: str, _payload: memoryview) -> bytes:
-        if context.consensus.rejoining is not None:
-            raise Unavailable(context.consensus.rejoining)
+        if context.consensus.rejoin_reason is not None:
+            raise Unavailable(context.consensus.rejoin_reason)
         index = context.consensus.applied_index
-        size = await context.workers.run(estimate_copy, context.config.data_dir / "state.db")
+        size = await context.workers.run(estimate_copy_bytes, context.config.data_dir / "state.db")
         return msgspec.msgpack.encode(_StateSize(index, size))
 
-    context.transport.handle("snapshot.size", on_size)
+    context.transport.set_handler("snapshot.size", on_size)
 
 
-class PackEviction:
+class PackEvictor:
     """Decides whether a state snapshot can fit on this member's disk, and deletes the packs to free space for it."""
 
-    def __init__(self, context: Context) -> None:
-        self._me, self._database = context.config.id, context.config.data_dir / "state.db"
+    def __init__(self, context: ServiceContext) -> None:
+        self._node_id, self._database = context.config.id, context.config.data_dir / "state.db"
         self._consensus, self._transport, self._space = context.consensus, context.transport, context.space
         self._workers, self._timeout_s = context.workers, context.config.request_deadline_s
-        self._ratio = 1.0  # actual size of the last snapshot / its estimate
+        self._estimate_ratio = 1.0  # actual size of the last snapshot / its estimate
         self.has_evicted = False
 
-    async def may_fit(self, leader: str) -> bool:
+    async def may_snapshot_fit(self, leader: str) -> bool:
         """Return False if the leader's snapshot is known not to fit, even without the packs."""
-        estimate = await self._request(leader)
-        size = 0 if estimate is None else round(estimate.size * self._ratio)
-        return size <= self._space.free_bytes or await self._would_help(size)
+        estimate = await self._request_state_size(leader)
+        size = 0 if estimate is None else round(estimate.size * self._estimate_ratio)
+        return size <= self._space.free_bytes or await self._is_safe_and_useful(size)
 
-    async def would_help(self, leader: str) -> bool:
+    async def would_eviction_help(self, leader: str) -> bool:
         """Return True if the leader's snapshot would fit in place of the packs, and would restore the reserve."""
-        estimate = await self._request(leader)
-        return estimate is not None and await self._would_help(round(estimate.size * self._ratio))
+        estimate = await self._request_state_size(leader)
+        return estimate is not None and await self._is_safe_and_useful(round(estimate.size * self._estimate_ratio))
 
-    async def _would_help(self, size: int) -> bool:
-        packed = await self._workers.run(lambda: sum(path.stat().st_size for path in self._packs()))
+    async def _is_safe_and_useful(self, size: int) -> bool:
+        packed = await self._workers.run(lambda: sum(path.stat().st_size for path in self._pack_files()))
         available = self._space.free_bytes + packed
         if not packed or size > available or size + self._space.reserve_bytes > available + self._database_bytes():
             return False
         voters = self._consensus.configuration.voters
-        responses = await asyncio.gather(*map(self._request, sorted(voters - {self._me})))
+        responses = await asyncio.gather(*map(self._request_state_size, sorted(voters - {self._node_id})))
         needed = max(self._consensus.commit_index, self._consensus.applied_index + 1)
         return sum(one is not None and one.applied_index >= needed for one in responses) > len(voters) // 2
 
-    async def make_space(self, leader: str, size: int) -> None:
+    async def evict_packs(self, leader: str, size: int) -> None:
         """Delete the packs to fit the leader's prepared snapshot of ``size`` bytes. This member then serves no reads
         until it has restarted from a snapshot. Raises StorageFull if the eviction would be useless or unsafe."""
-        if not await self._would_help(size):
-            if (estimate := await self._request(leader)) is not None:
-                self._ratio = size / max(estimate.size, 1)
+        if not await self._is_safe_and_useful(size):
+            if (estimate := await self._request_state_size(leader)) is not None:
+                self._estimate_ratio = size / max(estimate.size, 1)
             raise StorageFull(f"the state snapshot needs {size} bytes. {self._space.describe()}")
         _log.warning("deleting the local replicas of small files, to make space for a state snapshot from %s", leader)
         self.has_evicted = True
-        self._consensus.withdraw("its disk was full; it is fetching a state snapshot")
-        await self._consensus.between_entries(self._delete_packs)
+        self._consensus.invalidate_state("its disk was full; it is fetching a state snapshot")
+        await self._consensus.run_between_entries(self._delete_packs)
         await self._workers.run(self._space.measure)
 
     def _delete_packs(self, machine: StateMachine) -> None:
-        machine.empty_log()  # so that the next start does not mistake the missing bytes for a power failure
-        for path in self._packs():
+        machine.empty_wal()  # so that the next start does not mistake the missing bytes for a power failure
+        for path in self._pack_files():
             delete_pack(path)
         with machine.local_transaction() as (_, packs):
-            packs.leave_incomplete_pack()
+            packs.skip_incomplete_pack()
 
-    def _packs(self) -> list[Path]:
-        return [*Packs(self._database).folder.glob("*.pack")]
+    def _pack_files(self) -> list[Path]:
+        return [*PackReader(self._database).directory.glob("*.pack")]
 
     def _database_bytes(self) -> int:
         return self._database.stat().st_size
 
-    async def _request(self, peer: str) -> _StateSize | None:
+    async def _request_state_size(self, peer: str) -> _StateSize | None:
         try:
-            return _decode(await self._transport.request(peer, "snapshot.size", b"", timeout_s=self._timeout_s))
+            return _decode_state_size(
+                await self._transport.request(peer, "snapshot.size", b"", timeout_s=self._timeout_s)
+            )
         except (RaftfsError, *UNDECODABLE):  # an older release responds with InvalidRequest
             return None

@@ -25,56 +25,56 @@ from raftfs import limits
 from raftfs.server.state import Placement
 
 
-class Case(NamedTuple):
+class EvictionCase(NamedTuple):
     """The inputs that decide whether a member may evict its replica of a chunk."""
 
     member: str
     slot: int
-    asked_by: Placement  # the member's latest table when it requested the confirmations
-    began_s: float  # on a clock that keeps running while the machine is suspended
+    table_at_request: Placement  # the member's latest table when it requested the confirmations
+    requested_s: float  # on a clock that keeps running while the machine is suspended
     agreed: frozenset[str]  # members that confirmed their replicas
     newest: Placement  # the member's latest table now
     now_s: float
 
 
-def is_not_due(case: Case) -> bool:
-    return not case.asked_by.is_due(case.member, case.slot)
+def is_surplus_replica(case: EvictionCase) -> bool:
+    return not case.table_at_request.owns_slot(case.member, case.slot)
 
 
-def every_holder_agreed(case: Case) -> bool:
-    return case.agreed.issuperset(case.asked_by.slots[case.slot])
+def all_owners_confirmed(case: EvictionCase) -> bool:
+    return case.agreed.issuperset(case.table_at_request.slots[case.slot])
 
 
-def enough_agreed(case: Case) -> bool:
+def enough_owners_confirmed(case: EvictionCase) -> bool:
     """Return True if the confirmations of other owners meet the replication factor, and number at least two."""
-    others = case.agreed.intersection(case.asked_by.slots[case.slot]) - {case.member}
-    return len(others) >= max(2, case.asked_by.copies)
+    others = case.agreed.intersection(case.table_at_request.slots[case.slot]) - {case.member}
+    return len(others) >= max(2, case.table_at_request.replicas)
 
 
-def table_is_the_same(case: Case) -> bool:
+def table_is_unchanged(case: EvictionCase) -> bool:
     """Return True if no newer table, which might rely on this replica, has arrived since the request."""
-    return case.newest.number == case.asked_by.number
+    return case.newest.number == case.table_at_request.number
 
 
-def answers_are_young(case: Case) -> bool:
+def confirmations_are_fresh(case: EvictionCase) -> bool:
     """Return True if the confirmations are too recent for two disks to have failed and been replaced since."""
-    return 0 <= case.now_s - case.began_s < limits.TRIM_ANSWERS_S_MAX
+    return 0 <= case.now_s - case.requested_s < limits.TRIM_ANSWERS_S_MAX
 
 
-Condition = Callable[[Case], bool]
+Condition = Callable[[EvictionCase], bool]
 CONDITIONS: Final[tuple[Condition, ...]] = (
-    is_not_due,
-    every_holder_agreed,
-    enough_agreed,
-    table_is_the_same,
-    answers_are_young,
+    is_surplus_replica,
+    all_owners_confirmed,
+    enough_owners_confirmed,
+    table_is_unchanged,
+    confirmations_are_fresh,
 )
 
 
-def may_give_up(case: Case, conditions: Sequence[Condition] = CONDITIONS) -> bool:
+def may_evict(case: EvictionCase, conditions: Sequence[Condition] = CONDITIONS) -> bool:
     return all(condition(case) for condition in conditions)
 
 
-def may_vouch(member: str, slot: int, newest: Placement) -> bool:
+def may_confirm(member: str, slot: int, newest: Placement) -> bool:
     """Return True if a member may confirm its replicas: in its latest table it owns the slot and is not draining."""
-    return newest.is_due(member, slot) and member not in newest.leaving
+    return newest.owns_slot(member, slot) and member not in newest.draining

@@ -17,31 +17,31 @@ from raftfs.errors import RaftfsError
 from raftfs.server.consensus import MemberRecord
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.state import Reader
 from raftfs.wording import plural
 
 _RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finished in the meantime
 
 
-class _Audit(NamedTuple):
+class _RemovalAudit(NamedTuple):
     """A check of one member, valid while ``basis`` is unchanged. The task returns (objection, completion time)."""
 
     basis: object
     task: asyncio.Task[tuple[str, float]]
 
 
-class LastCopies:
-    def __init__(self, context: Context, replicas: Replicas, backfill: Backfill) -> None:
+class LastReplicaCheck:
+    def __init__(self, context: ServiceContext, replicas: Replicas, backfill: Backfill) -> None:
         self._me, self._transport, self._consensus = context.config.id, context.transport, context.consensus
         self._workers, self._thread, self._background = context.workers, context.housekeeping, context.background
         self._clock, self._replicas, self._backfill = context.clock, replicas, backfill
-        self._audits: dict[str, _Audit] = {}
-        self._checked_percents: dict[str, int] = {}
-        self._objections: dict[str, str] = {}
+        self._audits: dict[str, _RemovalAudit] = {}
+        self._progress_percent: dict[str, int] = {}
+        self._last_objections: dict[str, str] = {}
 
     def __repr__(self) -> str:
-        return f"<LastCopies, checking {sorted(self._audits)}>"
+        return f"<LastReplicaCheck, checking {sorted(self._audits)}>"
 
     async def objection(self, member: str, others: Set[MemberRecord], wait_s: float) -> str:
         """Return the reason why a member cannot be removed yet, or "" if ``others`` have all of its referenced chunks.
@@ -50,60 +50,62 @@ class LastCopies:
         if audit is None or audit.basis != basis or self._is_outdated(audit):
             if audit is not None:
                 audit.task.cancel()
-            self._checked_percents[member] = 0
-            work = self._audit(member, sorted(one.id for one in others))
-            audit = self._audits[member] = _Audit(basis, self._background.spawn(work, f"last copies on {member}"))
+            self._progress_percent[member] = 0
+            work = self._run_audit(member, sorted(one.id for one in others))
+            audit = self._audits[member] = _RemovalAudit(
+                basis, self._background.spawn(work, f"last copies on {member}")
+            )
         await asyncio.wait((audit.task,), timeout=wait_s)
         if not audit.task.done() or audit.task.cancelled():
             running = (
-                f"checking whether {member} holds the last replica of a chunk ({self._checked_percents[member]}% done)"
+                f"checking whether {member} holds the last replica of a chunk ({self._progress_percent[member]}% done)"
             )
-            earlier = self._objections.get(member)
+            earlier = self._last_objections.get(member)
             return f"{running}; the last check found: {earlier}" if earlier else running
         if self._audits.get(member) is audit:
             del self._audits[member]
-        self._objections[member] = audit.task.result()[0]
-        return self._objections[member]
+        self._last_objections[member] = audit.task.result()[0]
+        return self._last_objections[member]
 
-    def _is_outdated(self, audit: _Audit) -> bool:
+    def _is_outdated(self, audit: _RemovalAudit) -> bool:
         if not audit.task.done():
             return False
         if audit.task.cancelled() or audit.task.exception() is not None:
             return True
         return self._clock.monotonic() - audit.task.result()[1] > _RESULT_VALID_S
 
-    async def _audit(self, member: str, others: list[str]) -> tuple[str, float]:
+    async def _run_audit(self, member: str, others: list[str]) -> tuple[str, float]:
         after, count, objection = b"", 0, ""
-        asked = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to query
+        ordered = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to query
         try:
-            while page := await self._thread.call(partial(_digests, after)):
-                count += await self._count_held(member, await self._find_lacking(page, asked))
+            while page := await self._thread.call(partial(_read_digest_page, after)):
+                count += await self._count_replicas_on(member, await self._find_absent_on_all(page, ordered))
                 after = page[-1]
-                self._checked_percents[member] = after[0] * 100 // 256
+                self._progress_percent[member] = after[0] * 100 // 256
         except RaftfsError as error:
             objection = f"cannot check whether {member} holds the last replica of a chunk: {error.detail}"
         if count:
             objection = (
                 f"{member} holds the only replica of {plural(count, 'chunk')}, which the other members are now fetching"
             )
-            await asyncio.gather(*map(self._request_search, others))
+            await asyncio.gather(*map(self._request_full_scan, others))
         return objection, self._clock.monotonic()
 
-    async def _find_lacking(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
+    async def _find_absent_on_all(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
         """Return the chunks that none of these members has. Raise the request's error if a member does not respond."""
         for name in members:
             if not digests:
                 break
             if name == self._me:
-                found = await self._workers.run(self._replicas.have, digests)
+                found = await self._workers.run(self._replicas.presence_flags, digests)
             else:
                 found = await self._request(name, "chunk.have", digests)
             digests = [digest for digest, there in zip(digests, found, strict=True) if not there]
         return digests
 
-    async def _count_held(self, member: str, digests: list[bytes]) -> int:
+    async def _count_replicas_on(self, member: str, digests: list[bytes]) -> int:
         """Return how many of these chunks a member has, including evicted replicas that it can restore."""
-        absent = await self._find_lacking(digests, [member])
+        absent = await self._find_absent_on_all(digests, [member])
         count = len(digests) - len(absent)
         for start in range(0, len(absent), limits.BACKFILL_FETCH_CHUNKS):
             page = absent[start : start + limits.BACKFILL_FETCH_CHUNKS]
@@ -113,12 +115,12 @@ class LastCopies:
     async def _request(self, member: str, kind: str, digests: Sequence[bytes]) -> bytes:
         return await self._transport.request(member, kind, b"".join(digests), timeout_s=limits.CHUNK_GET_S_MAX)
 
-    async def _request_search(self, member: str) -> None:
+    async def _request_full_scan(self, member: str) -> None:
         if member == self._me:
-            return self._backfill.search_again()
+            return self._backfill.request_full_scan()
         with suppress(RaftfsError):  # an older release finds the chunks with its next scrub or restart
             await self._request(member, "chunk.search", ())
 
 
-def _digests(after: bytes, reader: Reader) -> list[bytes]:
-    return [ref.digest for ref in reader.chunks(after, limits.BACKFILL_PAGE_CHUNKS)]
+def _read_digest_page(after: bytes, reader: Reader) -> list[bytes]:
+    return [ref.digest for ref in reader.chunks_by_digest(after, limits.BACKFILL_PAGE_CHUNKS)]

@@ -12,20 +12,20 @@ if TYPE_CHECKING:
     from raftfs.server.service.cluster.status import NodeStatus
 
 
-def has_own_chunks(answer: NodeStatus | None, table: Placement, index: int) -> bool:
+def has_assigned_chunks(status: NodeStatus | None, table: Placement, index: int) -> bool:
     """Return True if a member responded and has all chunks that ``table`` assigns to it, as of this log index."""
-    return answer is not None and answer.placement == table.number and answer.complete_index >= index
+    return status is not None and status.table_number == table.number and status.complete_index >= index
 
 
-def count_copies(table: Placement, whole: Container[str]) -> list[int]:
-    return [sum(member in whole for member in holders) for holders in table.slots]
+def count_replicas_per_slot(table: Placement, complete: Container[str]) -> list[int]:
+    return [sum(member in complete for member in owners) for owners in table.slots]
 
 
-def count_short(table: Placement, answers: Mapping[str, NodeStatus | None]) -> int:
+def count_under_replicated_slots(table: Placement, statuses: Mapping[str, NodeStatus | None]) -> int:
     """Count the slots whose reachable, complete owners are fewer than the replication factor."""
-    whole = {
+    complete = {
         name
-        for name, answer in answers.items()
-        if answer is not None and has_own_chunks(answer, table, 1) and answer.complete
+        for name, status in statuses.items()
+        if status is not None and has_assigned_chunks(status, table, 1) and status.has_all_chunks
     }
-    return sum(count < table.copies for count in count_copies(table, whole))
+    return sum(count < table.replicas for count in count_replicas_per_slot(table, complete))

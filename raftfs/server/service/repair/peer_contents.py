@@ -20,110 +20,112 @@ from blake3 import blake3
 from raftfs import limits
 from raftfs.errors import InvalidRequest, RaftfsError, Unavailable
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.service.context import Context
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.workers import ReaderThread
 from raftfs.server.state import Reader
-from raftfs.server.state.storage.packs import PLACE_BYTES_MAX, ContentDamaged
+from raftfs.server.state.storage.packs import PACKED_LENGTH_MAX, CorruptContent
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 _log = logging.getLogger(__name__)
 
-Hashes = tuple[tuple[int, bytes], ...]
+StateHashes = tuple[tuple[int, bytes], ...]
 
 
-class _Request(msgspec.Struct, frozen=True, array_like=True):
+class _ContentRequest(msgspec.Struct, frozen=True, array_like=True):
     lengths: dict[
-        Annotated[int, msgspec.Meta(ge=1, le=INTEGER_MAX)], Annotated[int, msgspec.Meta(ge=1, le=PLACE_BYTES_MAX)]
+        Annotated[int, msgspec.Meta(ge=1, le=INTEGER_MAX)], Annotated[int, msgspec.Meta(ge=1, le=PACKED_LENGTH_MAX)]
     ]  # content → length of the requested prefix
-    hashes: Hashes
+    hashes: StateHashes
 
 
-class _Response(msgspec.Struct, frozen=True, array_like=True):
+class _ContentResponse(msgspec.Struct, frozen=True, array_like=True):
     found: dict[int, tuple[bytes, bytes]]  # content → its bytes and their digest
-    damaged: set[int]  # corrupt on the responding member too
+    corrupt_contents: set[int]  # corrupt on the responding member too
 
 
-_decode_request: Final = msgspec.msgpack.Decoder(_Request).decode
-_decode_response: Final = msgspec.msgpack.Decoder(_Response).decode
+_decode_request: Final = msgspec.msgpack.Decoder(_ContentRequest).decode
+_decode_response: Final = msgspec.msgpack.Decoder(_ContentResponse).decode
 
 
-class Fetched(NamedTuple):
+class FetchedContents(NamedTuple):
     """``found``: content → (bytes, member that sent them). ``lost``: contents that all peers reported as corrupt."""
 
     found: dict[int, tuple[bytes, str]]
     lost: set[int]
 
 
-class PeerContents:
+class PeerContentExchange:
     """Sends and serves ``content.get``. Calls ``on_corruption`` if serving a request reveals local corruption."""
 
     def __init__(
-        self, context: Context, thread: ReaderThread, hashes: Callable[[], Hashes],
-        on_damage: Callable[[ContentDamaged], None],
+        self, context: ServiceContext, thread: ReaderThread, hashes: Callable[[], StateHashes],
+        on_corruption: Callable[[CorruptContent], None],
     ) -> None:  # fmt: skip
         self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
-        self._thread, self._hashes, self._on_damage = thread, hashes, on_damage
-        self._transport.handle("content.get", self._on_get)
+        self._thread, self._state_hashes, self._on_corruption = thread, hashes, on_corruption
+        self._transport.set_handler("content.get", self._on_get)
 
-    async def fetch(self, lengths: Mapping[int, int]) -> Fetched:
+    async def fetch(self, lengths: Mapping[int, int]) -> FetchedContents:
         """Request prefixes of contents from all peers concurrently, so that a slow peer causes no delay."""
-        request = msgspec.msgpack.encode(_Request(dict(lengths), self._hashes()))
+        request = msgspec.msgpack.encode(_ContentRequest(dict(lengths), self._state_hashes()))
         peers = sorted(self._consensus.configuration.ids - {self._me})
-        requests = [asyncio.create_task(self._request(peer, request)) for peer in peers]
-        found, damaged = dict[int, tuple[bytes, str]](), Counter[int]()
+        requests = [asyncio.create_task(self._request_from_peer(peer, request)) for peer in peers]
+        found, corrupt = dict[int, tuple[bytes, str]](), Counter[int]()
         try:
             for finished in asyncio.as_completed(requests):
                 peer, response = await finished
-                damaged.update(response.damaged)
+                corrupt.update(response.corrupt_contents)
                 for content, (data, digest) in response.found.items():
-                    if len(data) == lengths.get(content) and digest == _digest(content, data):
+                    if len(data) == lengths.get(content) and digest == _content_digest(content, data):
                         found.setdefault(content, (data, peer))
                 if len(found) == len(lengths):
                     break
         finally:
             for task in requests:
                 task.cancel()
-        return Fetched(found, {content for content in lengths.keys() - found.keys() if damaged[content] == len(peers)})
+        return FetchedContents(
+            found, {content for content in lengths.keys() - found.keys() if corrupt[content] == len(peers)}
+        )
 
-    async def _request(self, peer: str, request: bytes) -> tuple[str, _Response]:
+    async def _request_from_peer(self, peer: str, request: bytes) -> tuple[str, _ContentResponse]:
         try:
             raw = await self._transport.request(peer, "content.get", request, timeout_s=limits.REPAIR_FETCH_S_MAX)
             return peer, _decode_response(raw)
         except (RaftfsError, *UNDECODABLE) as error:  # InvalidRequest if the peer's release is too old
             _log.debug("%s did not send the requested file contents: %s", peer, error)
-            return peer, _Response({}, set())
+            return peer, _ContentResponse({}, set())
 
     async def _on_get(self, peer: str, payload: memoryview) -> bytes:
         try:
             request = _decode_request(payload)
         except UNDECODABLE as error:
             raise InvalidRequest(f"invalid request for file contents: {error}") from None
-        if sum(request.lengths.values()) > limits.REPAIR_BATCH_BYTES + PLACE_BYTES_MAX:
+        if sum(request.lengths.values()) > limits.REPAIR_BATCH_BYTES + PACKED_LENGTH_MAX:
             raise InvalidRequest("cannot send file data for a repair: too many contents were requested at once")
-        here = dict(self._hashes())
-        if any(here.get(index, theirs) != theirs for index, theirs in request.hashes):
+        local_hashes = dict(self._state_hashes())
+        if any(local_hashes.get(index, theirs) != theirs for index, theirs in request.hashes):
             raise Unavailable(f"the state databases of {self._me} and {peer} differ")
         # In a corrupt database, only packed contents can be trusted, because they have their own checksums.
-        only_packed = self._consensus.rejoining is not None
-        found, damages = await self._thread.call(partial(_read, request.lengths, only_packed))
-        for damage in damages:
-            self._on_damage(damage)
-        return msgspec.msgpack.encode(_Response(found, {damage.content for damage in damages}))
+        only_packed = self._consensus.rejoin_reason is not None
+        found, corruptions = await self._thread.call(partial(_read_content_prefixes, request.lengths, only_packed))
+        for corruption in corruptions:
+            self._on_corruption(corruption)
+        return msgspec.msgpack.encode(_ContentResponse(found, {corruption.content for corruption in corruptions}))
 
 
-def _read(
+def _read_content_prefixes(
     lengths: Mapping[int, int], only_packed: bool, reader: Reader
-) -> tuple[dict[int, tuple[bytes, bytes]], list[ContentDamaged]]:
-    found, damages = {}, []
-    with reader.snapshot():
+) -> tuple[dict[int, tuple[bytes, bytes]], list[CorruptContent]]:
+    found, corruptions = {}, []
+    with reader.transaction():
         for content, length in lengths.items():
             try:
-                if (data := reader.first_bytes(content, length, only_packed=only_packed)) is not None:
-                    found[content] = data, _digest(content, data)
-            except ContentDamaged as damage:
-                damages.append(damage)
-    return found, damages
+                if (data := reader.read_inline_prefix(content, length, only_packed=only_packed)) is not None:
+                    found[content] = data, _content_digest(content, data)
+            except CorruptContent as damage:
+                corruptions.append(damage)
+    return found, corruptions
 
 
-def _digest(content: int, data: bytes) -> bytes:
+def _content_digest(content: int, data: bytes) -> bytes:
     return blake3(content.to_bytes(8, "big") + data).digest()

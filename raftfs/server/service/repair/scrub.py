@@ -26,25 +26,25 @@ from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing
 from raftfs.server.consensus import verify_segment
 from raftfs.server.service.chunk_replication.backfill import Backfill
 from raftfs.server.service.chunk_replication.replicas import Replicas
-from raftfs.server.service.cluster.status import Cluster
-from raftfs.server.service.context import Context
+from raftfs.server.service.cluster.status import ClusterView
+from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
-from raftfs.server.service.repair.state_transfer import SnapshotFetcher
-from raftfs.server.service.reports import Damage, ScrubReport
+from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
+from raftfs.server.service.reports import CorruptionRecord, ScrubReport
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import PAGE_BYTES, StateMachine, UploadAbort
-from raftfs.server.state.storage.page_checksums import PageDamaged
+from raftfs.server.state.storage.page_checksums import CorruptPage
 
 _log = logging.getLogger(__name__)
 
-_START: Final = b"start"
-_ENTRY: Final = b"entry"
-_FILE: Final = "scrub.json"
-_decoder: Final = msgspec.json.Decoder(ScrubReport)
+_START_PASS_REQUEST: Final = b"start"
+_APPEND_ENTRY_REQUEST: Final = b"entry"
+_PROGRESS_FILE: Final = "scrub.json"
+_report_decoder: Final = msgspec.json.Decoder(ScrubReport)
 
 
-class _Pass(msgspec.Struct):
+class _ScrubPass(msgspec.Struct):
     """The progress of one pass over all data, persisted in ``scrub.json``."""
 
     began_ms: int
@@ -58,46 +58,46 @@ class _Pass(msgspec.Struct):
     hurried: bool = False  # unthrottled, because a client is waiting or other corruption was found
     differed_ms: int | None = None  # when the local state was last replaced because it had diverged
 
-    def next(self, now_ms: int, *, hurried: bool) -> _Pass:
-        return _Pass(now_ms, last_ms=self.last_ms, found=self.found, hurried=hurried, differed_ms=self.differed_ms)
+    def next_pass(self, now_ms: int, *, hurried: bool) -> _ScrubPass:
+        return _ScrubPass(now_ms, last_ms=self.last_ms, found=self.found, hurried=hurried, differed_ms=self.differed_ms)
 
 
-def _load_pass(path: Path, now_ms: int) -> _Pass:
+def _load_pass(path: Path, now_ms: int) -> _ScrubPass:
     """Return the persisted progress, or a new pass if the file is unreadable, which is harmless."""
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_Pass)
+        return msgspec.json.decode(path.read_bytes(), type=_ScrubPass)
     except (OSError, *UNDECODABLE):
-        return _Pass(now_ms)
+        return _ScrubPass(now_ms)
 
 
-def request_pass(data_dir: Path, now_ms: int) -> None:
+def request_scrub_at_startup(data_dir: Path, now_ms: int) -> None:
     """Make a stopped node scrub all of its data at full speed when it starts."""
-    path = data_dir / _FILE
-    fsync.write_durably(path, msgspec.json.encode(_load_pass(path, now_ms).next(now_ms, hurried=True)))
+    path = data_dir / _PROGRESS_FILE
+    fsync.write_durably(path, msgspec.json.encode(_load_pass(path, now_ms).next_pass(now_ms, hurried=True)))
 
 
 class Scrub:
     """Reads all of this node's data once per period, and triggers the repair of any corruption."""
 
     def __init__(
-        self, context: Context, replicas: Replicas, backfill: Backfill, snapshots: SnapshotFetcher,
-        repair: ContentRepair, cluster: Cluster, proposer: Proposer,
+        self, context: ServiceContext, replicas: Replicas, backfill: Backfill, snapshots: StateSnapshotFetcher,
+        repair: ContentRepair, cluster: ClusterView, proposer: Proposer,
     ) -> None:  # fmt: skip
         config = context.config
-        self._me, self._path = config.id, config.data_dir / _FILE
-        self._replicas, self._backfill, self._snapshots = replicas, backfill, snapshots
+        self._me, self._path = config.id, config.data_dir / _PROGRESS_FILE
+        self._replicas, self._backfill, self._snapshot_fetcher = replicas, backfill, snapshots
         self._thread, self._workers, self._background = context.housekeeping, context.workers, context.background
         self._consensus, self._transport, self._clock = context.consensus, context.transport, context.clock
         self._verify_pages, self._cluster, self._proposer = context.verify_pages, cluster, proposer
-        self._throttle, self._period_s = Throttle(config.scrub_mb_per_s * 1e6), config.scrub_period_days * 86400
+        self._throttle, self._pass_interval_s = Throttle(config.scrub_mb_per_s * 1e6), config.scrub_period_days * 86400
         self._pass = _load_pass(self._path, self._clock.wall_ms())
-        self._stored_s = 0.0  # monotonic time at which the progress was last persisted
-        self._running: asyncio.Task[None] | None = None
-        self._repair, repair.on_found = repair, self._count_damage
+        self._last_saved_s = 0.0  # monotonic time at which the progress was last persisted
+        self._pass_task: asyncio.Task[None] | None = None
+        self._repair, repair.on_corruption = repair, self._count_corruption
         self.bytes_read = 0  # since the process started
         # Intervals: between checks whether a pass is due, between saves of the progress, and between retries.
-        self.look_s, self.note_s, self.retry_s = limits.SCRUB_LOOK_S, limits.SCRUB_NOTE_S, limits.SCRUB_RETRY_S
-        self._transport.handle("scrub", self._on_ask)
+        self.poll_s, self.save_s, self.retry_s = limits.SCRUB_LOOK_S, limits.SCRUB_NOTE_S, limits.SCRUB_RETRY_S
+        self._transport.set_handler("scrub", self._on_scrub_request)
 
     def __repr__(self) -> str:
         return f"<Scrub of {self._me}, {self._pass}>"
@@ -107,158 +107,160 @@ class Scrub:
     async def run(self) -> None:
         """Start a pass whenever one is due, or resume the pass that a restart interrupted."""
         if not self._pass.hurried:
-            await asyncio.sleep(self.look_s)
+            await asyncio.sleep(self.poll_s)
         while True:
-            if not self._is_running and self._is_due():
-                self._begin()
-            await asyncio.sleep(self.look_s)
+            if not self._is_running and self._prepare_pass_if_due():
+                self._start_pass_task()
+            await asyncio.sleep(self.poll_s)
 
-    def now(self) -> None:
+    def start_unthrottled(self) -> None:
         """Start a pass at full disk speed now, replacing a throttled pass that is running."""
         if self._is_running and self._pass.hurried:
             return
-        if self._running is not None:
-            self._running.cancel()
-        self._pass = self._pass.next(self._clock.wall_ms(), hurried=True)
-        self._begin()
+        if self._pass_task is not None:
+            self._pass_task.cancel()
+        self._pass = self._pass.next_pass(self._clock.wall_ms(), hurried=True)
+        self._start_pass_task()
 
     @property
     def _is_running(self) -> bool:
-        return self._running is not None and not self._running.done()
+        return self._pass_task is not None and not self._pass_task.done()
 
-    def _is_due(self) -> bool:
+    def _prepare_pass_if_due(self) -> bool:
         if self._pass.part != "done":
             return True
         # A start time in the future came from a wrong clock, so a new pass is due.
-        if 0 <= self._clock.wall_ms() - self._pass.began_ms < self._period_s * 1000:
+        if 0 <= self._clock.wall_ms() - self._pass.began_ms < self._pass_interval_s * 1000:
             return False
-        self._pass = self._pass.next(self._clock.wall_ms(), hurried=False)
+        self._pass = self._pass.next_pass(self._clock.wall_ms(), hurried=False)
         return True
 
-    def _begin(self) -> None:
-        self._running = self._background.spawn(self._read_all(), "scrub")
+    def _start_pass_task(self) -> None:
+        self._pass_task = self._background.spawn(self._run_pass(), "scrub")
 
-    async def _store_pass(self) -> None:
-        self._stored_s = self._clock.monotonic()
+    async def _save_progress(self) -> None:
+        self._last_saved_s = self._clock.monotonic()
         await self._workers.run(fsync.write_durably, self._path, msgspec.json.encode(self._pass))
 
     # --- reading -------------------------------------------------------------------------------------------------
 
-    async def _read_all(self) -> None:
-        done = self._pass
-        if done.part == "log":
-            await self._read_log()
-            done.part = "state"
-        if done.part == "state":
+    async def _run_pass(self) -> None:
+        progress = self._pass
+        if progress.part == "log":
+            await self._scrub_log()
+            progress.part = "state"
+        if progress.part == "state":
             try:
-                await self._read_state()
+                await self._scrub_state()
             except CorruptData as error:
-                return await self.renew_state(error)
-            done.part, done.place = "chunks", ""
-        for first in range(int(done.place[:2] or "0", 16), FOLDERS):
-            await self._read_folder(first)
-        done.part, done.last_ms, done.hurried = "done", self._clock.wall_ms(), False
-        await self._store_pass()
-        _log.info("scrub: verified %d bytes of the Raft log, the state database and chunks", done.bytes)
+                return await self.repair_state(error)
+            progress.part, progress.place = "chunks", ""
+        for slot in range(int(progress.place[:2] or "0", 16), FOLDERS):
+            await self._scrub_chunk_directory(slot)
+        progress.part, progress.last_ms, progress.hurried = "done", self._clock.wall_ms(), False
+        await self._save_progress()
+        _log.info("scrub: verified %d bytes of the Raft log, the state database and chunks", progress.bytes)
         return None
 
-    async def _read_log(self) -> None:
+    async def _scrub_log(self) -> None:
         for path, last in self._consensus.log_files:
             try:
-                await self._verify(partial(self._workers.run, verify_segment, path, last))
+                await self._run_verification_step(partial(self._workers.run, verify_segment, path, last))
             except CorruptData as error:
                 _log.error(
                     "%s: the segment will be deleted once the state database contains all of its entries", error.detail
                 )
                 self._pass.damages.append((error.detail, self._me))
                 self._pass.found += 1
-                self._consensus.discard_log(path)
-                self._background.spawn(self._replace_segment(path), "new log segment")
+                self._consensus.discard_log_file(path)
+                self._background.spawn(self._rotate_out_segment(path), "new log segment")
 
-    async def _replace_segment(self, path: Path) -> None:
+    async def _rotate_out_segment(self, path: Path) -> None:
         """Append log entries until a corrupt segment is deleted. The newest segment can be deleted only after another
         entry, so on an idle cluster it would remain and prevent the node from restarting."""
         while any(path == present for present, _ in self._consensus.log_files):
             if (leader := self._consensus.leader_id) == self._me:
-                await self._write_entry()
+                await self._propose_no_op()
             elif leader is not None:
-                await self._ask(leader, _ENTRY)
+                await self._request_report(leader, _APPEND_ENTRY_REQUEST)
             await asyncio.sleep(self.retry_s)
 
-    async def _write_entry(self) -> None:
+    async def _propose_no_op(self) -> None:
         with suppress(RaftfsError):  # no upload has this id, so the command changes nothing
             await self._proposer.propose(UploadAbort(0))
 
-    async def _read_state(self) -> None:
+    async def _scrub_state(self) -> None:
         """Verify the database, then the packs. The cursor is the next page, or ``+`` and the last content id."""
         page, _, content = self._pass.place.partition("+")
         if not content:
             first = int(page or "1")
-            while await self._verify(partial(self._workers.run, self._check_pages, first)):
+            while await self._run_verification_step(partial(self._workers.run, self._check_pages, first)):
                 first += limits.SCRUB_PAGES
                 self._pass.place = str(first)
         last: int | None = int(content or "0")
 
-        async def look() -> int:
+        async def verify_next_batch() -> int:
             nonlocal last
-            last, size = await self._repair.verify(last or 0)
+            last, size = await self._repair.verify_batch(last or 0)
             return size
 
         while last is not None:
             self._pass.place = f"+{last}"
-            await self._verify(look)
-        await self._repair.settle()
+            await self._run_verification_step(verify_next_batch)
+        await self._repair.refresh_report()
 
-    def _count_damage(self) -> None:
+    def _count_corruption(self) -> None:
         self._pass.found += 1
 
     @property
-    def _is_alone(self) -> bool:
+    def _is_only_voter(self) -> bool:
         return self._consensus.configuration.voters == {self._me}
 
-    async def replace_state(self, error: CorruptData) -> None:
+    async def replace_diverged_state(self, error: CorruptData) -> None:
         """Replace a diverged state using ``repair_state``. If the state diverged shortly before too, first wait out a
         cooldown without serving reads: the cause persists, and the node would serve wrong data between replacements."""
-        self._consensus.withdraw(error.detail)
+        self._consensus.invalidate_state(error.detail)
         before_ms, now_ms = self._pass.differed_ms, self._clock.wall_ms()
         if before_ms is not None and 0 <= now_ms - before_ms < limits.STATE_REST_S * 1000:
-            rest_s = limits.STATE_REST_S - (now_ms - before_ms) / 1000
+            cooldown_s = limits.STATE_REST_S - (now_ms - before_ms) / 1000
             again = (
-                f"{error.detail}, for the second time: this member serves no reads for {rest_s / 60:.0f} minutes, "
+                f"{error.detail}, for the second time: this member serves no reads for {cooldown_s / 60:.0f} minutes, "
                 "then fetches a state snapshot"
             )
             _log.critical("%s. Check which releases the members run, and test this machine's RAM", again)
-            self._consensus.withdraw(again)
-            await asyncio.sleep(rest_s)
+            self._consensus.invalidate_state(again)
+            await asyncio.sleep(cooldown_s)
         self._pass.differed_ms = self._clock.wall_ms()
-        await self.renew_state(error)
+        await self.repair_state(error)
 
-    async def renew_state(self, error: CorruptData) -> None:
+    async def repair_state(self, error: CorruptData) -> None:
         """Replace the corrupt or diverged local state with a state snapshot from another member, or else correct it in
         place. The node then restarts, which ends this service."""
         _log.error("%s: this member serves no reads until its database is repaired", error.detail)
-        damages = self._pass.damages
-        damages.append((error.detail, None))
+        corruptions = self._pass.damages
+        corruptions.append((error.detail, None))
         self._pass.found += 1
-        self._consensus.withdraw(f"{error.detail}; waiting for a state snapshot from another member")
-        if self._is_alone and not await self._correct(error):
+        self._consensus.invalidate_state(f"{error.detail}; waiting for a state snapshot from another member")
+        if self._is_only_voter and not await self._correct_flipped_bits(error):
             return self._consensus.fail(error)
-        source = self._me if self._is_alone else await self._copy_or_correct(error)
+        source = self._me if self._is_only_voter else await self._fetch_or_correct_state(error)
         _log.warning("%s: repaired from %s", error.detail, "its checksum" if source == self._me else source)
-        damages[-1], self._pass.place = (error.detail, source), ""
-        await self._store_pass()
-        self._snapshots.ready.set()
+        corruptions[-1], self._pass.place = (error.detail, source), ""
+        await self._save_progress()
+        self._snapshot_fetcher.restart_needed.set()
         return None
 
-    async def _copy_or_correct(self, error: CorruptData) -> str:
+    async def _fetch_or_correct_state(self, error: CorruptData) -> str:
         """Fetch a state snapshot or, if no member can provide one, try to correct the corruption in place. Return the
         member that had the correct data."""
-        copying = self._background.spawn(self._snapshots.renew(self._undamaged_voters), "copy of the state")
+        copying = self._background.spawn(
+            self._snapshot_fetcher.fetch_replacement(self._intact_voters), "copy of the state"
+        )
         try:
-            while not copying.done() and await self._undamaged_voters():
+            while not copying.done() and await self._intact_voters():
                 await asyncio.wait([copying], timeout=limits.SNAPSHOT_RETRY_S)
             if not copying.done():
-                if await self._correct(error):
+                if await self._correct_flipped_bits(error):
                     return self._me
                 _log.critical(
                     "no reachable member has an intact state database to copy. Start the members that are down; if "
@@ -268,42 +270,42 @@ class Scrub:
         finally:
             copying.cancel()
 
-    async def _undamaged_voters(self) -> list[str]:
+    async def _intact_voters(self) -> list[str]:
         statuses, voters = await self._cluster.ask_all(), self._consensus.configuration.voters
         return [name for name in sorted(voters) if (status := statuses.get(name)) and status.rejoining is None]
 
-    async def _correct(self, error: CorruptData) -> bool:
+    async def _correct_flipped_bits(self, error: CorruptData) -> bool:
         """Correct single flipped bits in the database. Return False if that does not repair the corruption, including
         when the page was rewritten in the meantime and may still contain it."""
-        if not isinstance(error, PageDamaged):
+        if not isinstance(error, CorruptPage):
             return False
         try:
-            return error.page in await self._consensus.between_entries(StateMachine.correct_pages)
+            return error.page in await self._consensus.run_between_entries(StateMachine.correct_bit_flips)
         except (CorruptData, OSError):
             return False
 
     def _check_pages(self, first: int) -> int:
         return PAGE_BYTES * self._verify_pages(first, limits.SCRUB_PAGES)
 
-    async def _read_folder(self, first: int) -> None:
-        store, done = self._replicas.store, self._pass
-        names = await self._workers.run(store.names, first)
+    async def _scrub_chunk_directory(self, slot: int) -> None:
+        store, progress = self._replicas.store, self._pass
+        names = await self._workers.run(store.digests_in_slot, slot)
         for digest in sorted(names):
-            if digest.hex() > done.place:
-                await self._verify(partial(self._workers.run, store.verify, digest))
-                done.place = digest.hex()
-        held = await self._thread.call(lambda reader: reader.chunks_under(first))
-        for digest in held.keys() - await self._workers.run(store.names, first):
-            self._backfill.absent(digest, held[digest][0])
+            if digest.hex() > progress.place:
+                await self._run_verification_step(partial(self._workers.run, store.verify, digest))
+                progress.place = digest.hex()
+        referenced = await self._thread.call(lambda reader: reader.chunks_in_slot(slot))
+        for digest in referenced.keys() - await self._workers.run(store.digests_in_slot, slot):
+            self._backfill.report_absent(digest, referenced[digest][0])
 
-    async def _verify(self, look: Callable[[], Awaitable[int]]) -> int:
+    async def _run_verification_step(self, step: Callable[[], Awaitable[int]]) -> int:
         """Call ``step``, which verifies some data, and return the bytes read (0 if the file is gone). Running out of
         file descriptors or memory is not corruption, so the step is then retried."""
-        if self._clock.monotonic() - self._stored_s >= self.note_s:
-            await self._store_pass()
+        if self._clock.monotonic() - self._last_saved_s >= self.save_s:
+            await self._save_progress()
         while True:
             try:
-                size = await look()
+                size = await step()
                 break
             except (FileNotFoundError, ChunkMissing):
                 return 0  # deleted or garbage-collected in the meantime
@@ -315,13 +317,13 @@ class Scrub:
         self._pass.bytes += size
         self.bytes_read += size
         if not self._pass.hurried:
-            await self._throttle.take(size)
+            await self._throttle.acquire(size)
         return size
 
     # --- reports -------------------------------------------------------------------------------------------------
 
     @property
-    def found(self) -> int:
+    def corruption_count(self) -> int:
         """The number of corruptions ever found in this node's log, database and packs."""
         return self._pass.found
 
@@ -335,35 +337,37 @@ class Scrub:
             bytes=self._pass.bytes,
             began_ms=self._pass.began_ms,
             finished_ms=self._pass.last_ms,
-            damages=[Damage(what=what, repaired_from=source) for what, source in self._damages()],
-            lost_contents=self._repair.lost,
-            lost_chunks=self._backfill.lost,
+            damages=[CorruptionRecord(what=what, repaired_from=source) for what, source in self._list_corruptions()],
+            lost_contents=self._repair.lost_count,
+            lost_chunks=self._backfill.lost_chunk_count,
         )
 
-    def _damages(self) -> Iterator[tuple[str, str | None]]:
+    def _list_corruptions(self) -> Iterator[tuple[str, str | None]]:
         yield from self._pass.damages
-        yield from self._repair.damages()
-        for digest, source in self._replicas.damages.items():
+        yield from self._repair.list_corruptions()
+        for digest, source in self._replicas.recent_corruptions.items():
             yield f"chunk {digest.hex()}", source
 
     async def report_all(self, *, start: bool = False) -> list[ScrubReport]:
         """Return every member's report. With ``start``, each member first starts an unthrottled pass."""
         if start:
-            self.now()
+            self.start_unthrottled()
         others = [member.id for member in self._consensus.configuration.members if member.id != self._me]
-        answers = await asyncio.gather(*(self._ask(peer, _START if start else b"") for peer in others))
-        return sorted([self.report(), *answers], key=lambda report: report.id)
+        reports = await asyncio.gather(
+            *(self._request_report(peer, _START_PASS_REQUEST if start else b"") for peer in others)
+        )
+        return sorted([self.report(), *reports], key=lambda report: report.id)
 
-    async def _ask(self, peer: str, payload: bytes) -> ScrubReport:
+    async def _request_report(self, peer: str, payload: bytes) -> ScrubReport:
         try:
-            answer = await self._transport.request(peer, "scrub", payload, timeout_s=limits.STATUS_S_MAX)
-            return _decoder.decode(answer)
+            response = await self._transport.request(peer, "scrub", payload, timeout_s=limits.STATUS_S_MAX)
+            return _report_decoder.decode(response)
         except (RaftfsError, *UNDECODABLE):
             return ScrubReport(id=peer, reachable=False)
 
-    async def _on_ask(self, peer: str, payload: memoryview) -> bytes:
-        if bytes(payload) == _START:
-            self.now()
-        elif bytes(payload) == _ENTRY:
-            await self._write_entry()
+    async def _on_scrub_request(self, peer: str, payload: memoryview) -> bytes:
+        if bytes(payload) == _START_PASS_REQUEST:
+            self.start_unthrottled()
+        elif bytes(payload) == _APPEND_ENTRY_REQUEST:
+            await self._propose_no_op()
         return msgspec.json.encode(self.report())

@@ -13,10 +13,10 @@ from typing import Final
 from raftfs import paths
 from raftfs.server.state.commands import Code, Result, Share, ShareCreate, ShareRevoke
 from raftfs.server.state.formats import COMMANDS_SINCE, OWNERS_SINCE
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 SHARES_SINCE: Final = COMMANDS_SINCE[ShareCreate]
 """The data format in which the table was added."""
@@ -31,18 +31,18 @@ def find_share(db: sqlite3.Connection, *, digest: bytes | None = None, name: str
     return None if row is None else Share(*row)
 
 
-def find_open_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | None:
+def find_public_share(db: sqlite3.Connection, path: str, now_ms: int) -> Share | None:
     """Return an active public share (one without a link) of the normalized path or one of its ancestors, if any."""
-    for above in (path, *paths.above(path)):
-        row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE digest IS NULL AND path = ?", (above,)).fetchone()
-        if row is not None and holds(db, found := Share(*row), now_ms):
+    for ancestor in (path, *paths.ancestors(path)):
+        row = db.execute(f"SELECT {_COLUMNS} FROM share WHERE digest IS NULL AND path = ?", (ancestor,)).fetchone()
+        if row is not None and is_share_active(db, found := Share(*row), now_ms):
             return found
     return None
 
 
 def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
     rows = db.execute(f"SELECT {_COLUMNS} FROM share ORDER BY path, id").fetchall()
-    return [share for row in rows if holds(db, share := Share(*row), now_ms)]
+    return [share for row in rows if is_share_active(db, share := Share(*row), now_ms)]
 
 
 def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
@@ -60,7 +60,7 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
     ]
 
 
-def holds(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
+def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
     """Return True unless the share has expired, or is tied to contents that have been replaced."""
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
         return False
@@ -76,55 +76,55 @@ def _contents_revision(db: sqlite3.Connection, path: str) -> int | None:
 class Shares:
     """Applies the share commands, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
     def create(self, command: ShareCreate) -> Result:
         rules, now_ms = self._meta.rules, self._meta.clock_ms
-        _check(command, rules)
-        there = namespace.find(self._db, command.path)
-        if there is None:
-            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
+        _check_create(command, rules)
+        entry = namespace.find(self._db, command.path)
+        if entry is None:
+            raise Rejected(Code.NOT_FOUND, f"{command.path} does not exist")
         if command.revision not in (None, _contents_revision(self._db, command.path)):
-            raise Refused(
+            raise Rejected(
                 Code.PRECONDITION_FAILED,
                 f"the current contents of {command.path} are not those of revision {command.revision}",
             )
-        present = self._find_alike(command)
-        for one in present:
-            if not holds(self._db, one, now_ms):
+        conflicting = self._find_conflicting(command)
+        for one in conflicting:
+            if not is_share_active(self._db, one, now_ms):
                 continue
-            if _has_same_fields(one, command):
+            if _is_same_share(one, command):
                 return Result(Code.OK, self._meta.revision)
             if command.digest is not None or one.digest is not None or one.path != command.path:
-                raise Refused(Code.ALREADY_EXISTS, f"share {one.name!r} already exists: revoke it first")
-        if not present:
-            self._make_room(rules)
-        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in present])
+                raise Rejected(Code.ALREADY_EXISTS, f"share {one.name!r} already exists: revoke it first")
+        if not conflicting:
+            self._ensure_capacity(rules)
+        self._db.executemany("DELETE FROM share WHERE id = ?", [(one.id,) for one in conflicting])
         self._db.execute("DELETE FROM share WHERE expires_at_ms <= ?", (now_ms,))
-        ends_ms = self._expiry(command)
+        expiry_ms = self._expiry_ms(command)
         self._db.execute(
             "INSERT INTO share (name, path, digest, password, maker, created_ms, expires_at_ms, revision, inode)"
             " VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)",
-            (command.name, command.path, command.digest, command.password, command.maker, now_ms, ends_ms,
-             command.revision, None if command.revision is None else there.inode),
+            (command.name, command.path, command.digest, command.password, command.creator, now_ms, expiry_ms,
+             command.revision, None if command.revision is None else entry.inode),
         )  # fmt: skip
         return Result(Code.CREATED, self._meta.revision)
 
     def revoke(self, command: ShareRevoke) -> Result:
         if self._db.execute("DELETE FROM share WHERE name = ?", (command.name,)).rowcount == 0:
-            raise Refused(Code.NOT_FOUND, f"there is no share {command.name!r}")
+            raise Rejected(Code.NOT_FOUND, f"there is no share {command.name!r}")
         return Result(Code.OK, self._meta.revision)
 
-    def _expiry(self, command: ShareCreate) -> int | None:
+    def _expiry_ms(self, command: ShareCreate) -> int | None:
         """Return when a new share expires; None for never."""
         ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
-        if self._meta.version >= OWNERS_SINCE:
+        if self._meta.format >= OWNERS_SINCE:
             query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"
             ends += [end for (end,) in self._db.execute(query, (self._meta.token,))]
         return min(ends, default=None)
 
-    def _find_alike(self, command: ShareCreate) -> list[Share]:
+    def _find_conflicting(self, command: ShareCreate) -> list[Share]:
         """Return the shares with the new share's name or link or, if it is public, the public share of its path."""
         rows = self._db.execute(
             f"SELECT {_COLUMNS} FROM share WHERE name = :name OR digest = :digest"
@@ -133,40 +133,40 @@ class Shares:
         ).fetchall()
         return [Share(*row) for row in rows]
 
-    def _make_room(self, rules: Rules) -> None:
+    def _ensure_capacity(self, rules: Rules) -> None:
         """If the table is full, delete inactive shares. Reject the command if there are none."""
         if self._db.execute("SELECT count(*) FROM share").fetchone()[0] < rules.shares_max:
             return
-        over = "expires_at_ms <= ? OR (inode IS NOT NULL AND inode NOT IN (SELECT inode FROM version))"
-        if self._db.execute(f"DELETE FROM share WHERE {over}", (self._meta.clock_ms,)).rowcount == 0:
-            raise Refused(
+        inactive = "expires_at_ms <= ? OR (inode IS NOT NULL AND inode NOT IN (SELECT inode FROM version))"
+        if self._db.execute(f"DELETE FROM share WHERE {inactive}", (self._meta.clock_ms,)).rowcount == 0:
+            raise Rejected(
                 Code.INVALID,
                 f"the limit of {rules.shares_max} shares has been reached: revoke some, or share a directory instead "
                 "of its files",
             )
 
 
-def _check(command: ShareCreate, rules: Rules) -> None:
+def _check_create(command: ShareCreate, rules: Rules) -> None:
     if not rules.token_name.fullmatch(command.name):
-        raise Refused(Code.INVALID, f"{command.name!r} is not a valid share name")
+        raise Rejected(Code.INVALID, f"{command.name!r} is not a valid share name")
     check_path(command.path, rules)
     for what, data in (("digest", command.digest), ("password hash", command.password)):
         if data is not None and len(data) != rules.digest_bytes:
-            raise Refused(Code.INVALID, f"a {what} must have {rules.digest_bytes} bytes, not {len(data)}")
+            raise Rejected(Code.INVALID, f"a {what} must have {rules.digest_bytes} bytes, not {len(data)}")
     if command.password is not None and command.digest is None:
-        raise Refused(Code.INVALID, "only a share link can have a password")
+        raise Rejected(Code.INVALID, "only a share link can have a password")
     if command.expires_ms is not None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
     if command.revision is not None:
         check_range("revision", command.revision, 0, INTEGER_MAX)
-    check_range("length of the creator's name", len(command.maker.encode()), 0, rules.lease_holder_bytes_max)
+    check_range("length of the creator's name", len(command.creator.encode()), 0, rules.lease_holder_bytes_max)
 
 
-def _has_same_fields(present: Share, command: ShareCreate) -> bool:
+def _is_same_share(existing: Share, command: ShareCreate) -> bool:
     """Return True if the command would create the same share. A link's expiry differs on each retry, and is ignored."""
-    same = (present.name, present.path, present.digest, present.password, present.revision) == (
+    same = (existing.name, existing.path, existing.digest, existing.password, existing.revision) == (
         command.name, command.path, command.digest, command.password, command.revision,
     )  # fmt: skip
     if command.digest is None:
-        return same and command.expires_ms is None and present.expires_at_ms is None
-    return same and (command.expires_ms is None) == (present.expires_at_ms is None)
+        return same and command.expires_ms is None and existing.expires_at_ms is None
+    return same and (command.expires_ms is None) == (existing.expires_at_ms is None)

@@ -16,10 +16,10 @@ from raftfs import paths
 from raftfs.server.state.access.shares import shares_of_token
 from raftfs.server.state.commands import Code, Grant, Result, Token, TokenCreate, TokenRevoke
 from raftfs.server.state.formats import FIELDS_SINCE
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import ROLES as ROLES  # for modules that check grants
 from raftfs.server.state.rules import Rules
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
 S3_KEYS_SINCE: Final = FIELDS_SINCE[TokenCreate]["s3_secret"]
 _COLUMNS: Final = "id, name, grants, digest, created_ms, expires_at_ms, requests_per_s"
@@ -30,7 +30,7 @@ _decode = msgspec.msgpack.Decoder(list[Grant]).decode
 def find_token(db: sqlite3.Connection, *, digest: bytes | None = None, name: str | None = None) -> Token | None:
     column, value = ("digest", digest) if digest is not None else ("name", name)
     row = db.execute(f"SELECT {_COLUMNS} FROM token WHERE {column} = ?", (value,)).fetchone()
-    return None if row is None else _token(row)
+    return None if row is None else _token_from_row(row)
 
 
 def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
@@ -42,15 +42,15 @@ def find_s3_secret(db: sqlite3.Connection, name: str) -> str | None:
 
 
 def list_tokens(db: sqlite3.Connection) -> list[Token]:
-    return [_token(row) for row in db.execute(f"SELECT {_COLUMNS} FROM token ORDER BY name")]
+    return [_token_from_row(row) for row in db.execute(f"SELECT {_COLUMNS} FROM token ORDER BY name")]
 
 
-def is_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
+def is_token_valid(db: sqlite3.Connection, token: int, now_ms: int) -> bool:
     row = db.execute("SELECT expires_at_ms FROM token WHERE id = ?", (token,)).fetchone()
     return row is not None and (row[0] is None or now_ms < row[0])
 
 
-def allows(grants: Sequence[Grant], role: str, path: str) -> bool:
+def grants_allow(grants: Sequence[Grant], role: str, path: str) -> bool:
     """Return True if the grants include ``role`` for the normalized path and everything below it."""
     needed = ROLES.index(role)
     return any(ROLES.index(one.role) >= needed and paths.is_inside(path, one.prefix) for one in grants)
@@ -65,10 +65,10 @@ def grants_of(db: sqlite3.Connection, token: int) -> list[Grant]:
 def is_permitted(db: sqlite3.Connection, token: int, role: str, path: str) -> bool:
     """Return True if the token with this id has ``role`` at the path. The id 0 stands for unrestricted callers: root
     tokens, members, and clients of a cluster without access control."""
-    return not token or allows(grants_of(db, token), role, path)
+    return not token or grants_allow(grants_of(db, token), role, path)
 
 
-def _token(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> Token:
+def _token_from_row(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> Token:
     token, name, grants, digest, created_ms, expires_at_ms, requests_per_s = row
     return Token(token, name, _decode(grants), digest, created_ms, expires_at_ms, requests_per_s)
 
@@ -76,39 +76,39 @@ def _token(row: tuple[int, str, bytes, bytes | None, int, int | None, int]) -> T
 class Tokens:
     """Applies the token commands, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db = db
         self._meta = meta
 
     def check(self, token: int) -> None:
         """Reject a command whose token is no longer valid. 0 means that the caller has no token in the state."""
-        if token and not is_valid(self._db, token, self._meta.clock_ms):
-            raise Refused(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
+        if token and not is_token_valid(self._db, token, self._meta.clock_ms):
+            raise Rejected(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
 
     def create(self, command: TokenCreate) -> Result:
         rules = self._meta.rules
-        _check(command, rules)
-        present = find_token(self._db, name=command.name)
-        if present is not None and self._is_unexpired(present):
-            if _has_same_fields(present, command) and command.s3_secret == self._find_s3_secret(command.name):
+        _check_create(command, rules)
+        existing = find_token(self._db, name=command.name)
+        if existing is not None and self._is_unexpired(existing):
+            if _is_same_token(existing, command) and command.s3_secret == self._find_s3_secret(command.name):
                 return Result(Code.OK, self._meta.revision)
-            raise Refused(Code.ALREADY_EXISTS, f"token {command.name!r} already exists: revoke it first")
+            raise Rejected(Code.ALREADY_EXISTS, f"token {command.name!r} already exists: revoke it first")
         if command.digest is not None:
             other = find_token(self._db, digest=command.digest)
             if other is not None and self._is_unexpired(other):
-                raise Refused(Code.ALREADY_EXISTS, "this token is already registered under another name")
+                raise Rejected(Code.ALREADY_EXISTS, "this token is already registered under another name")
         count, expired = self._db.execute(
             "SELECT count(*), count(*) FILTER (WHERE expires_at_ms <= ?) FROM token", (self._meta.clock_ms,)
         ).fetchone()
         if count - expired >= rules.tokens_max:
-            raise Refused(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
+            raise Rejected(Code.INVALID, f"the limit of {rules.tokens_max} tokens has been reached: revoke some")
         self._db.execute("DELETE FROM token WHERE expires_at_ms <= ?", (self._meta.clock_ms,))
-        self._forget_s3_keys()
-        ends_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
+        self._delete_orphaned_s3_keys()
+        expiry_ms = None if command.expires_ms is None else self._meta.clock_ms + command.expires_ms
         self._db.execute(
             "INSERT INTO token (name, grants, digest, created_ms, expires_at_ms, requests_per_s)"
             " VALUES (?, ?, ?, ?, ?, ?)",
-            (command.name, _encode(command.grants), command.digest, self._meta.clock_ms, ends_ms,
+            (command.name, _encode(command.grants), command.digest, self._meta.clock_ms, expiry_ms,
              command.requests_per_s),
         )  # fmt: skip
         if command.s3_secret is not None:
@@ -116,53 +116,53 @@ class Tokens:
         return Result(Code.CREATED, self._meta.revision)
 
     def revoke(self, command: TokenRevoke) -> Result:
-        shares = shares_of_token(self._db, command.name, self._meta.version) if command.shares else []
+        shares = shares_of_token(self._db, command.name, self._meta.format) if command.shares else []
         grants = grants_of(self._db, self._meta.token)
-        ended = [(one.id,) for one in shares if not self._meta.token or allows(grants, "writer", one.path)]
+        ended = [(one.id,) for one in shares if not self._meta.token or grants_allow(grants, "writer", one.path)]
         if self._db.execute("DELETE FROM token WHERE name = ?", (command.name,)).rowcount == 0 and not ended:
-            raise Refused(Code.NOT_FOUND, f"there is no token {command.name!r}")
+            raise Rejected(Code.NOT_FOUND, f"there is no token {command.name!r}")
         if ended:
             self._db.executemany("DELETE FROM share WHERE id = ?", ended)
-        self._forget_s3_keys()
+        self._delete_orphaned_s3_keys()
         return Result(Code.OK, self._meta.revision)
 
     def _find_s3_secret(self, name: str) -> str | None:
-        return None if self._meta.version < S3_KEYS_SINCE else find_s3_secret(self._db, name)
+        return None if self._meta.format < S3_KEYS_SINCE else find_s3_secret(self._db, name)
 
-    def _forget_s3_keys(self) -> None:
-        if self._meta.version >= S3_KEYS_SINCE:
+    def _delete_orphaned_s3_keys(self) -> None:
+        if self._meta.format >= S3_KEYS_SINCE:
             self._db.execute("DELETE FROM s3_key WHERE token NOT IN (SELECT id FROM token)")
 
     def _is_unexpired(self, token: Token) -> bool:
         return token.expires_at_ms is None or self._meta.clock_ms < token.expires_at_ms
 
 
-def _check(command: TokenCreate, rules: Rules) -> None:
+def _check_create(command: TokenCreate, rules: Rules) -> None:
     if not rules.token_name.fullmatch(command.name):
-        raise Refused(
+        raise Rejected(
             Code.INVALID,
             f"invalid token name {command.name!r}: use 1 to 63 characters from A-Z, a-z, 0-9 and . _ @ -, starting "
             "with a letter or a digit",
         )
     if len(command.grants) > rules.token_grants_max:
-        raise Refused(
+        raise Rejected(
             Code.INVALID, f"a token can have at most {rules.token_grants_max} grants, not {len(command.grants)}"
         )
     for grant in command.grants:
         check_path(grant.prefix, rules)
         if grant.role not in rules.token_roles:
-            raise Refused(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
+            raise Rejected(Code.INVALID, f"role {grant.role!r} is not one of {', '.join(rules.token_roles)}")
     if command.digest is not None and len(command.digest) != rules.digest_bytes:
-        raise Refused(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")
+        raise Rejected(Code.INVALID, f"a SHA-256 digest has {rules.digest_bytes} bytes, not {len(command.digest)}")
     if command.expires_ms is not None:
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
     if command.s3_secret is not None and not rules.s3_secret.fullmatch(command.s3_secret):
-        raise Refused(Code.INVALID, "the secret of an S3 key must consist of 40 letters and digits")
+        raise Rejected(Code.INVALID, "the secret of an S3 key must consist of 40 letters and digits")
     check_range("requests_per_s", command.requests_per_s, 0, rules.requests_per_s_max)
 
 
-def _has_same_fields(present: Token, command: TokenCreate) -> bool:
+def _is_same_token(existing: Token, command: TokenCreate) -> bool:
     """Return True if the command would create the same token. The expiry time differs on each retry, and is ignored."""
-    return (present.grants, present.digest, present.requests_per_s, present.expires_at_ms is None) == (
+    return (existing.grants, existing.digest, existing.requests_per_s, existing.expires_at_ms is None) == (
         command.grants, command.digest, command.requests_per_s, command.expires_ms is None,
     )  # fmt: skip

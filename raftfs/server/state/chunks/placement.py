@@ -10,78 +10,78 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.commands import Code, Place, Placement, Result, decode_placement, encode
+from raftfs.server.state.commands import Code, Placement, Result, SetPlacement, decode_placement, encode
 from raftfs.server.state.formats import COMMANDS_SINCE
-from raftfs.server.state.rejections import Refused, check_range
+from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
-PLACEMENT_SINCE: Final = COMMANDS_SINCE[Place]
+PLACEMENT_SINCE: Final = COMMANDS_SINCE[SetPlacement]
 """The data format in which the table was added."""
 
-EVERYWHERE: Final = Placement()
+FULL_REPLICATION: Final = Placement()
 """The placement in effect while there is no table."""
 
 
-def load_placement(db: sqlite3.Connection, known: Placement = EVERYWHERE) -> Placement:
+def load_placement(db: sqlite3.Connection, cached: Placement = FULL_REPLICATION) -> Placement:
     """Return the current table. ``cached``: an earlier result, which is reused if it is still current."""
     row = db.execute("SELECT number FROM placement").fetchone()
     if row is None:
-        return EVERYWHERE
-    if row[0] == known.number:
-        return known
+        return FULL_REPLICATION
+    if row[0] == cached.number:
+        return cached
     return decode_placement(db.execute("SELECT data FROM placement").fetchone()[0])
 
 
-class Places:
+class PlacementTable:
     """Applies placement changes, which leave the tree's revision alone, and checks the replica count of new chunks."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
 
-    def set(self, command: Place) -> Result:
-        present = load_placement(self._db).number
-        if command.present != present:
-            raise Refused(
+    def set(self, command: SetPlacement) -> Result:
+        current = load_placement(self._db).number
+        if command.expected_number != current:
+            raise Rejected(
                 Code.PRECONDITION_FAILED,
                 f"cannot apply the new placement, because "
-                f"the placement table has changed: its number is now {present}, not {command.present}",
+                f"the placement table has changed: its number is now {current}, not {command.expected_number}",
             )
-        if command.copies or command.slots or command.leaving:
-            _check(command, self._meta.rules)
-        new = Placement(present + 1, command.copies, command.slots, command.leaving)
+        if command.replicas or command.slots or command.draining:
+            _check_table(command, self._meta.rules)
+        new = Placement(current + 1, command.replicas, command.slots, command.draining)
         self._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (new.number, encode(new)))
         return Result(Code.OK, self._meta.revision)
 
-    def check_copies(self, held_by: list[str]) -> None:
+    def check_replicas(self, held_by: list[str]) -> None:
         """Reject a reference to a chunk that has too few replicas on members that are not draining."""
-        if self._meta.version < PLACEMENT_SINCE:
+        if self._meta.format < PLACEMENT_SINCE:
             return
         table = load_placement(self._db)
-        staying = {*held_by} - {*table.leaving}
-        if len(staying) < table.copies_min:
-            raise Refused(
+        staying = {*held_by} - {*table.draining}
+        if len(staying) < table.write_quorum:
+            raise Rejected(
                 Code.PRECONDITION_FAILED,
-                f"the chunk must be stored on {table.copies_min} members that are not draining, but it is only on "
+                f"the chunk must be stored on {table.write_quorum} members that are not draining, but it is only on "
                 f"{sorted(staying)}",
             )
 
 
-def _check(command: Place, rules: Rules) -> None:
+def _check_table(command: SetPlacement, rules: Rules) -> None:
     """Reject a table that could lose chunks: each slot needs ``copies`` distinct owners that are not draining."""
-    check_range("copies", command.copies, rules.copies_min, rules.members_max)
+    check_range("copies", command.replicas, rules.copies_min, rules.members_max)
     check_range("number of slots", len(command.slots), rules.slots, rules.slots)
-    for member in {*command.leaving, *(member for holders in command.slots for member in holders)}:
+    for member in {*command.draining, *(member for owners in command.slots for member in owners)}:
         if rules.member_id.fullmatch(member) is None:
-            raise Refused(Code.INVALID, f"{member!r} is not a valid member id")
-    for number, holders in enumerate(command.slots):
-        if len({*holders}) != len(holders) or len(holders) < command.copies:
-            raise Refused(
+            raise Rejected(Code.INVALID, f"{member!r} is not a valid member id")
+    for number, owners in enumerate(command.slots):
+        if len({*owners}) != len(owners) or len(owners) < command.replicas:
+            raise Rejected(
                 Code.INVALID,
-                f"slot {number} must be assigned to {command.copies} different members, but is assigned to "
-                f"{', '.join(holders) or 'none'}",
+                f"slot {number} must be assigned to {command.replicas} different members, but is assigned to "
+                f"{', '.join(owners) or 'none'}",
             )
-        if leaving := {*holders} & {*command.leaving}:
-            raise Refused(
-                Code.INVALID, f"{', '.join(sorted(leaving))} is draining and cannot be assigned slot {number}"
+        if draining := {*owners} & {*command.draining}:
+            raise Rejected(
+                Code.INVALID, f"{', '.join(sorted(draining))} is draining and cannot be assigned slot {number}"
             )

@@ -11,7 +11,7 @@ import sqlite3
 from typing import NoReturn
 
 from raftfs import paths
-from raftfs.server.state.chunks.placement import Places
+from raftfs.server.state.chunks.placement import PlacementTable
 from raftfs.server.state.commands import (
     ChunkRef,
     Code,
@@ -27,38 +27,38 @@ from raftfs.server.state.commands import (
     decode_plan,
     encode,
 )
-from raftfs.server.state.rejections import Refused, check_content_type, check_metadata, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.contents import drop_chunks
 from raftfs.server.state.storage.pieces import whole_chunks
-from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
-_COLUMNS = "SELECT id, path, offset, expires_at_ms, name, plan FROM upload"
+_SELECT_UPLOAD = "SELECT id, path, offset, expires_at_ms, name, plan FROM upload"
 
 
 def load_upload(db: sqlite3.Connection, upload_id: int) -> UploadState | None:
     if not 0 < upload_id <= INTEGER_MAX:
         return None
-    return _state(db.execute(f"{_COLUMNS} WHERE id = ?", (upload_id,)).fetchone())
+    return _upload_from_row(db.execute(f"{_SELECT_UPLOAD} WHERE id = ?", (upload_id,)).fetchone())
 
 
 def find_upload(db: sqlite3.Connection, name: str) -> UploadState | None:
-    return _state(db.execute(f"{_COLUMNS} WHERE name = ?", (name,)).fetchone())
+    return _upload_from_row(db.execute(f"{_SELECT_UPLOAD} WHERE name = ?", (name,)).fetchone())
 
 
-def list_uploads(db: sqlite3.Connection, path: str, beginning: str, after: str, limit: int) -> list[UploadState]:
+def list_uploads(db: sqlite3.Connection, path: str, prefix: str, after: str, limit: int) -> list[UploadState]:
     """Return up to ``limit`` uploads at or below ``path`` whose names start with ``prefix`` and sort after ``after``,
     ordered by name."""
     above = "" if path == paths.ROOT else path
     found = db.execute(
-        f"{_COLUMNS} WHERE name > ? AND name >= ? AND name < ? AND (path = ? OR substr(path, 1, ?) = ?)"
+        f"{_SELECT_UPLOAD} WHERE name > ? AND name >= ? AND name < ? AND (path = ? OR substr(path, 1, ?) = ?)"
         " ORDER BY name LIMIT ?",
-        (after, beginning, beginning + "\x7f", path, len(above) + 1, f"{above}/", limit),
+        (after, prefix, prefix + "\x7f", path, len(above) + 1, f"{above}/", limit),
     )
-    return [state for row in found.fetchall() if (state := _state(row)) is not None]
+    return [state for row in found.fetchall() if (state := _upload_from_row(row)) is not None]
 
 
-def _state(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> UploadState | None:
+def _upload_from_row(row: tuple[int, str, int, int, str | None, bytes | None] | None) -> UploadState | None:
     return None if row is None else UploadState(*row[:-1], None if row[-1] is None else decode_plan(row[-1]))
 
 
@@ -77,7 +77,7 @@ def load_pieces(
 def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
     upload = load_upload(db, upload_id)
     if upload is None:
-        raise Refused(
+        raise Rejected(
             Code.UPLOAD_NOT_FOUND, f"there is no upload {upload_id}: it was committed, aborted or has expired"
         )
     return upload
@@ -86,20 +86,20 @@ def require_upload(db: sqlite3.Connection, upload_id: int) -> UploadState:
 class Uploads:
     """Applies the upload commands, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta, places: Places) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, placement: PlacementTable) -> None:
         self._db = db
         self._meta = meta
-        self.places = places
+        self.placement = placement
 
-    def begin(self, command: UploadBegin) -> Result:
+    def start(self, command: UploadBegin) -> Result:
         rules = self._meta.rules
         check_path(command.path, rules)
         check_range("expires_ms", command.expires_ms, 1, rules.clock_ms_max)
         name, plan = command.name, command.plan
         if name is not None:
             check_range("length of an upload's name", len(name.encode()), 1, rules.upload_name_bytes_max)
-            if (present := find_upload(self._db, name)) is not None:
-                return Result(Code.OK, self._meta.revision, upload=present)
+            if (existing := find_upload(self._db, name)) is not None:
+                return Result(Code.OK, self._meta.revision, upload=existing)
         if plan is not None:
             _check_plan(plan, rules)
         expires_at_ms = self._meta.clock_ms + command.expires_ms
@@ -111,25 +111,25 @@ class Uploads:
         )
         return Result(Code.CREATED, self._meta.revision, upload=upload)
 
-    def chunk(self, command: UploadChunk) -> Result:
+    def add_chunk(self, command: UploadChunk) -> Result:
         upload = require_upload(self._db, command.upload)
         chunk, offset = command.chunk, command.offset
         self.check_chunk(chunk)
-        self.places.check_copies(command.held_by)
+        self.placement.check_replicas(command.held_by)
         end = offset + chunk.length
         grows = 0 <= offset < upload.offset < end and self._has_chunk_at(upload, offset)
         if offset != upload.offset and not grows:
-            self._check_repeated(upload, offset, chunk)
+            self._check_is_retry(upload, offset, chunk)
             return Result(Code.OK, self._meta.revision, upload=upload)
-        most = self._meta.rules.file_bytes_max
-        if end > most:
-            raise Refused(Code.INVALID, f"a file can have at most {most} bytes", upload)
+        maximum = self._meta.rules.file_bytes_max
+        if end > maximum:
+            raise Rejected(Code.INVALID, f"a file can have at most {maximum} bytes", upload)
         if grows:
             drop_chunks(self._db, upload.id, start=offset)
         self._db.execute(
             "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (upload.id, offset, chunk.digest, chunk.length)
         )
-        self.refer_to_chunk(chunk)
+        self.add_chunk_reference(chunk)
         return self._set_size(upload, end)
 
     def _set_size(self, upload: UploadState, end: int) -> Result:
@@ -140,17 +140,17 @@ class Uploads:
         )
         return Result(Code.OK, self._meta.revision, upload=load_upload(self._db, upload.id))
 
-    def copy(self, command: UploadCopy) -> Result:
+    def copy_ranges(self, command: UploadCopy) -> Result:
         upload, rules = require_upload(self._db, command.upload), self._meta.rules
         if command.offset != upload.offset:
-            self._refuse_offset(upload, command.offset)
+            self._reject_offset(upload, command.offset)
         rows, end = [], upload.offset
         for part in command.ranges:
             check_range("length of the copied range", part.length, 1, rules.file_bytes_max - end)
             for offset, chunk in self._whole_chunks(part):
                 rows.append((upload.id, end + offset - part.start, chunk.digest, chunk.length))
             if len(rows) > rules.copy_entries_max:
-                raise Refused(Code.INVALID, f"at most {rules.copy_entries_max} chunks can be copied at once", upload)
+                raise Rejected(Code.INVALID, f"at most {rules.copy_entries_max} chunks can be copied at once", upload)
             end += part.length
         self._db.executemany("INSERT INTO content_chunk VALUES (?, ?, ?, ?)", rows)
         self._db.executemany("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", [(row[2],) for row in rows])
@@ -162,7 +162,7 @@ class Uploads:
         check_range("content", part.content, 1, self._meta.last_content)
         found = whole_chunks(self._db, part.content, part.start, part.start + part.length)
         if sum(chunk.length for _, chunk in found) != part.length:
-            raise Refused(
+            raise Rejected(
                 Code.SOURCE_CHANGED,
                 f"the bytes of content {part.content} from {part.start} to {part.start + part.length} are not, or are "
                 "no longer, stored as whole chunks",
@@ -171,7 +171,7 @@ class Uploads:
 
     def abort(self, command: UploadAbort) -> Result:
         upload = require_upload(self._db, command.upload)
-        self._drop(upload.id)
+        self._delete_upload(upload.id)
         return Result(Code.OK, self._meta.revision)
 
     def expire(self, command: UploadExpire) -> Result:
@@ -179,14 +179,14 @@ class Uploads:
             "SELECT id FROM upload WHERE expires_at_ms <= ? ORDER BY id", (self._meta.clock_ms,)
         ).fetchall()
         for (upload_id,) in expired:
-            self._drop(upload_id)
+            self._delete_upload(upload_id)
         return Result(Code.OK, self._meta.revision)
 
     def check_complete(self, upload_id: int, size: int) -> None:
         """Reject the command unless the upload has exactly ``size`` bytes."""
         upload = require_upload(self._db, upload_id)
         if upload.offset != size:
-            raise Refused(
+            raise Rejected(
                 Code.OFFSET_MISMATCH,
                 f"upload {upload_id} has {upload.offset} bytes, but the file size is {size}",
                 upload,
@@ -200,13 +200,13 @@ class Uploads:
     def check_chunk(self, chunk: ChunkRef) -> None:
         rules = self._meta.rules
         if len(chunk.digest) != rules.digest_bytes:
-            raise Refused(Code.INVALID, f"a chunk's digest has {rules.digest_bytes} bytes, not {len(chunk.digest)}")
+            raise Rejected(Code.INVALID, f"a chunk's digest has {rules.digest_bytes} bytes, not {len(chunk.digest)}")
         check_range("chunk length", chunk.length, 1, rules.chunk_bytes)
         row = self._db.execute("SELECT length FROM chunk WHERE digest = ?", (chunk.digest,)).fetchone()
         if row and row[0] != chunk.length:
-            raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} has {row[0]} bytes, not {chunk.length}")
+            raise Rejected(Code.INVALID, f"chunk {chunk.digest.hex()} has {row[0]} bytes, not {chunk.length}")
 
-    def _check_repeated(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
+    def _check_is_retry(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
         """Reject a chunk that does not start at the upload's end, unless the upload already has it at this offset."""
         row = None
         if 0 <= offset < upload.offset:
@@ -214,16 +214,16 @@ class Uploads:
                 "SELECT digest, length FROM content_chunk WHERE content = ? AND offset = ?", (upload.id, offset)
             ).fetchone()
         if row != (chunk.digest, chunk.length):
-            self._refuse_offset(upload, offset)
+            self._reject_offset(upload, offset)
 
-    def _refuse_offset(self, upload: UploadState, offset: int) -> NoReturn:
-        raise Refused(Code.OFFSET_MISMATCH, f"upload {upload.id} is at offset {upload.offset}, not {offset}", upload)
+    def _reject_offset(self, upload: UploadState, offset: int) -> NoReturn:
+        raise Rejected(Code.OFFSET_MISMATCH, f"upload {upload.id} is at offset {upload.offset}, not {offset}", upload)
 
     def _has_chunk_at(self, upload: UploadState, offset: int) -> bool:
         found = self._db.execute("SELECT 1 FROM content_chunk WHERE content = ? AND offset = ?", (upload.id, offset))
         return found.fetchone() is not None
 
-    def refer_to_chunk(self, chunk: ChunkRef) -> None:
+    def add_chunk_reference(self, chunk: ChunkRef) -> None:
         """Increment a chunk's reference count, inserting its row on the first reference."""
         held = self._db.execute("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", (chunk.digest,))
         if held.rowcount == 0:
@@ -232,7 +232,7 @@ class Uploads:
                 "INSERT INTO chunk VALUES (?, ?, 1, ?)", (chunk.digest, chunk.length, self._meta.last_chunk)
             )
 
-    def _drop(self, upload_id: int) -> None:
+    def _delete_upload(self, upload_id: int) -> None:
         drop_chunks(self._db, upload_id)
         self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
 

@@ -15,11 +15,11 @@ import msgspec
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Code, Erase, ReplaceChunk, Result, TruncateContent, decode_result, encode
 from raftfs.server.state.formats import COMMANDS_SINCE
-from raftfs.server.state.rejections import Refused, check_range
-from raftfs.server.state.storage.contents import Contents, drop_chunks
-from raftfs.server.state.storage.namespace import Version, decode_metadata
+from raftfs.server.state.rejections import Rejected, check_range
+from raftfs.server.state.storage.contents import ContentRefCounts, drop_chunks
+from raftfs.server.state.storage.namespace import VersionRow, decode_metadata
 from raftfs.server.state.storage.patches import find_patched
-from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 ERASURE_SINCE: Final = COMMANDS_SINCE[Erase]
 """The data format in which the tables were added."""
@@ -62,18 +62,18 @@ def load_progress(db: sqlite3.Connection) -> ErasureProgress:
     return ErasureProgress(applied, sealed, applied if first is None else first - 1, in_snapshots)
 
 
-def enqueue(db: sqlite3.Connection, meta: Meta, version: Version, until: int) -> None:
+def enqueue(db: sqlite3.Connection, meta: StateMeta, version: VersionRow, until: int) -> None:
     """Queue a forgotten version that is readable up to revision ``until``. Its content must still exist."""
-    if meta.version < ERASURE_SINCE or version.content is None:
+    if meta.format < ERASURE_SINCE or version.content is None:
         return
     patched = find_patched(db, version.content)
     # A compacted content no longer belongs to a series. If it had patches, the last one has the preceding id.
     last_patch = version.content - 1 if patched is None else patched.last
     has_metadata = bool(decode_metadata(version.metadata)[0])
-    _add(db, meta, (version.inode, version.rev_from, until, version.content, last_patch, has_metadata))
+    _insert_queue_row(db, meta, (version.inode, version.rev_from, until, version.content, last_patch, has_metadata))
 
 
-def enqueue_earlier(db: sqlite3.Connection, meta: Meta) -> None:
+def enqueue_earlier_versions(db: sqlite3.Connection, meta: StateMeta) -> None:
     """Queue the versions that were forgotten before the upgrade to ERASURE_SINCE. Versions that are already deleted
     have left no trace, so if any version was ever deleted, a placeholder row makes the members wipe once."""
     rows = db.execute(
@@ -81,21 +81,21 @@ def enqueue_earlier(db: sqlite3.Connection, meta: Meta) -> None:
         " ORDER BY p.inode, p.rev_from"
     ).fetchall()
     for *columns, until, _ in rows:
-        enqueue(db, meta, Version(*columns), until)
+        enqueue(db, meta, VersionRow(*columns), until)
     if db.execute("SELECT whole FROM pruning").fetchone()[0]:
-        _add(db, meta, (0, 0, 0, 0, 0, False))
+        _insert_queue_row(db, meta, (0, 0, 0, 0, 0, False))
 
 
-def _add(db: sqlite3.Connection, meta: Meta, row: tuple[int, ...]) -> None:
+def _insert_queue_row(db: sqlite3.Connection, meta: StateMeta, row: tuple[int, ...]) -> None:
     index = meta.applied_index + 1
     db.execute("INSERT INTO erasure_queue VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)", (index, *row))
     db.execute("UPDATE erasure SET requested = ?", (index,))
 
 
-def is_truncated(db: sqlite3.Connection, meta: Meta, content: int) -> bool:
+def is_truncated(db: sqlite3.Connection, meta: StateMeta, content: int) -> bool:
     """Return True if erasure has truncated the content. It must not grow again, or a slow read of the forgotten version
     would return the new bytes."""
-    if meta.version < ERASURE_SINCE:
+    if meta.format < ERASURE_SINCE:
         return False
     return db.execute("SELECT 1 FROM content_truncated WHERE content = ?", (content,)).fetchone() is not None
 
@@ -111,7 +111,7 @@ def without_metadata(result: Result) -> Result:
 class Erasure:
     """Applies ``TruncateContent``, ``ReplaceChunk`` and ``Erase``."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta, contents: Contents, uploads: Uploads) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, uploads: Uploads) -> None:
         self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads
 
     def truncate(self, command: TruncateContent) -> Result:
@@ -119,7 +119,7 @@ class Erasure:
         check_range("content", content, 1, self._meta.last_content)
         check_range("size", command.size, 1, self._meta.rules.file_bytes_max)
         if not self._db.execute("SELECT 1 FROM erasure_queue WHERE content = ?", (content,)).fetchone():
-            raise Refused(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
+            raise Rejected(Code.NOT_FOUND, f"content {content} does not belong to a permanently deleted version")
         beyond = self._db.execute(
             "SELECT offset FROM content_chunk WHERE content = :id AND offset >= :size UNION ALL"
             " SELECT offset FROM content_appended WHERE content = :id AND offset >= :size"
@@ -147,7 +147,7 @@ class Erasure:
             "SELECT length FROM content_chunk WHERE content = ? AND offset = ?", (command.content, command.offset)
         ).fetchone()
         if found is None:
-            raise Refused(Code.NOT_FOUND, f"content {command.content} has no chunk at offset {command.offset}")
+            raise Rejected(Code.NOT_FOUND, f"content {command.content} has no chunk at offset {command.offset}")
         self._uploads.check_complete(command.upload, found[0])
         drop_chunks(self._db, command.content, start=command.offset, limit=1)
         self._db.execute(
@@ -157,15 +157,15 @@ class Erasure:
         return Result(Code.OK, self._meta.revision)
 
     def erase(self, command: Erase) -> Result:
-        most = self._meta.rules.prune_rows_max
-        check_range("number of rows", len(command.outcomes) + len(command.versions), 0, most)
+        maximum = self._meta.rules.prune_rows_max
+        check_range("number of rows", len(command.outcomes) + len(command.versions), 0, maximum)
         for number in (*command.outcomes, *command.versions):
             check_range("row number", number, 1, INTEGER_MAX)
         for seq in command.outcomes:
             if (row := self._db.execute("SELECT result FROM outcome WHERE seq = ?", (seq,)).fetchone()) is not None:
                 stored = encode(without_metadata(decode_result(row[0])))
                 self._db.execute("UPDATE outcome SET result = ? WHERE seq = ?", (stored, seq))
-        freed = self._contents.free(most)
+        freed = self._contents.delete_unreferenced(maximum)
         if command.seal:
             self._db.executemany("DELETE FROM erasure_queue WHERE id = ?", [(one,) for one in command.versions])
             self._db.execute("UPDATE erasure SET sealed = ?", (self._meta.applied_index + 1,))

@@ -18,12 +18,12 @@ from typing import Final
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.server.state.storage.packs import NUMBER, Packs, Place, record_bytes
+from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PackLocation, PackReader, record_bytes
 
 _OFFSET_BITS: Final = 32
-_PLACES: Final = (
+_SELECT_LOCATIONS: Final = (
     f"SELECT data FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
-    f" AND {NUMBER} IN (SELECT value FROM json_each(?))"
+    f" AND {PACK_NUMBER_SQL} IN (SELECT value FROM json_each(?))"
 )
 
 
@@ -43,11 +43,11 @@ class _LiveRanges:
     def gaps(self) -> Iterator[tuple[int, int]]:
         """Yield (start, stop) of the dead ranges, split so that each fits into one step."""
         at = 0
-        for both in (*sorted(self._ranges), self.size << _OFFSET_BITS):
-            start, stop = divmod(both, 2**_OFFSET_BITS)
+        for packed in (*sorted(self._ranges), self.size << _OFFSET_BITS):
+            start, stop = divmod(packed, 2**_OFFSET_BITS)
             end = min(start, self.size)
-            for first in range(at, end, limits.WIPED_BYTES_MAX):
-                yield first, min(first + limits.WIPED_BYTES_MAX, end)
+            for first in range(at, end, limits.WIPE_STEP_BYTES_MAX):
+                yield first, min(first + limits.WIPE_STEP_BYTES_MAX, end)
             at = max(at, stop)
 
 
@@ -55,52 +55,54 @@ class PackWiper:
     """Wipes the packs of one database. Both generators yield after each bounded step, and log entries may be applied
     between steps. Packs that have not changed since they were wiped are skipped."""
 
-    def __init__(self, db: sqlite3.Connection, packs: Packs) -> None:
+    def __init__(self, db: sqlite3.Connection, packs: PackReader) -> None:
         self._db, self._packs = db, packs
         self._wiped: dict[int, tuple[int, int]] = {}  # number → size and live bytes when it was wiped
-        self._found: dict[int, _LiveRanges] = {}
+        self._to_wipe: dict[int, _LiveRanges] = {}
 
     def scan(self) -> Iterator[None]:
         """Find the dead ranges in the fsynced part of each pack. The rest is skipped: the table holds its checksum."""
         rows = self._db.execute("SELECT number, synced, live FROM pack WHERE live != size").fetchall()
-        self._found = {number: _LiveRanges(*rest) for number, *rest in rows if self._wiped.get(number) != tuple(rest)}
+        self._to_wipe = {number: _LiveRanges(*rest) for number, *rest in rows if self._wiped.get(number) != tuple(rest)}
         self._wiped = {number: self._wiped[number] for number, _, _ in rows if number in self._wiped}
         after, last = 0, self._db.execute("SELECT last_content FROM meta").fetchone()[0]
-        while self._found and after < last:
+        while self._to_wipe and after < last:
             query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
             (stop,) = self._db.execute(query, (after, limits.ERASURE_SCAN_ROWS)).fetchone() or (last,)
-            for (stored,) in self._db.execute(_PLACES, (after, stop, json.dumps([*self._found]))).fetchall():
-                number, offset, length = Place.decode(stored)
-                self._found[number].add(offset, offset + record_bytes(length))
+            for (stored,) in self._db.execute(
+                _SELECT_LOCATIONS, (after, stop, json.dumps([*self._to_wipe]))
+            ).fetchall():
+                number, offset, length = PackLocation.decode(stored)
+                self._to_wipe[number].add(offset, offset + record_bytes(length))
             after = stop
             yield
 
     def wipe(self) -> Iterator[None]:
         """Overwrite the ranges that ``scan`` found. The write-ahead log must have been emptied since the scan, so that
         neither a reader nor the state after a power loss can reference those bytes. Raises OSError."""
-        while self._found:
-            number, ranges = self._found.popitem()
+        while self._to_wipe:
+            number, ranges = self._to_wipe.popitem()
             gaps = ranges.gaps()
-            while _wipe_some(self._packs.path(number), gaps):
+            while _wipe_next_gaps(self._packs.path(number), gaps):
                 yield
             self._wiped[number] = ranges.size, ranges.live
             yield
 
 
-def _wipe_some(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
+def _wipe_next_gaps(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
     """Durably overwrite the next gaps of a pack, which may have been truncated or deleted. Return False at the end."""
     try:
         file = os.open(path, os.O_RDWR)
     except FileNotFoundError:
         return False
     try:
-        size, budget, has_written = os.fstat(file).st_size, limits.WIPED_BYTES_MAX, False
+        size, budget, has_written = os.fstat(file).st_size, limits.WIPE_STEP_BYTES_MAX, False
         for start, stop in gaps:
             if length := _dirty_bytes(file, start, min(stop, size)):
                 has_written = True
-                with fsync.writing(path):
+                with fsync.guard_write(path):
                     fsync.write_all(file, bytes(length), start)
-            budget -= max(stop - start, limits.WIPED_BYTES_MAX // limits.WIPED_PAGES_MAX)
+            budget -= max(stop - start, limits.WIPE_STEP_BYTES_MAX // limits.WIPE_STEP_PAGES_MAX)
             if budget <= 0:
                 break
         if has_written:

@@ -22,7 +22,7 @@ import google_crc32c
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData
-from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, PageSums, page_checksum
+from raftfs.server.state.storage.page_checksums import LOCK_PAGE, PAGE_BYTES, PageChecksums, page_checksum
 
 _SECTOR_BYTES: Final = 512
 _CRC_BYTES: Final = 4
@@ -42,87 +42,87 @@ class PageWiper:
 
     def __init__(self, database: Path, fd: int) -> None:
         self._database, self._fd = database, fd
-        self._wiped = array("I")  # per page, as of its last wipe
+        self._wiped_checksums = array("I")  # per page, as of its last wipe
 
     def step(self, last: int | None) -> int:
         """Durably wipe a bounded number of pages, downwards from page ``last`` (None: from the end), because SQLite
         moves pages towards the start. Return the page at which to resume, or 0 when done. The write-ahead log must be
         empty, and the writer must drop its page cache afterwards. Raises CorruptData or OSError."""
-        file = _File(self._database, self._fd)
+        file = _DatabaseFile(self._database, self._fd)
         last = file.pages if last is None else min(last, file.pages)
         first = max(1, last - _COMPARED_PAGES + 1)
-        sums = PageSums(self._database).read(first, last - first + 1)
-        self._wiped.extend([0] * (last - len(self._wiped)))
-        changed = [page for page in range(last, first - 1, -1) if sums[page - first] != self._wiped[page - 1]]
-        if len(changed) > limits.WIPED_PAGES_MAX:
-            del changed[limits.WIPED_PAGES_MAX :]
+        sums = PageChecksums(self._database).read(first, last - first + 1)
+        self._wiped_checksums.extend([0] * (last - len(self._wiped_checksums)))
+        changed = [page for page in range(last, first - 1, -1) if sums[page - first] != self._wiped_checksums[page - 1]]
+        if len(changed) > limits.WIPE_STEP_PAGES_MAX:
+            del changed[limits.WIPE_STEP_PAGES_MAX :]
             first = changed[-1]
         written = [page for page in changed if file.wipe(page)]
         if written:
             fsync.sync_data(self._fd, self._database)
         for page in changed:
-            self._wiped[page - 1] = sums[page - last - 1]
+            self._wiped_checksums[page - 1] = sums[page - last - 1]
         return first - 1
 
 
-class _File:
+class _DatabaseFile:
     """A view of the database file for one step, during which SQLite does not modify it."""
 
     def __init__(self, database: Path, fd: int) -> None:
-        self._database, self._fd, self._sums = database, fd, PageSums(database)
-        reserved, self.pages, self._first_trunk, largest_root = _FILE_HEADER.unpack_from(self._read(1))
+        self._database, self._fd, self._sums = database, fd, PageChecksums(database)
+        reserved, self.pages, self._first_trunk, largest_root = _FILE_HEADER.unpack_from(self._read_verified(1))
         assert largest_root, "every state database has pointer maps, for incremental vacuum"
-        self._usable = PAGE_BYTES - reserved
-        self._map = (0, b"")  # the one read last, with its page number
+        self._usable_bytes = PAGE_BYTES - reserved
+        self._pointer_map = (0, b"")  # the one read last, with its page number
         self._trunks: dict[int, int] | None = None
 
     def wipe(self, page: int) -> bool:
         """Clear the unused parts of a page. Return False if they were already clear."""
-        kind = self._kind(page)
+        kind = self._page_kind(page)
         if kind not in (_ROOT, _TREE, _FREE):
             return False
-        data = self._read(page)
+        data = self._read_verified(page)
         cleared = bytearray(data)
-        for start, stop in self._unused_of_free(page) if kind == _FREE else self._unused_of_tree(page, data):
-            _clear(cleared, start, stop)
+        for start, stop in self._free_page_gaps(page) if kind == _FREE else self._tree_page_gaps(page, data):
+            _clear_preserving_crc(cleared, start, stop)
         if cleared == data:
             return False
         assert page_checksum(page, bytes(cleared)) == page_checksum(page, data)
-        with fsync.writing(self._database):
+        with fsync.guard_write(self._database):
             fsync.write_all(self._fd, bytes(cleared), (page - 1) * PAGE_BYTES)
         return True
 
-    def _read(self, page: int) -> bytes:
+    def _read_verified(self, page: int) -> bytes:
         """Read a page and verify its checksum: corruption must not make used bytes look unused."""
         offset = (page - 1) * PAGE_BYTES
-        with fsync.reading(self._database, offset):
+        with fsync.guard_read(self._database, offset):
             data = os.pread(self._fd, PAGE_BYTES, offset)
         if page_checksum(page, data) != self._sums.read(page, 1)[0]:
             raise CorruptData(f"{self._database}: page {page}, at offset {offset}, is corrupt")
         return data
 
-    def _kind(self, page: int) -> int | None:
+    def _page_kind(self, page: int) -> int | None:
         """Return the kind of a page according to its pointer map; None for pages that have no entry."""
         if page == 1:
             return _ROOT
-        span = self._usable // _MAP_ENTRY_BYTES + 1
+        span = self._usable_bytes // _MAP_ENTRY_BYTES + 1
         number = (page - 2) // span * span + 2
         number += number == LOCK_PAGE
         if page <= number or page == LOCK_PAGE:
             return None
-        if self._map[0] != number:
-            self._map = number, self._read(number)
-        return int(self._map[1][(page - number - 1) * _MAP_ENTRY_BYTES])
+        if self._pointer_map[0] != number:
+            self._pointer_map = number, self._read_verified(number)
+        return int(self._pointer_map[1][(page - number - 1) * _MAP_ENTRY_BYTES])
 
-    def _unused_of_free(self, page: int) -> Iterator[tuple[int, int]]:
+    def _free_page_gaps(self, page: int) -> Iterator[tuple[int, int]]:
         if self._trunks is None:
             self._trunks, trunk = {}, self._first_trunk
             while trunk:
-                following, leaves = _TRUNK.unpack_from(self._read(trunk))
+                following, leaves = _TRUNK.unpack_from(self._read_verified(trunk))
                 self._trunks[trunk], trunk = _TRUNK.size + 4 * leaves, following
-        yield self._trunks.get(page, 0), self._usable
+        yield self._trunks.get(page, 0), self._usable_bytes
 
-    def _unused_of_tree(self, page: int, data: bytes) -> Iterator[tuple[int, int]]:
+    def _tree_page_gaps(self, page: int, data: bytes) -> Iterator[tuple[int, int]]:
         header = _FILE_HEADER_BYTES if page == 1 else 0
         kind, block, cells, cells_start = _TREE_HEADER.unpack_from(data, header)
         yield header + _TREE_HEADER_BYTES[kind] + 2 * cells, cells_start
@@ -132,7 +132,7 @@ class _File:
             block = following
 
 
-def _clear(page: bytearray, start: int, stop: int) -> None:
+def _clear_preserving_crc(page: bytearray, start: int, stop: int) -> None:
     """Overwrite the bytes [start, stop) without changing the CRC32C of any sector."""
     if page.count(0, start, stop) >= stop - start:
         return

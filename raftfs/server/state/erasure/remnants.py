@@ -17,7 +17,7 @@ from raftfs.server.state.commands import UploadState, decode_result
 from raftfs.server.state.storage.pieces import content_size
 
 
-class Queued(NamedTuple):
+class QueuedVersion(NamedTuple):
     """A row of the table ``erasure_queue``. ``last_patch``: the id of the version's last patch, if it had any."""
 
     id: int
@@ -36,17 +36,17 @@ class PartialChunk(NamedTuple):
     length: int
 
 
-def find_deleted(db: sqlite3.Connection) -> list[Queued]:
+def find_next_batch(db: sqlite3.Connection) -> list[QueuedVersion]:
     """Return the next queued versions whose rows have been deleted."""
     rows = db.execute(
         "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q WHERE NOT EXISTS"
         " (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision) ORDER BY id LIMIT ?",
         (limits.ERASURE_BATCH_VERSIONS_MAX,),
     )
-    return [Queued(*row) for row in rows]
+    return [QueuedVersion(*row) for row in rows]
 
 
-def find_patched_over(db: sqlite3.Connection, batch: Sequence[Queued]) -> list[int]:
+def find_contents_to_compact(db: sqlite3.Connection, batch: Sequence[QueuedVersion]) -> list[int]:
     """Return the contents of every patch series that has one of the versions as its base or among its patches. They are
     sorted newest first, so that compacting them in order never makes one the base of another."""
     rows = db.execute(
@@ -58,7 +58,7 @@ def find_patched_over(db: sqlite3.Connection, batch: Sequence[Queued]) -> list[i
     return [content for (content,) in rows]
 
 
-def find_hidden_ends(db: sqlite3.Connection, batch: Sequence[Queued]) -> dict[int, int]:
+def find_hidden_tails(db: sqlite3.Connection, batch: Sequence[QueuedVersion]) -> dict[int, int]:
     """Return the contents of these versions that are longer than every version sharing them, each mapped to the size of
     its longest version. That size cannot grow later, because an append to such a version creates a new content.
 
@@ -95,17 +95,19 @@ def find_partial_chunks(
     """Scan the next pieces after (content, offset). Return the partial chunks among them, and the next cursor (None at
     the end). Partial chunks result from truncations, and from appends to a version whose content had grown."""
     page = "FROM content_chunk WHERE (content, offset) > (?, ?) ORDER BY content, offset LIMIT ?"
-    asked = (*after, limits.ERASURE_SCAN_ROWS)
+    parameters = (*after, limits.ERASURE_SCAN_ROWS)
     rows = db.execute(
         f"SELECT content, offset, piece.length FROM (SELECT * {page}) piece JOIN chunk USING (digest)"
         " WHERE piece.length < chunk.length AND content NOT IN (SELECT id FROM upload)",
-        asked,
+        parameters,
     ).fetchall()
     last = db.execute(f"SELECT content, offset {page} OFFSET ?", (*after, 1, limits.ERASURE_SCAN_ROWS - 1)).fetchone()
     return [PartialChunk(*row) for row in rows], last
 
 
-def find_outcomes(db: sqlite3.Connection, versions: Set[tuple[int, int]], after: int) -> tuple[list[int], int | None]:
+def find_results_to_redact(
+    db: sqlite3.Connection, versions: Set[tuple[int, int]], after: int
+) -> tuple[list[int], int | None]:
     """Scan the next stored results after the number ``after``. Return those that contain the metadata of one of
     ``versions`` (inode, revision) or of an upload that has ended, and the next cursor (None at the end)."""
     rows = db.execute(

@@ -8,13 +8,13 @@ from raftfs import paths
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
 from raftfs.server.state.erasure.batches import is_truncated
-from raftfs.server.state.files.attributes import after_append
-from raftfs.server.state.files.quotas import Amount
+from raftfs.server.state.files.attributes import metadata_after_append
+from raftfs.server.state.files.quotas import Usage
 from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.corrupt_contents import add_placeholder
-from raftfs.server.state.storage.namespace import Version
+from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.pieces import append_inline, content_size, read_pieces
 
@@ -29,7 +29,7 @@ class Appends:
         self._uploads = uploads
 
     def append(self, command: Append) -> Result:
-        resolved = self._check(command)
+        resolved = self._check_append(command)
         old = resolved.present
         if old is not None and command.size == 0:
             if command.upload is not None:
@@ -39,77 +39,77 @@ class Appends:
         now = self._meta.clock_ms
         if old is None:
             content = self._tree.take_content(command)
-            new = Version(
+            new = VersionRow(
                 self._meta.next_inode(), revision, command.size, now, now, content, command.content_type, None
             )
         else:
             new = old._replace(
-                rev_from=revision, size=old.size + command.size, modified_ms=now, content=self._grow(old, command),
+                rev_from=revision, size=old.size + command.size, modified_ms=now, content=self._extend_content(old, command),
                 metadata=namespace.encode_metadata(
-                    after_append(namespace.decode_metadata(old.metadata)[0], self._meta.version)
+                    metadata_after_append(namespace.decode_metadata(old.metadata)[0], self._meta.format)
                 ),
             )  # fmt: skip
         self._tree.put_version(resolved, new, revision)
         return Result(Code.CREATED if old is None else Code.OK, revision, namespace.to_stat(command.path, new))
 
-    def _check(self, command: Append) -> ResolvedPath:
+    def _check_append(self, command: Append) -> ResolvedPath:
         rules = self._meta.rules
         check_path(command.path, rules)
         self._tree.check_content(command)
         check_range("size of the appended data", command.size, 0, rules.append_bytes_max)
         if command.path == paths.ROOT:
-            raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
+            raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
         resolved = self._tree.resolve(command.path, command.parents)
         old = resolved.present
         if old is not None and old.is_directory:
-            raise Refused(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
+            raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
             check_match(command.path, old, command.if_match)
         if old is None and not command.create:
-            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
+            raise Rejected(Code.NOT_FOUND, f"{command.path} does not exist")
         size = 0 if old is None else old.size
         if command.offset not in (None, size):
-            raise Refused(
+            raise Rejected(
                 Code.PRECONDITION_FAILED, f"{command.path} has {size} bytes, but {command.offset} were expected"
             )
         check_range("size of the file", size + command.size, 0, rules.file_bytes_max)
-        self._tree.quotas.check(command.path, resolved.chain, Amount(old is None, command.size))
+        self._tree.quotas.check(command.path, resolved.chain, Usage(old is None, command.size))
         if command.upload is not None:
             self._uploads.check_complete(command.upload, command.size)
-        if old is not None and command.size and self._is_outgrown(old):
+        if old is not None and command.size and self._needs_fork(old):
             self._check_fork(old)
         return resolved
 
-    def _is_outgrown(self, old: Version) -> bool:
+    def _needs_fork(self, old: VersionRow) -> bool:
         """Return True if appends to another version have extended the content beyond this version, now or earlier."""
         assert old.content is not None
         return old.size > 0 and (
             content_size(self._db, old.content) > old.size or is_truncated(self._db, self._meta, old.content)
         )
 
-    def _check_fork(self, old: Version) -> None:
+    def _check_fork(self, old: VersionRow) -> None:
         """Reject the command if the version has too many pieces to fork its content (see ``_fork``)."""
-        most = self._meta.rules.copy_entries_max
+        maximum = self._meta.rules.copy_entries_max
         pieces = self._db.execute(
             "SELECT count(*) FROM (SELECT 1 FROM content_chunk WHERE content = ? AND offset < ? LIMIT ?)",
-            (old.content, old.size, most + 1),
+            (old.content, old.size, maximum + 1),
         ).fetchone()[0]
         self._tree.count_copied(
             pieces,
-            f"the file has more than {most} chunks and shares them with a copy that has since been appended to: "
+            f"the file has more than {maximum} chunks and shares them with a copy that has since been appended to: "
             "rewrite the file instead of appending to it",
         )
 
-    def _grow(self, old: Version, command: Append) -> int:
+    def _extend_content(self, old: VersionRow, command: Append) -> int:
         """Return a content that consists of the old bytes followed by the appended ones."""
         content = old.content
         assert content is not None
         if old.size == 0:
             return self._tree.take_content(command)
-        if self._is_outgrown(old):
+        if self._needs_fork(old):
             content = self._fork(old)
         else:
-            self._tree.contents.share(content)
+            self._tree.contents.retain(content)
         if command.data is not None:
             self._append_inline(content, old.size, command.data)
         else:
@@ -123,7 +123,7 @@ class Appends:
     def _append_inline(self, content: int, offset: int, data: bytes) -> None:
         append_inline(self._db, content, offset, data, self._meta.rules.appended_row_bytes_max)
 
-    def _fork(self, old: Version) -> int:
+    def _fork(self, old: VersionRow) -> int:
         """Create a separate content for a version whose content has grown beyond it. The new content shares the chunks,
         and may use only a prefix of the last one."""
         assert old.content is not None
@@ -131,10 +131,10 @@ class Appends:
         if (patched := find_patched(self._db, old.content)) is not None:
             row = (content, patched.series, patched.last, patched.size)
             self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", row)
-        with self._db.packs.tolerating_damage() as damages:
+        with self._db.packs.tolerating_corruption() as corruptions:
             pieces = read_pieces(self._db, old.content, 0, old.size)
-        if damages:
-            add_placeholder(self._db, content, min(damages[0].length, old.size))
+        if corruptions:
+            add_placeholder(self._db, content, min(corruptions[0].length, old.size))
         for piece in pieces:
             length = min(piece.length, old.size - piece.offset)
             if piece.data is not None:
@@ -143,28 +143,28 @@ class Appends:
                 self._db.execute(
                     "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (content, piece.offset, piece.digest, length)
                 )
-                self._uploads.refer_to_chunk(piece.chunk)
+                self._uploads.add_chunk_reference(piece.chunk)
         return content
 
     def compact(self, command: CompactAppends) -> Result:
         """Replace inline bytes of a content with a chunk that holds the same bytes."""
         chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
         self._uploads.check_chunk(chunk)
-        self._uploads.places.check_copies(command.held_by)
+        self._uploads.placement.check_replicas(command.held_by)
         check_range("offset", start, 0, self._meta.rules.file_bytes_max)
         check_range("content", command.content, 1, self._meta.last_content)
-        with self._db.packs.tolerating_damage() as damages:
+        with self._db.packs.tolerating_corruption() as corruptions:
             pieces = read_pieces(self._db, command.content, start, stop)
         data = pieces[0].data if pieces and pieces[0].offset == start else None
         if data is None or len(data) < chunk.length:
-            raise Refused(Code.NOT_FOUND, f"content {command.content} has no inline bytes from {start} to {stop}")
+            raise Rejected(Code.NOT_FOUND, f"content {command.content} has no inline bytes from {start} to {stop}")
         # Corrupt bytes cannot be compared. The leader has hashed its own replica, so the other members find a match.
-        if not damages and blake3(data[: chunk.length]).digest() != chunk.digest:
-            raise Refused(Code.INVALID, f"chunk {chunk.digest.hex()} does not match the bytes that it would replace")
+        if not corruptions and blake3(data[: chunk.length]).digest() != chunk.digest:
+            raise Rejected(Code.INVALID, f"chunk {chunk.digest.hex()} does not match the bytes that it would replace")
         if start == 0:
-            self._tree.contents.drop_first(command.content)
-            if damages and damages[0].length > stop:
-                add_placeholder(self._db, command.content, damages[0].length)
+            self._tree.contents.drop_initial_bytes(command.content)
+            if corruptions and corruptions[0].length > stop:
+                add_placeholder(self._db, command.content, corruptions[0].length)
         self._db.execute(
             "DELETE FROM content_appended WHERE content = ? AND offset >= ? AND offset < ?",
             (command.content, start, stop),
@@ -172,7 +172,7 @@ class Appends:
         self._db.execute(
             "INSERT INTO content_chunk VALUES (?, ?, ?, ?)", (command.content, start, chunk.digest, chunk.length)
         )
-        self._uploads.refer_to_chunk(chunk)
+        self._uploads.add_chunk_reference(chunk)
         if rest := data[chunk.length :]:
             self._db.execute("INSERT INTO content_appended VALUES (?, ?, ?)", (command.content, stop, rest))
         return Result(Code.OK, self._meta.revision)

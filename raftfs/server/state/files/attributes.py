@@ -15,28 +15,28 @@ from raftfs.disk.file_attributes import CTIME, GID, MODE, MTIME, SYMLINK_TYPE, U
 from raftfs.server.state.commands import LockSet
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.namespace import Version
+from raftfs.server.state.storage.namespace import VersionRow
 
-TIMES_END_SINCE: Final = COMMANDS_SINCE[LockSet]
+DROP_STALE_TIMES_SINCE: Final = COMMANDS_SINCE[LockSet]
 """The first data format in which an append or a metadata change removes outdated timestamps."""
-OWNERSHIP_SINCE: Final = 5
+INHERIT_OWNER_SINCE: Final = 5
 """The first data format in which an overwritten file keeps its mode, owner and group."""
 
 
-def after_metadata_change(metadata: Mapping[str, str], version: int) -> dict[str, str]:
+def without_stale_ctime(metadata: Mapping[str, str], version: int) -> dict[str, str]:
     """Return a file's metadata after a metadata change. ``version``: the active format."""
-    return {name: value for name, value in metadata.items() if name != CTIME or version < TIMES_END_SINCE}
+    return {name: value for name, value in metadata.items() if name != CTIME or version < DROP_STALE_TIMES_SINCE}
 
 
-def after_append(metadata: Mapping[str, str], version: int) -> dict[str, str]:
+def metadata_after_append(metadata: Mapping[str, str], version: int) -> dict[str, str]:
     """Return the metadata without the attributes that an append invalidates. ``version``: the active format."""
-    if version >= OWNERSHIP_SINCE:
+    if version >= INHERIT_OWNER_SINCE:
         return attributes.for_new_contents(metadata)
-    outdated = (CTIME, MTIME) if version >= TIMES_END_SINCE else ()
+    outdated = (CTIME, MTIME) if version >= DROP_STALE_TIMES_SINCE else ()
     return {name: value for name, value in metadata.items() if name not in outdated}
 
 
-def after_write(given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
+def metadata_after_write(given: dict[str, str], content_type: str | None, old: VersionRow | None) -> dict[str, str]:
     """Return the metadata ``given`` plus the attributes inherited from the overwritten file ``old``, if any. Only valid
     values are inherited, so an application's own use of these keys does not survive a write."""
     wants_execution = given.get(MODE) == attributes.EXECUTABLE

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from raftfs.server.state.chunks.uploads import Uploads
-from raftfs.server.state.commands import Code, FoldPatches, Patch, PatchFile, Result
+from raftfs.server.state.commands import Code, CompactPatches, Patch, PatchFile, Result
 from raftfs.server.state.files.tree import Tree
-from raftfs.server.state.rejections import Refused, check_content_type, check_metadata, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.patches import ROW_BYTES_MAX, Patched, find_patched, is_patched
+from raftfs.server.state.storage.patches import PATCH_ROW_BYTES_MAX, PatchedContent, find_patched, is_range_patched
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
-class Patching:
+class FilePatcher:
     """Applies patches and their compaction. The cost of a patch does not depend on the size of the file."""
 
     def __init__(self, tree: Tree, uploads: Uploads) -> None:
@@ -30,42 +30,44 @@ class Patching:
         check_content_type(file.content_type, rules)
         check_range("size", file.size, 0, rules.file_bytes_max)
         if len(file.sources) != 1 or file.data is not None or file.upload is not None:
-            raise Refused(
+            raise Rejected(
                 Code.INVALID, "a patched file must have exactly one source, and no data other than its patches"
             )
         resolved = self._tree.check_commit(file)
         source = namespace.find(self._db, file.sources[0].path)
         assert source is not None, "check_commit has found it"
         if source.content is None:
-            raise Refused(Code.IS_A_DIRECTORY, f"{file.sources[0].path} is a directory")
-        _check_patches(command.patches, source.size, file.size)
+            raise Rejected(Code.IS_A_DIRECTORY, f"{file.sources[0].path} is a directory")
+        _check_patch_ranges(command.patches, source.size, file.size)
         patched = find_patched(self._db, source.content)
-        if patched is not None and not patched.goes_on(source.size):
-            raise Refused(
+        if patched is not None and not patched.accepts_patches(source.size):
+            raise Rejected(
                 Code.SOURCE_CHANGED,
                 f"{file.sources[0].path} accepts no more patches until the existing ones have been compacted "
                 "(patches are small writes that are stored separately from the file's chunks)",
             )
-        series = self._begin_series(source.content) if patched is None else patched.series
-        return self._tree.commit(file, resolved, self._add_content(series, command.patches, file.size))
+        series = self._start_series(source.content) if patched is None else patched.series
+        return self._tree.commit(file, resolved, self._add_patches(series, command.patches, file.size))
 
-    def _begin_series(self, base: int) -> int:
+    def _start_series(self, base: int) -> int:
         series = self._meta.next_content()  # a content id, so that ``content_freed`` can list it
-        self._tree.contents.share(base)
+        self._tree.contents.retain(base)
         self._db.execute("INSERT INTO series VALUES (?, ?, NULL, 0, 0, 0)", (series, base))
         return series
 
-    def _add_content(self, series: int, patches: Sequence[Patch], size: int) -> int:
+    def _add_patches(self, series: int, patches: Sequence[Patch], size: int) -> int:
         """Append patches to a series, and return a new content that includes the series up to these patches."""
-        chunk_bytes, most = self._meta.rules.chunk_bytes, ROW_BYTES_MAX
+        chunk_bytes, row_bytes = self._meta.rules.chunk_bytes, PATCH_ROW_BYTES_MAX
         rows = [
-            (patch.offset + at, patch.data[at : at + most])
-            for patch in patches for at in range(0, len(patch.data), most)
+            (patch.offset + at, patch.data[at : at + row_bytes])
+            for patch in patches for at in range(0, len(patch.data), row_bytes)
         ]  # fmt: skip
         changed = {at - at % chunk_bytes for offset, data in rows for at in (offset, offset + len(data) - 1)}
-        chunks = sum(not is_patched(self._db, series, INTEGER_MAX, start, start + chunk_bytes) for start in changed)
+        chunks = sum(
+            not is_range_patched(self._db, series, INTEGER_MAX, start, start + chunk_bytes) for start in changed
+        )
         for offset, data in rows:
-            last = self._tree.add_content(data)
+            last = self._tree.add_inline_content(data)
             self._db.execute("INSERT INTO patch VALUES (?, ?, ?, ?)", (series, offset, len(data), last))
         content = self._meta.next_content()
         self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", (content, series, last, size))
@@ -75,11 +77,11 @@ class Patching:
         )
         return content
 
-    def fold(self, command: FoldPatches) -> Result:
+    def compact(self, command: CompactPatches) -> Result:
         check_range("content", command.content, 1, self._meta.last_content)
         patched = find_patched(self._db, command.content)
         if patched is None:
-            raise Refused(
+            raise Rejected(
                 Code.NOT_FOUND, f"content {command.content} has no patches; they may already have been compacted"
             )
         self._uploads.check_complete(command.upload, patched.size)
@@ -87,16 +89,16 @@ class Patching:
             "UPDATE content_chunk SET content = ? WHERE content = ?",
             (patched.content, self._uploads.finish(command.upload)),
         )
-        self._move_later(patched)
-        self._tree.contents.leave_series(patched)
+        self._rebase_later_patches(patched)
+        self._tree.contents.remove_from_series(patched)
         return Result(Code.OK, self._meta.revision)
 
-    def _move_later(self, folded: Patched) -> None:
+    def _rebase_later_patches(self, compacted: PatchedContent) -> None:
         """Move the patches that follow a compacted content into a new series based on that content."""
-        old = {"old": folded.series, "last": folded.last}
+        old = {"old": compacted.series, "last": compacted.last}
         if not self._db.execute("SELECT 1 FROM patched WHERE series = :old AND last > :last", old).fetchone():
             return
-        both = old | {"new": self._begin_series(folded.content), "chunk": self._meta.rules.chunk_bytes}
+        both = old | {"new": self._start_series(compacted.content), "chunk": self._meta.rules.chunk_bytes}
         self._db.execute("UPDATE patched SET series = :new WHERE series = :old AND last > :last", both)
         self._db.execute("UPDATE patch SET series = :new WHERE series = :old AND content > :last", both)
         self._db.execute(
@@ -108,16 +110,16 @@ class Patching:
         self._db.execute("UPDATE series SET newest = NULL WHERE id = :old", both)
 
 
-def _check_patches(patches: Sequence[Patch], old_size: int, size: int) -> None:
+def _check_patch_ranges(patches: Sequence[Patch], old_size: int, size: int) -> None:
     """Reject patches that are out of order or out of bounds, or that leave a hole past the old end of the file."""
     if not patches:
-        raise Refused(Code.INVALID, "a patched file must have at least one patch")
+        raise Rejected(Code.INVALID, "a patched file must have at least one patch")
     end = 0
     for patch in patches:
         check_range("offset of a patch", patch.offset, end, max(end, old_size))
         check_range("length of a patch", len(patch.data), 1, size - patch.offset)
         end = patch.offset + len(patch.data)
     if max(end, old_size) < size:
-        raise Refused(
+        raise Rejected(
             Code.INVALID, f"neither the source nor a patch covers the bytes from {max(end, old_size)} to {size}"
         )

@@ -16,13 +16,13 @@ from raftfs.server.state.files.quotas import load_quota
 from raftfs.server.state.storage import namespace
 
 
-def list_quotas(db: sqlite3.Connection, tops: Sequence[str], after: str, limit: int) -> tuple[list[Quota], str | None]:
+def list_quotas(db: sqlite3.Connection, roots: Sequence[str], after: str, limit: int) -> tuple[list[Quota], str | None]:
     """Return up to ``limit`` quotas at and below ``roots`` that follow the path ``after`` ("": from the start), and the
     next page's ``after`` (None at the end). No root may be inside another."""
     found = list[Quota]()
     if db.execute("SELECT 1 FROM quota LIMIT 1").fetchone() is None:
         return found, None
-    for scanned, (path, may_have) in enumerate(_walk(db, tops, after)):
+    for scanned, (path, may_have) in enumerate(_walk(db, roots, after)):
         if len(found) >= limit or scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
             return found, after
         after = path
@@ -32,18 +32,18 @@ def list_quotas(db: sqlite3.Connection, tops: Sequence[str], after: str, limit: 
     return found, None
 
 
-def _walk(db: sqlite3.Connection, tops: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
+def _walk(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[tuple[str, bool]]:
     """Yield (path, may have a quota) for all paths at and below ``roots`` after ``after``, which need not exist."""
     last = after.split("/") if after else []
-    for top in sorted(tops, key=lambda path: path.split("/")):
-        is_begun = after != "" and paths.is_inside(after, top)
-        found = namespace.find(db, top) if is_begun or top.split("/") > last else None
+    for root in sorted(roots, key=lambda path: path.split("/")):
+        is_resumed = after != "" and paths.is_inside(after, root)
+        found = namespace.find(db, root) if is_resumed or root.split("/") > last else None
         if found is None:
             continue
-        if not is_begun:
-            yield top, True
-        begun = paths.components(after)[len(paths.components(top)) :] if is_begun else []
-        stack = _resume(db, found.inode, top.rstrip("/"), begun)
+        if not is_resumed:
+            yield root, True
+        visited = paths.components(after)[len(paths.components(root)) :] if is_resumed else []
+        stack = _rebuild_stack(db, found.inode, root.rstrip("/"), visited)
         while stack:
             above, names = stack[-1]
             row = next(names, None)
@@ -53,22 +53,24 @@ def _walk(db: sqlite3.Connection, tops: Sequence[str], after: str) -> Iterator[t
             name, inode, has_quota, has_names = row
             yield f"{above}/{name}", has_quota
             if has_names:
-                stack.append((f"{above}/{name}", _names(db, inode, "")))
+                stack.append((f"{above}/{name}", _entries_after(db, inode, "")))
 
 
-def _resume(db: sqlite3.Connection, inode: int, above: str, begun: list[str]) -> list[tuple[str, Iterator[Any]]]:
+def _rebuild_stack(
+    db: sqlite3.Connection, inode: int, above: str, visited: list[str]
+) -> list[tuple[str, Iterator[Any]]]:
     """Return the stack of a walk that reached ``visited`` below ``inode``: each ancestor with its remaining entries."""
     stack = []
-    for name in begun:
-        stack.append((above, _names(db, inode, name)))
-        following = namespace.lookup(db, inode, name)
-        if following is None:
+    for name in visited:
+        stack.append((above, _entries_after(db, inode, name)))
+        child = namespace.lookup(db, inode, name)
+        if child is None:
             return stack
-        inode, above = following, f"{above}/{name}"
-    return [*stack, (above, _names(db, inode, ""))]
+        inode, above = child, f"{above}/{name}"
+    return [*stack, (above, _entries_after(db, inode, ""))]
 
 
-def _names(db: sqlite3.Connection, directory: int, after: str) -> Iterator[Any]:
+def _entries_after(db: sqlite3.Connection, directory: int, after: str) -> Iterator[Any]:
     """Return (name, inode, has a quota, has entries) for each entry whose name sorts after ``after``."""
     return db.execute(
         "SELECT name, inode, EXISTS (SELECT 1 FROM quota WHERE inode = d.inode),"

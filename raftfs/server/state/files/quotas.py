@@ -14,32 +14,32 @@ from typing import NamedTuple
 from raftfs import paths
 from raftfs.server.state.access.tokens import is_permitted
 from raftfs.server.state.commands import Code, Quota, Result, SetQuota
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.namespace import Version
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.schema import StateMeta
 
 
-class Amount(NamedTuple):
+class Usage(NamedTuple):
     """A number of files and their total size in bytes. Negative values mean a decrease."""
 
     files: int = 0
     size: int = 0
 
-    def plus(self, other: Amount) -> Amount:
-        return Amount(self.files + other.files, self.size + other.size)
+    def plus(self, other: Usage) -> Usage:
+        return Usage(self.files + other.files, self.size + other.size)
 
-    def minus(self, other: Amount) -> Amount:
-        return Amount(self.files - other.files, self.size - other.size)
-
-
-NOTHING = Amount()
+    def minus(self, other: Usage) -> Usage:
+        return Usage(self.files - other.files, self.size - other.size)
 
 
-def load_below(db: sqlite3.Connection, inode: int) -> Amount:
+NO_USAGE = Usage()
+
+
+def load_usage(db: sqlite3.Connection, inode: int) -> Usage:
     """Return a directory's recursive usage as of the last committed entry."""
     row = db.execute("SELECT files, bytes FROM below WHERE inode = ?", (inode,)).fetchone()
-    return NOTHING if row is None else Amount(*row)
+    return NO_USAGE if row is None else Usage(*row)
 
 
 def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
@@ -47,17 +47,17 @@ def load_quota(db: sqlite3.Connection, path: str) -> Quota | None:
     found = namespace.find(db, path)
     if found is None or not found.is_directory:
         return None
-    most = db.execute("SELECT files, bytes FROM quota WHERE inode = ?", (found.inode,)).fetchone() or (None, None)
-    there = load_below(db, found.inode)
-    return Quota(path, most[0], most[1], there.files, there.size)
+    maxima = db.execute("SELECT files, bytes FROM quota WHERE inode = ?", (found.inode,)).fetchone() or (None, None)
+    usage = load_usage(db, found.inode)
+    return Quota(path, maxima[0], maxima[1], usage.files, usage.size)
 
 
 class Quotas:
     """Applies ``SetQuota``, and tracks and checks the usage changes of all other commands."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
-        self._changes: dict[int, Amount] = {}  # directory → unflushed change by the current entry
+        self._changes: dict[int, Usage] = {}  # directory → unflushed change by the current entry
         self._limits: dict[int, tuple[int | None, int | None]] | None = None
         """directory → (file limit, byte limit) for all quotas; None if they must be reloaded"""
         self.are_waived = False
@@ -68,29 +68,29 @@ class Quotas:
         self._changes.clear()
         self._limits = None
 
-    def write(self) -> None:
+    def flush(self) -> None:
         self._db.executemany(
             "INSERT INTO below VALUES (?, ?, ?)"
             " ON CONFLICT DO UPDATE SET files = files + excluded.files, bytes = bytes + excluded.bytes",
-            [(inode, *amount) for inode, amount in self._changes.items() if amount != NOTHING],
+            [(inode, *amount) for inode, amount in self._changes.items() if amount != NO_USAGE],
         )
         self._changes.clear()
 
-    def of(self, version: Version) -> Amount:
+    def usage_of(self, version: VersionRow) -> Usage:
         """Return the usage of a file, or the recursive usage of a directory."""
         if not version.is_directory:
-            return Amount(1, version.size)
-        return self._below(version.inode)
+            return Usage(1, version.size)
+        return self._directory_usage(version.inode)
 
-    def _below(self, inode: int) -> Amount:
-        return load_below(self._db, inode).plus(self._changes.get(inode, NOTHING))
+    def _directory_usage(self, inode: int) -> Usage:
+        return load_usage(self._db, inode).plus(self._changes.get(inode, NO_USAGE))
 
-    def add(self, chain: Sequence[int], amount: Amount) -> None:
+    def add(self, chain: Sequence[int], amount: Usage) -> None:
         """Add ``amount`` to the usage of each directory in ``chain``."""
         files, size = amount
         for inode in chain:
-            before = self._changes.get(inode, NOTHING)
-            self._changes[inode] = Amount(before[0] + files, before[1] + size)
+            before = self._changes.get(inode, NO_USAGE)
+            self._changes[inode] = Usage(before[0] + files, before[1] + size)
 
     def drop(self, inode: int) -> None:
         """Delete the rows of a pruned directory."""
@@ -100,52 +100,52 @@ class Quotas:
         self._limits = None
 
     @property
-    def exist(self) -> bool:
+    def has_any(self) -> bool:
         if self._limits is None:
             self._limits = {row[0]: row[1:] for row in self._db.execute("SELECT inode, files, bytes FROM quota")}
         return bool(self._limits)
 
-    def check(self, path: str, chain: Sequence[int], amount: Amount, besides: Collection[int] = ()) -> None:
+    def check(self, path: str, chain: Sequence[int], amount: Usage, exempt: Collection[int] = ()) -> None:
         """Reject the command if ``amount`` would exceed the quota of an ancestor of ``path``. ``chain``: the inodes
         from the root to the parent of ``path``. ``exempt``: directories whose usage already includes the amount."""
-        if not self.exist or self.are_waived:
+        if not self.has_any or self.are_waived:
             return
         assert self._limits is not None
         for depth, inode in enumerate(chain):
-            if inode not in self._limits or inode in besides:
+            if inode not in self._limits or inode in exempt:
                 continue
-            numbers = zip(("files", "bytes"), self._limits[inode], self._below(inode), amount, strict=True)
-            for what, most, now, more in numbers:
-                if most is not None and more > 0 and now + more > most:
+            numbers = zip(("files", "bytes"), self._limits[inode], self._directory_usage(inode), amount, strict=True)
+            for what, limit, now, more in numbers:
+                if limit is not None and more > 0 and now + more > limit:
                     directory = "/" + "/".join(paths.components(path)[:depth])
                     if not is_permitted(self._db, self._meta.token, "reader", directory):
-                        raise Refused(
+                        raise Rejected(
                             Code.QUOTA_EXCEEDED,
                             f"the quota on {what} of a parent directory of {path} would be exceeded. Delete files, or "
                             "ask an administrator to raise the quota",
                         )
-                    raise Refused(
+                    raise Rejected(
                         Code.QUOTA_EXCEEDED,
-                        f"the quota of {directory} is {most} {what}; it holds {now}, and this write would add {more}. "
+                        f"the quota of {directory} is {limit} {what}; it holds {now}, and this write would add {more}. "
                         "Delete files there, or ask an administrator to raise the quota",
                     )
 
     def set(self, command: SetQuota) -> Result:
         rules = self._meta.rules
         check_path(command.path, rules)
-        for what, most in (("files", command.files), ("bytes", command.bytes)):
-            check_range(what, most or 0, 0, rules.quota_bytes_max)
+        for what, limit in (("files", command.files), ("bytes", command.bytes)):
+            check_range(what, limit or 0, 0, rules.quota_bytes_max)
         found = namespace.find(self._db, command.path)
         if found is None:
-            raise Refused(Code.NOT_FOUND, f"{command.path} does not exist")
+            raise Rejected(Code.NOT_FOUND, f"{command.path} does not exist")
         if not found.is_directory:
-            raise Refused(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
+            raise Rejected(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
         others = self._db.execute("SELECT count(*) FROM quota WHERE inode != ?", (found.inode,)).fetchone()[0]
-        wanted = (command.files, command.bytes) != (None, None)
-        if wanted and others >= rules.quotas_max:
-            raise Refused(Code.INVALID, f"the limit of {rules.quotas_max} quotas has been reached")
+        has_limit = (command.files, command.bytes) != (None, None)
+        if has_limit and others >= rules.quotas_max:
+            raise Rejected(Code.INVALID, f"the limit of {rules.quotas_max} quotas has been reached")
         self._limits = None
-        if wanted:
+        if has_limit:
             self._db.execute("REPLACE INTO quota VALUES (?, ?, ?)", (found.inode, command.files, command.bytes))
         else:
             self._db.execute("DELETE FROM quota WHERE inode = ?", (found.inode,))

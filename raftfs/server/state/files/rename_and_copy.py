@@ -11,112 +11,112 @@ from __future__ import annotations
 
 from raftfs import paths
 from raftfs.server.state.commands import Code, Copy, Rename, Result
-from raftfs.server.state.files.quotas import NOTHING, Amount
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match, require
-from raftfs.server.state.rejections import Refused, check_path
+from raftfs.server.state.files.quotas import NO_USAGE, Usage
+from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match, require_existing
+from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.namespace import Version
+from raftfs.server.state.storage.namespace import VersionRow
 
 
-class Moves:
+class RenameAndCopy:
     def __init__(self, tree: Tree) -> None:
         self._tree = tree
         self._db = tree.db
         self._meta = tree.meta
 
     def rename(self, command: Rename) -> Result:
-        source, target = self._check(command)
-        moved = require(command.source, source.present)
+        source, target = self._resolve_and_check(command)
+        moved = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, moved))
-        self._tree.check_room(command.target, target, self._tree.quotas.of(moved), source)
+        self._tree.check_quota(command.target, target, self._tree.quotas.usage_of(moved), source)
         revision = self._meta.next_revision()
         if target.present is not None:
             self._tree.end_name(target, revision)
         self._tree.end_name(source, revision, moved=True)
         self._tree.add_name(target, moved, revision)
-        return Result(target.done, revision, namespace.to_stat(command.target, moved))
+        return Result(target.success_code, revision, namespace.to_stat(command.target, moved))
 
     def copy(self, command: Copy) -> Result:
-        source, target = self._check(command)
-        original = require(command.source, source.present)
+        source, target = self._resolve_and_check(command)
+        original = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
-        merged = self._tree.copied_over(original, target.present)
-        made = self.add_copy(command.target, merged, target)
-        code = target.done if merged is original else Code.OK  # see ``events.describe``
-        return Result(code, self._meta.revision, namespace.to_stat(command.target, made))
+        merged = self._tree.inherit_for_copy(original, target.present)
+        copied = self.add_copy(command.target, merged, target)
+        code = target.success_code if merged is original else Code.OK  # see ``events.describe``
+        return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
 
-    def add_copy(self, path: str, original: Version, target: ResolvedPath, at: int | None = None) -> Version:
+    def add_copy(self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None) -> VersionRow:
         """Copy an entry as of revision ``at`` (None: now) to ``path``, already resolved and checked as ``target``."""
         if not original.is_directory:
-            self._tree.check_room(path, target, Amount(1, original.size))
+            self._tree.check_quota(path, target, Usage(1, original.size))
             return self._copy_file(original, target)
-        amount = self._count(original.inode, at)
-        self._tree.check_room(path, target, amount)
+        amount = self._measure_subtree(original.inode, at)
+        self._tree.check_quota(path, target, amount)
         return self._copy_directory(original, target, at, amount)
 
-    def _check(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
+    def _resolve_and_check(self, command: Rename | Copy) -> tuple[ResolvedPath, ResolvedPath]:
         check_path(command.source, self._meta.rules)
         check_path(command.target, self._meta.rules)
         if command.source == paths.ROOT:
-            raise Refused(Code.INTO_ITSELF, "/ cannot be moved or copied, because every destination is inside it")
+            raise Rejected(Code.INTO_ITSELF, "/ cannot be moved or copied, because every destination is inside it")
         source = self._tree.resolve(command.source, parents=False)
-        moved = require(command.source, source.present)
+        moved = require_existing(command.source, source.present)
         if command.if_match is not None:
             check_match(command.source, moved, command.if_match)
         if command.target == paths.ROOT:
-            raise Refused(Code.INTO_ITSELF, "/ cannot be replaced, because it contains the source")
+            raise Rejected(Code.INTO_ITSELF, "/ cannot be replaced, because it contains the source")
         target = self._tree.resolve(command.target, command.parents)
         if moved.inode in target.chain:
-            raise Refused(Code.INTO_ITSELF, f"{command.target} is inside {command.source}")
-        check_target(command.source, moved, command.target, target.present, replace=command.replace)
+            raise Rejected(Code.INTO_ITSELF, f"{command.target} is inside {command.source}")
+        check_replaceable(command.source, moved, command.target, target.present, replace=command.replace)
         if target.present is not None and target.present.inode in source.chain:
-            raise Refused(Code.INTO_ITSELF, f"{command.source} is inside {command.target}, which would be replaced")
+            raise Rejected(Code.INTO_ITSELF, f"{command.source} is inside {command.target}, which would be replaced")
         return source, target
 
-    def _copy_file(self, original: Version, target: ResolvedPath) -> Version:
+    def _copy_file(self, original: VersionRow, target: ResolvedPath) -> VersionRow:
         revision, old = self._meta.next_revision(), target.present
-        made = self._copy(original, self._meta.next_inode() if old is None else old.inode, revision)
+        copied = self._clone_version(original, self._meta.next_inode() if old is None else old.inode, revision)
         if old is not None:
-            made = made._replace(created_ms=old.created_ms)
-        self._tree.contents.share(made.content)
-        self._tree.put_version(target, made, revision)
-        return made
+            copied = copied._replace(created_ms=old.created_ms)
+        self._tree.contents.retain(copied.content)
+        self._tree.put_version(target, copied, revision)
+        return copied
 
-    def _copy_directory(self, original: Version, target: ResolvedPath, at: int | None, amount: Amount) -> Version:
+    def _copy_directory(self, original: VersionRow, target: ResolvedPath, at: int | None, amount: Usage) -> VersionRow:
         next_file = self._meta.revision + 1
         revision = self._meta.revision = self._meta.revision + max(1, amount.files)
         if target.present is not None:
             self._tree.end_name(target, revision)
-        chain = self._tree.make_parents(target, revision)
+        chain = self._tree.create_parents(target, revision)
         top = self._tree.add_directory(chain[-1], target.name, revision, original.metadata)
-        waiting, made_in = [(original.inode, top.inode)], list[tuple[Version, int]]()
+        waiting, subdirectories = [(original.inode, top.inode)], list[tuple[VersionRow, int]]()
         while waiting:
             from_inode, to_inode = waiting.pop()
             for name, version in self._entries(from_inode, at):
                 if version.is_directory:
-                    made = self._tree.add_directory(to_inode, name, revision, version.metadata)
-                    waiting.append((version.inode, made.inode))
-                    made_in.append((made, to_inode))
+                    created = self._tree.add_directory(to_inode, name, revision, version.metadata)
+                    waiting.append((version.inode, created.inode))
+                    subdirectories.append((created, to_inode))
                 else:
-                    self._add_copy(to_inode, name, version, revision, next_file)
+                    self._copy_child_file(to_inode, name, version, revision, next_file)
                     next_file += 1
         quotas = self._tree.quotas
-        for made, parent in reversed(made_in):  # children before their parents
-            quotas.add((parent,), quotas.of(made))
+        for created, parent in reversed(subdirectories):  # children before their parents
+            quotas.add((parent,), quotas.usage_of(created))
         quotas.add(chain, amount)
         return top
 
-    def _add_copy(self, parent: int, name: str, original: Version, name_revision: int, revision: int) -> None:
+    def _copy_child_file(self, parent: int, name: str, original: VersionRow, name_revision: int, revision: int) -> None:
         """Copy a file into a new directory. The name starts at ``name_revision``, the version at ``revision``."""
-        made = self._copy(original, self._meta.next_inode(), revision)
-        self._tree.contents.share(made.content)
-        namespace.add_version(self._db, made)
-        namespace.add_name(self._db, parent, name, made.inode, name_revision)
-        self._tree.quotas.add((parent,), Amount(1, made.size))
+        copied = self._clone_version(original, self._meta.next_inode(), revision)
+        self._tree.contents.retain(copied.content)
+        namespace.add_version(self._db, copied)
+        namespace.add_name(self._db, parent, name, copied.inode, name_revision)
+        self._tree.quotas.add((parent,), Usage(1, copied.size))
 
-    def _copy(self, original: Version, inode: int, revision: int) -> Version:
+    def _clone_version(self, original: VersionRow, inode: int, revision: int) -> VersionRow:
         """Return a new version with the content and metadata of ``original``, timestamped now."""
         now, (metadata, _) = self._meta.clock_ms, namespace.decode_metadata(original.metadata)
         return original._replace(
@@ -127,34 +127,36 @@ class Moves:
             metadata=namespace.encode_metadata(metadata),
         )
 
-    def _count(self, directory: int, at: int | None) -> Amount:
+    def _measure_subtree(self, directory: int, at: int | None) -> Usage:
         """Return the usage below a directory. Reject the command if there are more entries than it may copy."""
-        amount, waiting, most = NOTHING, [directory], self._meta.rules.copy_entries_max
+        amount, waiting, maximum = NO_USAGE, [directory], self._meta.rules.copy_entries_max
         do = "copy" if at is None else "restore"
-        refusal = f"cannot {do} more than {most} entries at once: {do} the subdirectories one by one"
+        rejection = f"cannot {do} more than {maximum} entries at once: {do} the subdirectories one by one"
         while waiting:
             found = self._entries(waiting.pop(), at)
-            self._tree.count_copied(len(found), refusal)
+            self._tree.count_copied(len(found), rejection)
             waiting += [version.inode for _, version in found if version.is_directory]
             sizes = [version.size for _, version in found if not version.is_directory]
-            amount = amount.plus(Amount(len(sizes), sum(sizes)))
+            amount = amount.plus(Usage(len(sizes), sum(sizes)))
         return amount
 
-    def _entries(self, directory: int, at: int | None) -> list[tuple[str, Version]]:
+    def _entries(self, directory: int, at: int | None) -> list[tuple[str, VersionRow]]:
         """Return a directory's entries at revision ``at`` (None: now), at most one more than a command may copy."""
-        most = self._meta.rules.copy_entries_max + 1
+        limit = self._meta.rules.copy_entries_max + 1
         if at is None:
-            return namespace.children(self._db, directory, "", most)
-        return namespace.children_at(self._db, directory, "", most, at)
+            return namespace.children(self._db, directory, "", limit)
+        return namespace.children_at(self._db, directory, "", limit, at)
 
 
-def check_target(source: str, moved: Version, target: str, present: Version | None, *, replace: bool) -> None:
+def check_replaceable(
+    source: str, moved: VersionRow, target: str, present: VersionRow | None, *, replace: bool
+) -> None:
     """Reject an existing target (``present``), unless ``replace`` is set and it is of the source's kind."""
     if present is None:
         return
     if not replace:
-        raise Refused(Code.ALREADY_EXISTS, f"{target} already exists")
+        raise Rejected(Code.ALREADY_EXISTS, f"{target} already exists")
     if present.is_directory and not moved.is_directory:
-        raise Refused(Code.IS_A_DIRECTORY, f"{target} is a directory, but {source} is a file")
+        raise Rejected(Code.IS_A_DIRECTORY, f"{target} is a directory, but {source} is a file")
     if not present.is_directory and moved.is_directory:
-        raise Refused(Code.NOT_A_DIRECTORY, f"{target} is a file, but {source} is a directory")
+        raise Rejected(Code.NOT_A_DIRECTORY, f"{target} is a file, but {source} is a directory")

@@ -14,15 +14,23 @@ import msgspec
 
 from raftfs import paths
 from raftfs.server.state import commands
-from raftfs.server.state.commands import Code, Command, Done, NoteLag, Result
-from raftfs.server.state.files.snapshots import SHOWN, release, shown_revision
-from raftfs.server.state.formats import COMMANDS_SINCE, FAILURES_SINCE, OWNERS_SINCE
-from raftfs.server.state.rejections import Refused, check_path, check_range
-from raftfs.server.state.standby_markers import Copied, FailedPath, Lag, LagReport, Marker, MarkerChange, StoredMarker
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportLag, Result
+from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, shown_revision
+from raftfs.server.state.formats import COMMANDS_SINCE, FAILED_PATHS_SINCE, OWNERS_SINCE
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.standby_markers import (
+    FailedPath,
+    Lag,
+    LagReport,
+    MarkerChange,
+    ReplicatedObjects,
+    StandbyMarker,
+    StoredMarker,
+)
+from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.timelines import TIMELINES_SINCE
 
-FOLLOWING_SINCE: Final = COMMANDS_SINCE[NoteLag]
+STANDBY_SINCE: Final = COMMANDS_SINCE[ReportLag]
 """The data format in which the tables were added."""
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
@@ -34,17 +42,17 @@ _encode: Final = msgspec.msgpack.Encoder(order="deterministic").encode
 def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
     """Return the standby marker; None if this store has never been a standby."""
     row = db.execute("SELECT version, data, shown FROM marker").fetchone()
-    return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=Marker), row[2])
+    return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=StandbyMarker), row[2])
 
 
-def load_copied(db: sqlite3.Connection) -> Copied:
+def load_copied_extras(db: sqlite3.Connection) -> ReplicatedObjects:
     row = db.execute("SELECT data FROM copied").fetchone()
-    return Copied() if row is None else msgspec.msgpack.decode(row[0], type=Copied)
+    return ReplicatedObjects() if row is None else msgspec.msgpack.decode(row[0], type=ReplicatedObjects)
 
 
 def list_failures(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
     """Return the paths that replicators have skipped; None if the format ``version`` cannot store them."""
-    if version < FAILURES_SINCE:
+    if version < FAILED_PATHS_SINCE:
         return None
     return [FailedPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")]
 
@@ -62,7 +70,7 @@ def list_lags(db: sqlite3.Connection) -> list[LagReport]:
     return [one for one in found if (one.source if marker.is_promoted else one.target) != marker.source]
 
 
-def is_read_only(db: sqlite3.Connection, marker: Marker) -> bool:
+def is_read_only(db: sqlite3.Connection, marker: StandbyMarker) -> bool:
     """Return True if only replicators may change the paths of this standby marker."""
     return not marker.is_promoted or shown_revision(db) is not None
 
@@ -70,10 +78,10 @@ def is_read_only(db: sqlite3.Connection, marker: Marker) -> bool:
 def is_replicated(db: sqlite3.Connection, path: str) -> bool:
     """Return True if only replicators may change the path or something below it. Requires STANDBY_SINCE."""
     stored = load_marker(db)
-    return stored is not None and is_read_only(db, stored.marker) and why_read_only(stored.marker, path) is not None
+    return stored is not None and is_read_only(db, stored.marker) and read_only_reason(stored.marker, path) is not None
 
 
-def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> str | None:
+def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool = True) -> str | None:
     """Return the rejection message for a change of ``path`` on a standby; None if the path is not replicated."""
     for top in marker.paths:
         if paths.is_inside(path, top) or (with_all_below and paths.is_inside(top, path)):
@@ -84,26 +92,26 @@ def why_read_only(marker: Marker, path: str, *, with_all_below: bool = True) -> 
     return None
 
 
-class Following:
+class StandbyState:
     """Updates the standby marker and the lag reports, and rejects client writes to replicated paths."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
         self.reload()
 
     def reload(self) -> None:
         """Reload the standby marker after it was changed or rolled back."""
-        self._stored = load_marker(self._db) if self._meta.version >= FOLLOWING_SINCE else None
+        self._stored = load_marker(self._db) if self._meta.format >= STANDBY_SINCE else None
         self.is_read_only = self._stored is not None and is_read_only(self._db, self._stored.marker)
         self._is_hidden = self.is_read_only and shown_revision(self._db) is not None
 
     def check(self, command: Command) -> None:
         """Reject a command that would change a replicated path. Only needed if ``is_read_only``."""
-        for path, with_all_below in _changed(command):
+        for path, with_all_below in _changed_paths(command):
             self.check_change(path, with_all_below=with_all_below)
         if isinstance(command, commands.Forget):
             # The exceptions cover only old versions: ``VersionForgetter`` calls ``check_change`` to change the tree.
-            is_excepted = command.as_replicator or self._meta.version < OWNERS_SINCE
+            is_excepted = command.as_replicator or self._meta.format < OWNERS_SINCE
             if self._is_hidden or not is_excepted:
                 self.check_change(command.path, advice="" if is_excepted else FORGET_ADVICE)
 
@@ -112,23 +120,23 @@ class Following:
         if self._stored is None or not self.is_read_only:
             return
         marker = self._stored.marker
-        if (refusal := why_read_only(marker, path, with_all_below=with_all_below)) is not None:
-            raise Refused(Code.READ_ONLY, refusal + advice)
+        if (reason := read_only_reason(marker, path, with_all_below=with_all_below)) is not None:
+            raise Rejected(Code.READ_ONLY, reason + advice)
         if self._is_hidden:
-            raise Refused(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
+            raise Rejected(Code.CATCHING_UP, "this standby cluster is applying a large replicated change: try again")
 
     def check_marker(self, change: MarkerChange, operations: int) -> None:
         """Validate the marker change of a transaction with the given number of operations."""
         marker, rules = change.marker, self._meta.rules
-        if change.present != (version := 0 if self._stored is None else self._stored.version):
-            raise Refused(
+        if change.expected_version != (version := 0 if self._stored is None else self._stored.version):
+            raise Rejected(
                 Code.PRECONDITION_FAILED,
-                f"the replication marker has version {version}, but {change.present} was expected",
+                f"the replication marker has version {version}, but {change.expected_version} was expected",
             )
-        _check_name(marker.source, self._meta)
-        if self._meta.version >= TIMELINES_SINCE:
+        _check_site_name(marker.source, self._meta)
+        if self._meta.format >= TIMELINES_SINCE:
             for name in filter(None, (marker.source_identity, marker.timeline)):
-                _check_name(name, self._meta)
+                _check_site_name(name, self._meta)
         check_range("number of replicated paths", len(marker.paths), 1, rules.followed_paths_max)
         for path in marker.paths:
             check_path(path, rules)
@@ -139,31 +147,31 @@ class Following:
             check_path(failed.path, rules)
             check_range("length of a failure reason", len(failed.reason), 0, rules.failure_reason_characters_max)
             check_range("number of failed files", failed.files, 0, rules.followed_revision_max)
-        for dated in change.dates:
+        for dated in change.timestamps:
             check_range("index of a timestamped operation", dated.operation, 0, operations - 1)
             for date in (dated.created_ms, dated.modified_ms):
                 check_range("date", date, 0, rules.clock_ms_max)
 
-    def change(self, change: MarkerChange, before: int, done: Sequence[Done]) -> None:
+    def store_marker(self, change: MarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
         """Store the standby marker and file times of an applied transaction. ``before``: the preceding revision."""
         self._db.executemany(
             "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
             [
                 (one.created_ms, one.modified_ms, done[one.operation].inode, done[one.operation].revision, before)
-                for one in change.dates
+                for one in change.timestamps
             ],
         )
         if change.is_hidden:
             self._db.execute(
-                "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN, before, self._meta.clock_ms)
+                "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN_SNAPSHOT, before, self._meta.clock_ms)
             )
-        elif (kept := shown_revision(self._db)) is not None:
-            release(self._db, SHOWN, kept)
+        elif (retained := shown_revision(self._db)) is not None:
+            delete_snapshot(self._db, SHOWN_SNAPSHOT, retained)
         shown = shown_revision(self._db)
         fields = msgspec.structs.astuple(change.marker)
-        if self._meta.version < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
-            fields = fields[: Marker.__struct_fields__.index("source_identity")]
-        row = (change.present + 1, _encode(fields), self._meta.revision if shown is None else shown)
+        if self._meta.format < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
+            fields = fields[: StandbyMarker.__struct_fields__.index("source_identity")]
+        row = (change.expected_version + 1, _encode(fields), self._meta.revision if shown is None else shown)
         self._db.execute("REPLACE INTO marker VALUES (1, ?, ?, ?)", row)
         if change.copied is not None:
             self._db.execute("REPLACE INTO copied VALUES (1, ?)", (_encode(change.copied),))
@@ -174,10 +182,10 @@ class Following:
             )
         self.reload()
 
-    def note_lag(self, command: NoteLag) -> Result:
+    def record_lag(self, command: ReportLag) -> Result:
         rules, key = self._meta.rules, (command.source, command.target)
         for name in key:
-            _check_name(name, self._meta)
+            _check_site_name(name, self._meta)
         if (lag := command.lag) is None:
             self._db.execute("DELETE FROM lag WHERE source = ? AND target = ?", key)
             return Result(Code.OK, self._meta.revision)
@@ -185,7 +193,7 @@ class Following:
         for number in numbers:
             check_range("lag", number, 0, rules.followed_revision_max)
         failed_files = max(0, min(lag.failed_files, rules.followed_revision_max))
-        since_format_5 = (lag.is_diverged, failed_files) if self._meta.version >= TIMELINES_SINCE else ()
+        since_format_5 = (lag.is_diverged, failed_files) if self._meta.format >= TIMELINES_SINCE else ()
         row = (*key, *numbers, self._meta.clock_ms, *since_format_5)
         self._db.execute(f"REPLACE INTO lag VALUES ({', '.join('?' * len(row))})", row)
         self._db.execute(
@@ -196,16 +204,16 @@ class Following:
         return Result(Code.OK, self._meta.revision)
 
 
-def _check_name(name: str, meta: Meta) -> None:
+def _check_site_name(name: str, meta: StateMeta) -> None:
     check_range("length of a site name", len(name.encode()), 1, meta.rules.site_name_bytes_max)
 
 
-def _changed(command: Command) -> Iterator[tuple[str, bool]]:
+def _changed_paths(command: Command) -> Iterator[tuple[str, bool]]:
     """Yield (path, whether its subtree may change too) for each path that a command changes."""
     match command:
         case commands.Transaction(marker=None):
             for operation in command.operations:
-                yield from _changed(operation)
+                yield from _changed_paths(operation)
         case commands.MakeDirectory() | commands.SetMetadata():
             yield command.path, False
         case commands.CommitFile() | commands.Append() | commands.Remove():

@@ -19,19 +19,19 @@ from raftfs.server.state.commands import (
     Remove,
     Result,
     SetMetadata,
-    Source,
+    SourceFile,
     Stat,
 )
-from raftfs.server.state.files.attributes import OWNERSHIP_SINCE, after_metadata_change, after_write
-from raftfs.server.state.files.quotas import NOTHING, Amount, Quotas
-from raftfs.server.state.queries.deleted_entries import REMOVALS_SINCE, note_removal
-from raftfs.server.state.rejections import Refused, check_content_type, check_metadata, check_path, check_range
+from raftfs.server.state.files.attributes import INHERIT_OWNER_SINCE, metadata_after_write, without_stale_ctime
+from raftfs.server.state.files.quotas import NO_USAGE, Quotas, Usage
+from raftfs.server.state.queries.deleted_entries import REMOVALS_SINCE, record_removal
+from raftfs.server.state.rejections import Rejected, check_content_type, check_metadata, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.batch_insert import NewRows
-from raftfs.server.state.storage.contents import Contents
-from raftfs.server.state.storage.namespace import Version
-from raftfs.server.state.storage.packs import Database
-from raftfs.server.state.storage.schema import ROOT_INODE, Meta
+from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.contents import ContentRefCounts
+from raftfs.server.state.storage.namespace import VersionRow
+from raftfs.server.state.storage.packs import StateConnection
+from raftfs.server.state.storage.schema import ROOT_INODE, StateMeta
 
 _DIRECTORIES_CACHED_MAX = 4096
 
@@ -44,10 +44,10 @@ class ResolvedPath(NamedTuple):
     chain: tuple[int, ...]
     missing: list[str]
     name: str
-    present: Version | None
+    present: VersionRow | None
 
     @property
-    def done(self) -> Code:
+    def success_code(self) -> Code:
         """The result code of a command that has put a file or directory at this path."""
         return Code.CREATED if self.present is None else Code.REPLACED
 
@@ -56,7 +56,13 @@ class Tree:
     """The current tree, which commands read and change. ``meta``: the counters shared by the whole state machine."""
 
     def __init__(
-        self, db: Database, meta: Meta, rows: NewRows, uploads: Uploads, contents: Contents, quotas: Quotas
+        self,
+        db: StateConnection,
+        meta: StateMeta,
+        rows: InsertBuffer,
+        uploads: Uploads,
+        contents: ContentRefCounts,
+        quotas: Quotas,
     ) -> None:
         self.db = db
         self.meta = meta
@@ -64,55 +70,55 @@ class Tree:
         self.contents = contents
         self.quotas = quotas
         self._uploads = uploads
-        self.copied = 0  # files, directories and pieces that the current command has copied
+        self.copied_entries = 0  # files, directories and pieces that the current command has copied
         self.is_replicating = False  # during a replicator's transaction, whose files are exact copies
-        self._directories: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
+        self._chain_cache: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
 
     def clear_cache(self) -> None:
         """Invalidate the cache after a directory was moved or removed, or after a rollback."""
-        self._directories.clear()
+        self._chain_cache.clear()
 
     def make_directory(self, command: MakeDirectory) -> Result:
         check_path(command.path, self.meta.rules)
         if command.path == paths.ROOT:
-            present: Version | None = namespace.version(self.db, ROOT_INODE)
+            present: VersionRow | None = namespace.current_version(self.db, ROOT_INODE)
         else:
             resolved = self.resolve(command.path, command.parents)
             present = resolved.present
         if present is not None:
             if not (command.exist_ok and present.is_directory):
-                raise Refused(Code.ALREADY_EXISTS, f"{command.path} already exists")
+                raise Rejected(Code.ALREADY_EXISTS, f"{command.path} already exists")
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         revision = self.meta.next_revision()
-        made = self.add_directory(self.make_parents(resolved, revision)[-1], resolved.name, revision)
-        return Result(Code.CREATED, revision, namespace.to_stat(command.path, made))
+        created = self.add_directory(self.create_parents(resolved, revision)[-1], resolved.name, revision)
+        return Result(Code.CREATED, revision, namespace.to_stat(command.path, created))
 
     def commit_file(self, command: CommitFile) -> Result:
         check_path(command.path, self.meta.rules)
         check_metadata(command.metadata, self.meta.rules)
         self.check_content(command)
-        _refuse_root(command.path)
+        _reject_root(command.path)
         parent, name = paths.split(command.path)
-        chain = self._directories.get(parent)
+        chain = self._chain_cache.get(parent)
         if chain is None or command.sources or (chain[-1], name) in self._rows.names:
-            self._rows.insert()  # the command may read rows that are still buffered
-        elif self._rows.ahead.lookup(parent, chain[-1], name) is None and self._needs_no_check(command):
-            return self._add_file(command, chain, name)
+            self._rows.flush()  # the command may read rows that are still buffered
+        elif self._rows.prefetcher.lookup(parent, chain[-1], name) is None and self._can_skip_checks(command):
+            return self._create_file_fast(command, chain, name)
         return self.commit(command, self.check_commit(command), self.take_content(command))
 
     def check_commit(self, command: CommitFile) -> ResolvedPath:
         """Validate a write against the current tree, and return its resolved path."""
-        _refuse_root(command.path)
+        _reject_root(command.path)
         resolved = self.resolve(command.path, command.parents)
         old = resolved.present
         if old is not None and old.is_directory:
-            raise Refused(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
+            raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
             check_match(command.path, old, command.if_match)
         if command.if_absent and old is not None:
-            raise Refused(Code.PRECONDITION_FAILED, f"{command.path} already exists")
-        self.check_room(command.path, resolved, Amount(1, command.size))
-        self.metadata_after(command.metadata, command.content_type, old)
+            raise Rejected(Code.PRECONDITION_FAILED, f"{command.path} already exists")
+        self.check_quota(command.path, resolved, Usage(1, command.size))
+        self.inherit_metadata(command.metadata, command.content_type, old)
         for source in command.sources:
             self._check_source(source)
         if command.upload is not None:
@@ -122,8 +128,8 @@ class Tree:
     def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
         """Store a new version with this content; the command must have passed ``check_commit``."""
         old, revision = resolved.present, self.meta.next_revision()
-        metadata = self.metadata_after(command.metadata, command.content_type, old)
-        new = Version(
+        metadata = self.inherit_metadata(command.metadata, command.content_type, old)
+        new = VersionRow(
             inode=old.inode if old else self.meta.next_inode(),
             rev_from=revision,
             size=command.size,
@@ -134,51 +140,53 @@ class Tree:
             metadata=namespace.encode_metadata(metadata),
         )
         self.put_version(resolved, new, revision)
-        return Result(resolved.done, revision, namespace.to_stat(command.path, new))
+        return Result(resolved.success_code, revision, namespace.to_stat(command.path, new))
 
-    def metadata_after(self, given: dict[str, str], content_type: str | None, old: Version | None) -> dict[str, str]:
+    def inherit_metadata(
+        self, given: dict[str, str], content_type: str | None, old: VersionRow | None
+    ) -> dict[str, str]:
         """Return the metadata of a file written over ``old``. Reject it if the inherited keys exceed the limits."""
-        if self.meta.version < OWNERSHIP_SINCE or self.is_replicating:
+        if self.meta.format < INHERIT_OWNER_SINCE or self.is_replicating:
             return given
-        metadata = after_write(given, content_type, old)
+        metadata = metadata_after_write(given, content_type, old)
         if metadata is not given:
             try:
                 check_metadata(metadata, self.meta.rules)
-            except Refused as refused:
-                raise Refused(refused.code, f"including the file's mode, owner and group, {refused.detail}") from None
+            except Rejected as refused:
+                raise Rejected(refused.code, f"including the file's mode, owner and group, {refused.detail}") from None
         return metadata
 
-    def copied_over(self, original: Version, old: Version | None) -> Version:
+    def inherit_for_copy(self, original: VersionRow, old: VersionRow | None) -> VersionRow:
         """Return ``original`` with the metadata that a copy over ``old`` inherits; the same object if there is none."""
         if old is None or old.is_directory:
             return original
         given = namespace.decode_metadata(original.metadata)[0]
-        metadata = self.metadata_after(given, original.content_type, old)
+        metadata = self.inherit_metadata(given, original.content_type, old)
         return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
 
-    def _needs_no_check(self, command: CommitFile) -> bool:
+    def _can_skip_checks(self, command: CommitFile) -> bool:
         """Return True if creating the file cannot fail, given valid content and an unused name."""
-        return command.data is not None and command.if_match is None and not self.quotas.exist
+        return command.data is not None and command.if_match is None and not self.quotas.has_any
 
-    def _add_file(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
+    def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
         meta, now, size = self.meta, self.meta.clock_ms, command.size
         revision, inode, content_type = meta.next_revision(), meta.next_inode(), command.content_type
-        kept = command.metadata and self.metadata_after(command.metadata, content_type, None)
-        content, metadata = self.take_content(command), namespace.encode_metadata(kept)
+        attributes = command.metadata and self.inherit_metadata(command.metadata, content_type, None)
+        content, metadata = self.take_content(command), namespace.encode_metadata(attributes)
         self._rows.add("version", (inode, revision, size, now, now, content, content_type, metadata))
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
-        self.quotas.add(chain, Amount(1, size))
-        stat = Stat(command.path, False, inode, size, revision, now, now, content_type, kept)
+        self.quotas.add(chain, Usage(1, size))
+        stat = Stat(command.path, False, inode, size, revision, now, now, content_type, attributes)
         return Result(Code.CREATED, revision, stat)
 
-    def _check_source(self, source: Source) -> None:
+    def _check_source(self, source: SourceFile) -> None:
         """Reject the command if a file from which the new file was composed has changed."""
         check_path(source.path, self.meta.rules)
         present = namespace.find(self.db, source.path)
         if present is None or present.rev_from != source.revision:
-            raise Refused(
+            raise Rejected(
                 Code.SOURCE_CHANGED, f"{source.path} has changed and is no longer at revision {source.revision}"
             )
 
@@ -187,20 +195,20 @@ class Tree:
         check_range("size", command.size, 0, rules.file_bytes_max)
         check_content_type(command.content_type, rules)
         if (command.data is None) == (command.upload is None):
-            raise Refused(Code.INVALID, "a file's content must be either inline data or an upload")
+            raise Rejected(Code.INVALID, "a file's content must be either inline data or an upload")
         if command.data is not None:
             check_range("size of inline content", len(command.data), 0, rules.inline_bytes_max)
             if len(command.data) != command.size:
-                raise Refused(Code.INVALID, f"inline content has {len(command.data)} bytes, not {command.size}")
+                raise Rejected(Code.INVALID, f"inline content has {len(command.data)} bytes, not {command.size}")
 
     def take_content(self, command: CommitFile | Append) -> int:
         """Return the id of a new content with the command's data, closing the command's upload if it has one."""
         if command.upload is not None:
             return self._uploads.finish(command.upload)
         assert command.data is not None
-        return self.add_content(command.data)
+        return self.add_inline_content(command.data)
 
-    def add_content(self, data: bytes) -> int:
+    def add_inline_content(self, data: bytes) -> int:
         """Store a small content and return its id."""
         content = self.meta.next_content()
         self._rows.add("content", (content, self.contents.packs.add(content, data)))
@@ -209,36 +217,36 @@ class Tree:
     def remove(self, command: Remove) -> Result:
         check_path(command.path, self.meta.rules)
         if command.kind not in ("file", "directory", "any"):
-            raise Refused(Code.INVALID, f"kind {command.kind!r} is not file, directory or any")
+            raise Rejected(Code.INVALID, f"kind {command.kind!r} is not file, directory or any")
         if command.path == paths.ROOT:
-            raise Refused(Code.INVALID, "the root directory cannot be deleted")
+            raise Rejected(Code.INVALID, "the root directory cannot be deleted")
         resolved = self.resolve(command.path, parents=False)
-        present = require(command.path, resolved.present)
+        present = require_existing(command.path, resolved.present)
         if present.is_directory and command.kind == "file":
-            raise Refused(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
+            raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if not present.is_directory and command.kind == "directory":
-            raise Refused(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
+            raise Rejected(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
         if command.if_match is not None:
             check_match(command.path, present, command.if_match)
         if present.is_directory and not command.recursive and not namespace.is_empty(self.db, present.inode):
-            raise Refused(Code.NOT_EMPTY, f"directory {command.path} is not empty")
+            raise Rejected(Code.NOT_EMPTY, f"directory {command.path} is not empty")
         revision = self.meta.next_revision()
         self.end_name(resolved, revision)
-        if self.meta.version >= REMOVALS_SINCE:
-            note_removal(self.db, revision, command.path)
+        if self.meta.format >= REMOVALS_SINCE:
+            record_removal(self.db, revision, command.path)
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
 
     def set_metadata(self, command: SetMetadata) -> Result:
         check_path(command.path, self.meta.rules)
         check_metadata(command.metadata, self.meta.rules)
         if command.path == paths.ROOT:
-            present = namespace.version(self.db, ROOT_INODE)
+            present = namespace.current_version(self.db, ROOT_INODE)
         else:
-            present = require(command.path, self.resolve(command.path, parents=False).present)
+            present = require_existing(command.path, self.resolve(command.path, parents=False).present)
         content_type = present.content_type
         if command.content_type is not None:
             if present.is_directory:
-                raise Refused(Code.INVALID, f"{command.path} is a directory and has no content type")
+                raise Rejected(Code.INVALID, f"{command.path} is a directory and has no content type")
             check_content_type(command.content_type, self.meta.rules)
             content_type = command.content_type
         if command.if_match is not None:
@@ -250,29 +258,29 @@ class Tree:
         if (content_type, metadata) == (present.content_type, old):
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         if CTIME not in command.metadata:
-            metadata = after_metadata_change(metadata, self.meta.version)
+            metadata = without_stale_ctime(metadata, self.meta.format)
         new = present._replace(rev_from=self.meta.next_revision(), content_type=content_type)
         if present.is_directory or not self.meta.rules.metadata_leave_contents:
             new = new._replace(modified_ms=self.meta.clock_ms, metadata=namespace.encode_metadata(metadata))
         else:
             new = new._replace(metadata=namespace.encode_metadata(metadata, contents_rev or present.rev_from))
-        self.contents.share(new.content)
+        self.contents.retain(new.content)
         namespace.replace_version(self.db, new, self.meta.clock_ms)
         return Result(Code.OK, new.rev_from, namespace.to_stat(command.path, new))
 
     def resolve(self, path: str, parents: bool) -> ResolvedPath:
         """Look up a non-root path. Reject it if an ancestor is a file or, without ``parents``, is missing."""
         parent, name = paths.split(path)
-        chain = self._directories.get(parent)
+        chain = self._chain_cache.get(parent)
         missing: list[str] = []
         if chain is None:
             chain, missing = self._walk(parent)
             if missing and not parents:
-                raise Refused(Code.NOT_FOUND, f"there is no directory {parent}")
+                raise Rejected(Code.NOT_FOUND, f"there is no directory {parent}")
         present = None
         if not missing:
             inode = namespace.lookup(self.db, chain[-1], name)
-            present = None if inode is None else namespace.version(self.db, inode)
+            present = None if inode is None else namespace.current_version(self.db, inode)
         return ResolvedPath(chain, missing, name, present)
 
     def _walk(self, directory: str) -> tuple[tuple[int, ...], list[str]]:
@@ -285,84 +293,84 @@ class Tree:
                 break
             chain.append(inode)
         missing = names[len(chain) - 1 :]
-        if not namespace.version(self.db, chain[-1]).is_directory:
-            raise Refused(Code.NOT_A_DIRECTORY, f"/{'/'.join(names[: len(chain) - 1])} is a file")
+        if not namespace.current_version(self.db, chain[-1]).is_directory:
+            raise Rejected(Code.NOT_A_DIRECTORY, f"/{'/'.join(names[: len(chain) - 1])} is a file")
         if not missing:
-            if len(self._directories) >= _DIRECTORIES_CACHED_MAX:
-                self._directories.clear()
-            self._directories[directory] = tuple(chain)
+            if len(self._chain_cache) >= _DIRECTORIES_CACHED_MAX:
+                self._chain_cache.clear()
+            self._chain_cache[directory] = tuple(chain)
         return tuple(chain), missing
 
-    def check_room(self, path: str, resolved: ResolvedPath, amount: Amount, source: ResolvedPath | None = None) -> None:
+    def check_quota(self, path: str, resolved: ResolvedPath, amount: Usage, source: ResolvedPath | None = None) -> None:
         """Reject the command if replacing the entry at ``path`` with ``amount`` would exceed a quota. ``source``: the
         path from which the data is moved, if any."""
-        replaced = NOTHING if resolved.present is None else self.quotas.of(resolved.present)
+        replaced = NO_USAGE if resolved.present is None else self.quotas.usage_of(resolved.present)
         self.quotas.check(path, resolved.chain, amount.minus(replaced), () if source is None else source.chain)
 
-    def make_parents(self, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
+    def create_parents(self, resolved: ResolvedPath, revision: int) -> tuple[int, ...]:
         """Create the missing ancestors of a path, and return the inodes from the root to its parent."""
         chain = resolved.chain
         for name in resolved.missing:
             chain = (*chain, self.add_directory(chain[-1], name, revision).inode)
         return chain
 
-    def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> Version:
+    def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> VersionRow:
         now = self.meta.clock_ms
-        made = Version(self.meta.next_inode(), revision, 0, now, now, None, None, metadata)
-        namespace.add_version(self.db, made)
-        namespace.add_name(self.db, parent, name, made.inode, revision)
-        return made
+        created = VersionRow(self.meta.next_inode(), revision, 0, now, now, None, None, metadata)
+        namespace.add_version(self.db, created)
+        namespace.add_name(self.db, parent, name, created.inode, revision)
+        return created
 
-    def count_copied(self, number: int, refusal: str) -> None:
+    def count_copied(self, number: int, rejection: str) -> None:
         """Count copied entries, and reject the command with the message ``rejection`` if there are too many: every node
         must apply the command in a single transaction."""
-        self.copied += number
-        if self.copied > self.meta.rules.copy_entries_max:
-            raise Refused(Code.INVALID, refusal)
+        self.copied_entries += number
+        if self.copied_entries > self.meta.rules.copy_entries_max:
+            raise Rejected(Code.INVALID, rejection)
 
-    def put_version(self, resolved: ResolvedPath, new: Version, revision: int) -> None:
+    def put_version(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Store a new version of the file at a path, creating the file if necessary."""
         if resolved.present is not None:
-            self.quotas.add(resolved.chain, Amount(0, new.size - resolved.present.size))
+            self.quotas.add(resolved.chain, Usage(0, new.size - resolved.present.size))
             namespace.replace_version(self.db, new, self.meta.clock_ms)
             return
-        chain = self.make_parents(resolved, revision)
-        self.quotas.add(chain, Amount(1, new.size))
+        chain = self.create_parents(resolved, revision)
+        self.quotas.add(chain, Usage(1, new.size))
         self._rows.add("version", new)
         self._rows.add("dirent", (chain[-1], resolved.name, new.inode, revision))
         self._rows.names.add((chain[-1], resolved.name))
 
-    def add_name(self, resolved: ResolvedPath, new: Version, revision: int) -> None:
+    def add_name(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Link an inode that has no name at the given path."""
-        chain = self.make_parents(resolved, revision)
-        self.quotas.add(chain, self.quotas.of(new))
+        chain = self.create_parents(resolved, revision)
+        self.quotas.add(chain, self.quotas.usage_of(new))
         namespace.add_name(self.db, chain[-1], resolved.name, new.inode, revision)
 
     def end_name(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
         """Unlink the entry at a path, because it is removed or ``moved`` to another name."""
         assert resolved.present is not None
-        self.quotas.add(resolved.chain, NOTHING.minus(self.quotas.of(resolved.present)))
-        namespace.end_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
+        self.quotas.add(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
+        namespace.retire_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
         if resolved.present.is_directory:
             self.clear_cache()
 
 
-def _refuse_root(path: str) -> None:
+def _reject_root(path: str) -> None:
     if path == paths.ROOT:
-        raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
+        raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
 
 
-def require(path: str, present: Version | None) -> Version:
+def require_existing(path: str, present: VersionRow | None) -> VersionRow:
     if present is None:
-        raise Refused(Code.NOT_FOUND, f"{path} does not exist")
+        raise Rejected(Code.NOT_FOUND, f"{path} does not exist")
     return present
 
 
-def check_match(path: str, present: Version | None, revision: int) -> None:
+def check_match(path: str, present: VersionRow | None, revision: int) -> None:
     """Reject the command unless the entry at ``path`` has this ``revision``."""
     if present is None:
-        raise Refused(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
+        raise Rejected(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
     if present.rev_from != revision:
-        raise Refused(
+        raise Rejected(
             Code.PRECONDITION_FAILED, f"{path} has revision {present.rev_from}, but revision {revision} was expected"
         )

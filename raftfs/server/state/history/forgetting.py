@@ -18,29 +18,29 @@ import msgspec
 
 from raftfs import paths
 from raftfs.server.state.access.tokens import is_permitted
-from raftfs.server.state.commands import Code, Done, Forget, Result
+from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result
 from raftfs.server.state.erasure.batches import enqueue
-from raftfs.server.state.files.quotas import NOTHING, Amount
-from raftfs.server.state.files.snapshots import HELD
-from raftfs.server.state.files.standby import Following
+from raftfs.server.state.files.quotas import NO_USAGE, Usage
+from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
+from raftfs.server.state.files.standby import StandbyState
 from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match
-from raftfs.server.state.queries.path_history import Held, NameBinding, Past, Removal, name_bindings
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.queries.path_history import NameBinding, PathHistory, Removal, VersionSpan, name_bindings
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.forgotten import add_forgotten, load_forgotten
-from raftfs.server.state.storage.namespace import VERSION_COLUMNS, Version
-from raftfs.server.state.storage.revision_spans import first_with, last_shown_before
+from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
+from raftfs.server.state.storage.revision_spans import last_visible_before, span_start
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
-_WANTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
+_IS_REQUESTED = "inode = :inode AND rev_from IN (SELECT value FROM json_each(:wanted)) AND content IS NOT NULL"
 
 
-class _Part(NamedTuple):
+class _VersionSpan(NamedTuple):
     """A version that a path had during ``binding``, the period in which the path referred to the version's inode.
     ``until``: the revision at which the inode got its next version; INTEGER_MAX if it never did."""
 
-    stay: NameBinding
-    version: Version
+    binding: NameBinding
+    version: VersionRow
     until: int
 
     @property
@@ -50,17 +50,17 @@ class _Part(NamedTuple):
     @property
     def since(self) -> int:
         """The first revision at which the path had this version."""
-        return max(self.stay.since, self.revision)
+        return max(self.binding.since, self.revision)
 
     @property
     def end(self) -> int:
         """The first revision at which the path no longer had this version."""
-        return min(self.stay.until, self.until)
+        return min(self.binding.until, self.until)
 
 
-class Forgetting:
-    def __init__(self, tree: Tree, following: Following) -> None:
-        self._tree, self._following = tree, following
+class VersionForgetter:
+    def __init__(self, tree: Tree, standby: StandbyState) -> None:
+        self._tree, self._standby = tree, standby
         self._db, self._meta = tree.db, tree.meta
 
     def forget(self, command: Forget) -> Result:
@@ -68,182 +68,193 @@ class Forgetting:
         check_path(path, rules)
         check_range("number of revisions", len(command.revisions), 1, rules.transaction_operations_max)
         if path == paths.ROOT:
-            raise Refused(Code.IS_A_DIRECTORY, "/ is a directory")
-        place = self._resolve(path)
+            raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
+        resolved = self._resolve(path)
         if command.if_match is not None:
-            check_match(path, place and place.present, command.if_match)
-        wanted = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
-        stays = self._stays(path, min(wanted, default=INTEGER_MAX))
-        past, forgotten = Past(self._db, self._meta.revision), load_forgotten(self._db, path)
-        ends = [
-            stay.until
-            for stay, newer in zip(stays, [None, *(stay.since for stay in stays)], strict=False)
-            if stay.until in wanted and stay.until not in forgotten and past.shows_removal(path, stay, newer)
+            check_match(path, resolved and resolved.present, command.if_match)
+        requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
+        bindings = self._bindings_since(path, min(requested, default=INTEGER_MAX))
+        past, forgotten = PathHistory(self._db, self._meta.revision), load_forgotten(self._db, path)
+        removals = [
+            binding.until
+            for binding, newer in zip(bindings, [None, *(binding.since for binding in bindings)], strict=False)
+            if binding.until in requested
+            and binding.until not in forgotten
+            and past.ends_in_deletion(path, binding, newer)
         ]
         before = self._meta.revision
-        result = self._restore_previous(path, place, wanted, past)
-        if self._meta.revision != before and stays[0].until == INTEGER_MAX:
-            stays[0] = stays[0]._replace(until=self._meta.revision, ended_ms=self._meta.clock_ms)
-        done = {end: Done(Code.OK, False, 0, 0, end) for end in ends}
-        for end in ends:
+        result = self._restore_previous(path, resolved, requested, past)
+        if self._meta.revision != before and bindings[0].until == INTEGER_MAX:
+            bindings[0] = bindings[0]._replace(until=self._meta.revision, ended_ms=self._meta.clock_ms)
+        done = {end: AppliedOperation(Code.OK, False, 0, 0, end) for end in removals}
+        for end in removals:
             add_forgotten(self._db, path, end, end)
-        parts = [part for stay in stays for part in self._parts(stay, wanted) if self._is_readable(part)]
-        for part in parts:
-            if part.revision not in forgotten or part.since >= forgotten[part.revision].until:
-                done[part.revision] = Done(Code.OK, False, part.version.inode, part.version.size, part.revision)
+        spans = [
+            span for binding in bindings for span in self._find_spans(binding, requested) if self._is_readable(span)
+        ]
+        for span in spans:
+            if span.revision not in forgotten or span.since >= forgotten[span.revision].until:
+                done[span.revision] = AppliedOperation(
+                    Code.OK, False, span.version.inode, span.version.size, span.revision
+                )
         # A file that was removed and restored has the same version in several bindings; the last one counts.
-        last = {(part.version.inode, part.revision): part for part in reversed(parts)}
-        for part in list(last.values()):
-            last |= {(part.version.inode, each.revision): each for each in self._same_command_versions(part)}
+        last = {(span.version.inode, span.revision): span for span in reversed(spans)}
+        for span in list(last.values()):
+            last |= {(span.version.inode, each.revision): each for each in self._same_command_versions(span)}
         detail = self._forget_versions(path, last.values())
-        return msgspec.structs.replace(result, done=[done[revision] for revision in sorted(done)], detail=detail)
+        return msgspec.structs.replace(result, operations=[done[revision] for revision in sorted(done)], detail=detail)
 
     def _resolve(self, path: str) -> ResolvedPath | None:
         """Resolve the path; return None if an ancestor is a file, so that the path cannot exist now."""
         try:
             return self._tree.resolve(path, parents=True)
-        except Refused:
+        except Rejected:
             return None
 
-    def _stays(self, path: str, oldest: int) -> list[NameBinding]:
+    def _bindings_since(self, path: str, oldest: int) -> list[NameBinding]:
         """Return the path's bindings to inodes, newest first, except those that ended before revision ``oldest``."""
         found: list[NameBinding] = []
-        for looked_at, stay in enumerate(name_bindings(self._db, path)):
-            if looked_at >= self._meta.rules.undelete_rows_max:
-                raise Refused(Code.INVALID, f"the history of {path} is too long to search for revision {oldest}")
-            if stay is not None:
-                if stay.until < oldest:
+        for scanned, binding in enumerate(name_bindings(self._db, path)):
+            if scanned >= self._meta.rules.undelete_rows_max:
+                raise Rejected(Code.INVALID, f"the history of {path} is too long to search for revision {oldest}")
+            if binding is not None:
+                if binding.until < oldest:
                     break
-                found.append(stay)
+                found.append(binding)
         return found
 
-    def _restore_previous(self, path: str, place: ResolvedPath | None, wanted: frozenset[int], past: Past) -> Result:
+    def _restore_previous(
+        self, path: str, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
+    ) -> Result:
         """If the path's newest version or removal is being forgotten, make the newest remaining one current."""
-        told = (
-            one for one in past.history_of(path) if isinstance(one, Removal) or (isinstance(one, Held) and one.is_file)
+        history = (
+            one
+            for one in past.history_of(path)
+            if isinstance(one, Removal) or (isinstance(one, VersionSpan) and one.is_file)
         )
-        newest = next(told, None)
+        newest = next(history, None)
         unchanged = Result(Code.OK, self._meta.revision)
-        if place is None or newest is None or newest.revision not in wanted:
+        if resolved is None or newest is None or newest.revision not in requested:
             return unchanged
-        present = place.present
-        if isinstance(newest, Held) != (present is not None) or (present is not None and present.is_directory):
+        present = resolved.present
+        if isinstance(newest, VersionSpan) != (present is not None) or (present is not None and present.is_directory):
             return unchanged
-        self._following.check_change(path)
-        left = next((one for one in told if one.revision not in wanted), None)
-        if isinstance(left, Held):
-            return self._restore_version(path, place, left)
+        self._standby.check_change(path)
+        remaining = next((one for one in history if one.revision not in requested), None)
+        if isinstance(remaining, VersionSpan):
+            return self._restore_version(path, resolved, remaining)
         if present is None:
             return unchanged
         revision = self._meta.next_revision()
-        self._tree.end_name(place, revision)
+        self._tree.end_name(resolved, revision)
         add_forgotten(self._db, path, revision, revision)
         return Result(Code.OK, revision, namespace.to_stat(path, present))
 
-    def _restore_version(self, path: str, place: ResolvedPath, old: Held) -> Result:
+    def _restore_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
         """Make an old version current, under a new inode."""
-        self._tree.check_room(path, place, Amount(1, old.version.size))
+        self._tree.check_quota(path, resolved, Usage(1, old.version.size))
         revision = self._meta.next_revision()
-        if place.present is not None:
-            self._tree.end_name(place, revision)
-        again = old.version._replace(inode=self._meta.next_inode())
-        self._tree.contents.share(again.content)
-        namespace.add_version(self._db, again)
-        self._tree.add_name(place, again, revision)
+        if resolved.present is not None:
+            self._tree.end_name(resolved, revision)
+        restored = old.version._replace(inode=self._meta.next_inode())
+        self._tree.contents.retain(restored.content)
+        namespace.add_version(self._db, restored)
+        self._tree.add_name(resolved, restored, revision)
         assert old.until is not None, "it was not there"
-        add_forgotten(self._db, path, old.revision, old.until, back=revision, since=old.since)
-        return Result(place.done, revision, namespace.to_stat(path, again))
+        add_forgotten(self._db, path, old.revision, old.until, reinstated_at=revision, since=old.since)
+        return Result(resolved.success_code, revision, namespace.to_stat(path, restored))
 
-    def _parts(self, stay: NameBinding, wanted: frozenset[int]) -> list[_Part]:
+    def _find_spans(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionSpan]:
         """Return the ``requested`` versions that the path had during a binding."""
         rows = self._db.execute(
-            f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_WANTED} AND rev_from < :until UNION ALL"
+            f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_IS_REQUESTED} AND rev_from < :until UNION ALL"
             f" SELECT {VERSION_COLUMNS}, rev_to FROM version_past"
-            f" WHERE {_WANTED} AND rev_from < :until AND rev_to > :since",
-            {"inode": stay.inode, "since": stay.since, "until": stay.until, "never": INTEGER_MAX,
-             "wanted": msgspec.json.encode(sorted(wanted)).decode()},
+            f" WHERE {_IS_REQUESTED} AND rev_from < :until AND rev_to > :since",
+            {"inode": binding.inode, "since": binding.since, "until": binding.until, "never": INTEGER_MAX,
+             "wanted": msgspec.json.encode(sorted(requested)).decode()},
         )  # fmt: skip
-        return [_Part(stay, Version(*columns), until) for *columns, until in rows.fetchall()]
+        return [_VersionSpan(binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
-    def _is_readable(self, part: _Part) -> bool:
+    def _is_readable(self, span: _VersionSpan) -> bool:
         """Return True if any revision shows the version; the command that wrote it may also have replaced it."""
-        return last_shown_before(self._db, part.end) >= part.since
+        return last_visible_before(self._db, span.end) >= span.since
 
-    def _same_command_versions(self, part: _Part) -> list[_Part]:
+    def _same_command_versions(self, span: _VersionSpan) -> list[_VersionSpan]:
         """Return the file's earlier versions from the same command: they have the same data, or were never readable."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, rev_to FROM version_past WHERE inode = ? AND rev_from >= ? AND rev_from < ?",
-            (part.version.inode, first_with(self._db, part.revision), part.revision),
+            (span.version.inode, span_start(self._db, span.revision), span.revision),
         )
-        return [_Part(part.stay, Version(*columns), until) for *columns, until in rows.fetchall()]
+        return [_VersionSpan(span.binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
-    def _forget_versions(self, path: str, parts: Iterable[_Part]) -> str:
+    def _forget_versions(self, path: str, spans: Iterable[_VersionSpan]) -> str:
         """Remove the versions from the path's history, and delete them or leave them to pruning. A version that moved
         with its file to another path stays there. Return a message about a snapshot that still contains one, or ""."""
         detail = ""
         by_number = self._db.execute("SELECT by_number FROM pruning").fetchone()[0]
-        for part in parts:
-            inode, until = part.version.inode, part.end
-            keeper = self._snapshot_in(part.revision, until)
-            if part.until > part.stay.until and not self._end_removed_file(path, part):
-                add_forgotten(self._db, path, part.revision, until)
-            elif until <= by_number and keeper is None:
-                enqueue(self._db, self._meta, part.version, until)
-                self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, part.revision))
-                self._tree.contents.release(part.version.content)
+        for span in spans:
+            inode, until = span.version.inode, span.end
+            snapshot_name = self._find_snapshot_in(span.revision, until)
+            if span.until > span.binding.until and not self._end_removed_file(path, span):
+                add_forgotten(self._db, path, span.revision, until)
+            elif until <= by_number and snapshot_name is None:
+                enqueue(self._db, self._meta, span.version, until)
+                self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, span.revision))
+                self._tree.contents.release(span.version.content)
                 self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (until,))
             else:  # pruning has not reached it yet, or will rescan it when the snapshot is deleted
-                enqueue(self._db, self._meta, part.version, until)
-                add_forgotten(self._db, path, part.revision, until, inode=inode)
-            if keeper is not None and keeper.startswith(HELD):
-                detail = detail or f"revision {part.revision} of {path} will be deleted when active downloads finish"
-            elif keeper is not None:
+                enqueue(self._db, self._meta, span.version, until)
+                add_forgotten(self._db, path, span.revision, until, inode=inode)
+            if snapshot_name is not None and snapshot_name.startswith(READ_HOLD_PREFIX):
+                detail = detail or f"revision {span.revision} of {path} will be deleted when active downloads finish"
+            elif snapshot_name is not None:
                 is_named = is_permitted(self._db, self._meta.token, "reader", paths.ROOT)
-                snapshot = f"snapshot {keeper!r}" if is_named else "a snapshot"
+                snapshot = f"snapshot {snapshot_name!r}" if is_named else "a snapshot"
                 detail = (
-                    f"revision {part.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"
+                    f"revision {span.revision} of {path} remains readable in {snapshot} until that snapshot is deleted"
                 )
         return detail
 
-    def _snapshot_in(self, since: int, until: int) -> str | None:
+    def _find_snapshot_in(self, since: int, until: int) -> str | None:
         """Return the name of a snapshot of a revision in [since, until), if any."""
         row = self._db.execute(
             "SELECT name FROM snapshot WHERE revision >= ? AND revision < ? ORDER BY name GLOB ?, name LIMIT 1",
-            (since, until, f"{HELD}*"),
+            (since, until, f"{READ_HOLD_PREFIX}*"),
         ).fetchone()
         return None if row is None else row[0]
 
-    def _end_removed_file(self, path: str, part: _Part) -> bool:
+    def _end_removed_file(self, path: str, span: _VersionSpan) -> bool:
         """Move a removed file's last version to the past tables; otherwise it would stay among the live rows until it
         is pruned. Return False if the file was moved rather than removed, and so may still be live."""
-        stay, directory, above, was_removed = part.stay, ROOT_INODE, list[int](), False
+        binding, directory, ancestors, was_removed = span.binding, ROOT_INODE, list[int](), False
         for name in paths.components(path):
             if was_removed:
-                above.append(directory)
+                ancestors.append(directory)
             else:
                 ended = self._db.execute(
                     "SELECT gone FROM dirent_past WHERE parent = ? AND name = ? AND rev_to = ?",
-                    (directory, name, stay.until),
+                    (directory, name, binding.until),
                 ).fetchone()
                 if ended is not None and not ended[0]:
                     return False
                 was_removed = ended is not None
-            parent, inode = directory, namespace.lookup_at(self._db, directory, name, stay.until - 1)
+            parent, inode = directory, namespace.lookup_at(self._db, directory, name, binding.until - 1)
             assert inode is not None, "the path was there"
             directory = inode
         if not was_removed:
             return False
-        assert stay.ended_ms is not None, "it has ended"
-        if above:  # it was removed with a directory, and must not reappear if that directory is restored
-            namespace.end_name(self._db, parent, name, stay.until, stay.ended_ms, moved=True)
-            self._tree.quotas.add(above, NOTHING.minus(Amount(1, part.version.size)))
+        assert binding.ended_ms is not None, "it has ended"
+        if ancestors:  # it was removed with a directory, and must not reappear if that directory is restored
+            namespace.retire_name(self._db, parent, name, binding.until, binding.ended_ms, moved=True)
+            self._tree.quotas.add(ancestors, NO_USAGE.minus(Usage(1, span.version.size)))
         else:
             self._db.execute(
                 "UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_to = ?",
-                (parent, name, stay.until),
+                (parent, name, binding.until),
             )
-        self._db.execute("DELETE FROM version WHERE inode = ?", (part.version.inode,))
+        self._db.execute("DELETE FROM version WHERE inode = ?", (span.version.inode,))
         self._db.execute(
-            "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", (*part.version, stay.until, stay.ended_ms)
+            "INSERT INTO version_past VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+            (*span.version, binding.until, binding.ended_ms),
         )
         return True

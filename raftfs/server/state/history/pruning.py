@@ -26,23 +26,23 @@ from raftfs.server.state.commands import Code, Prune, Result
 from raftfs.server.state.files.quotas import Quotas
 from raftfs.server.state.files.snapshots import Snapshots
 from raftfs.server.state.history.settings import load_settings
-from raftfs.server.state.queries.deleted_entries import forget_removals
+from raftfs.server.state.queries.deleted_entries import prune_removals
 from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.contents import Contents
+from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.forgotten import (
     FORGOTTEN_SINCE,
-    delete_unreadable,
-    delete_waiting,
-    has_forgotten,
-    has_unreadable,
+    clear_pending_deletion,
+    delete_obsolete_forgotten,
+    has_forgotten_rows,
+    has_obsolete_forgotten,
 )
 from raftfs.server.state.storage.namespace import PRUNED_INODE
-from raftfs.server.state.storage.revision_spans import forget_revision_spans
-from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
-from raftfs.server.state.storage.time_index import MINUTES_SINCE, forget_minutes
+from raftfs.server.state.storage.revision_spans import prune_revision_spans
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
+from raftfs.server.state.storage.time_index import MINUTES_SINCE, prune_minutes
 
-_ENDINGS = (
+_SELECT_PAST_ROWS = (
     "SELECT rev_from, rev_to, ended_ms, inode, NULL, parent, name, gone FROM dirent_past"
     " WHERE rev_to > :after AND rev_to <= :until UNION ALL"
     " SELECT rev_from, rev_to, ended_ms, inode, content, NULL, NULL, 0 FROM version_past"
@@ -50,15 +50,15 @@ _ENDINGS = (
 )
 
 # A file whose last version was forgotten does not count as removed: an older version may have replaced it.
-_WHOLE = " AND (gone OR inode = 0 OR EXISTS (SELECT 1 FROM version WHERE inode = d.inode))"
-_UNFORGOTTEN = " AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = p.inode AND revision = p.rev_from)"
+_NAME_NOT_FORGOTTEN = " AND (gone OR inode = 0 OR EXISTS (SELECT 1 FROM version WHERE inode = d.inode))"
+_VERSION_NOT_FORGOTTEN = " AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = p.inode AND revision = p.rev_from)"
 
 
-_Past = tuple[int, int, int | None, int]
+_PastVersion = tuple[int, int, int | None, int]
 """(``rev_from``, ``rev_to``, ``content``, ``size``)"""
 
 
-class _Ending(NamedTuple):
+class _PastRow(NamedTuple):
     """A row of ``dirent_past`` if ``name`` is set, otherwise of ``version_past``; see ``schema`` for the fields."""
 
     rev_from: int
@@ -74,48 +74,48 @@ class _Ending(NamedTuple):
 class _Cutoffs(NamedTuple):
     """Rows that ended by these times are due for pruning by age and by count, respectively."""
 
-    age: int
-    number: int
+    age_ms: int
+    count_ms: int
 
 
 def _cutoffs(db: sqlite3.Connection, now_ms: int, rules: Rules) -> _Cutoffs:
-    kept_s = load_settings(db, rules)["history_age_s"]
+    retention_s = load_settings(db, rules)["history_age_s"]
     # A read at a revision can continue for a while, even if the file changes a hundred times a second.
-    read_s = min(kept_s, rules.history_read_s)
-    return _Cutoffs(now_ms - kept_s * 1000, now_ms - read_s * 1000)
+    read_s = min(retention_s, rules.history_read_s)
+    return _Cutoffs(now_ms - retention_s * 1000, now_ms - read_s * 1000)
 
 
-def is_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
+def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
     waiting = (
         "SELECT EXISTS (SELECT 1 FROM content_freed) OR EXISTS (SELECT 1 FROM directory_gone)"
         " OR EXISTS (SELECT 1 FROM snapshot WHERE expires_at_ms <= ?)"
         " OR COALESCE((SELECT last FROM jump ORDER BY first LIMIT 1) <= (SELECT oldest FROM pruning), 0)"
     )
-    if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten(db) and has_unreadable(db)):
+    if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten(db)):
         return True
     cutoffs = _cutoffs(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
-    first = next(_endings(db, by_age, 1), None)
-    if first is not None and (first.ended_ms <= cutoffs.age or first.rev_to <= oldest):
+    first = next(_past_rows_after(db, by_age, 1), None)
+    if first is not None and (first.ended_ms <= cutoffs.age_ms or first.rev_to <= oldest):
         return True
-    first = next(_endings(db, by_number, 1), None)
-    return first is not None and first.ended_ms <= cutoffs.number
+    first = next(_past_rows_after(db, by_number, 1), None)
+    return first is not None and first.ended_ms <= cutoffs.count_ms
 
 
-def _endings(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_Ending]:
+def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_PastRow]:
     """Return about ``limit`` past rows that ended after revision ``after``, in the order in which they ended. The rows
     of one revision are never split."""
-    rows = db.execute(_ENDINGS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
+    rows = db.execute(_SELECT_PAST_ROWS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
     if len(rows) == limit:
         last = rows[-1][1]
-        whole = db.execute(_ENDINGS, {"after": last - 1, "until": last, "limit": -1}).fetchall()
+        whole = db.execute(_SELECT_PAST_ROWS, {"after": last - 1, "until": last, "limit": -1}).fetchall()
         rows = [row for row in rows if row[1] < last] + whole
-    return map(_Ending._make, rows)
+    return map(_PastRow._make, rows)
 
 
-class Pruning:
+class Pruner:
     def __init__(
-        self, db: sqlite3.Connection, meta: Meta, contents: Contents, snapshots: Snapshots, quotas: Quotas
+        self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, snapshots: Snapshots, quotas: Quotas
     ) -> None:
         self._db, self._meta, self._contents, self._snapshots = db, meta, contents, snapshots
         self._quotas = quotas
@@ -124,55 +124,57 @@ class Pruning:
         rules = self._meta.rules
         expired = self._snapshots.expire()
         cutoffs = _cutoffs(self._db, self._meta.clock_ms, rules)
-        step = _Step(self._db, self._meta.version, self._contents, self._quotas, rules)
+        step = _PruneStep(self._db, self._meta.format, self._contents, self._quotas, rules)
         step.free_contents()
-        step.empty_directories()
-        step.judge_by_age(cutoffs.age)
-        step.judge_by_number(cutoffs.number, load_settings(self._db, rules)["history_versions"])
-        step.store()
-        step.forget_revision_spans()
-        step.forget_what_was_forgotten()
-        return Result(Code.OK, self._meta.revision, pruned=expired + step.done)
+        step.empty_removed_directories()
+        step.prune_by_age(cutoffs.age_ms)
+        step.prune_by_count(cutoffs.count_ms, load_settings(self._db, rules)["history_versions"])
+        step.save_progress()
+        step.prune_revision_spans()
+        step.prune_forgotten_table()
+        return Result(Code.OK, self._meta.revision, pruned=expired + step.rows_done)
 
 
-class _Step:
+class _PruneStep:
     """The work of one ``Prune`` command."""
 
-    def __init__(self, db: sqlite3.Connection, version: int, contents: Contents, quotas: Quotas, rules: Rules) -> None:
+    def __init__(
+        self, db: sqlite3.Connection, version: int, contents: ContentRefCounts, quotas: Quotas, rules: Rules
+    ) -> None:
         self._db, self._version, self._rules = db, version, rules
         self._contents, self._quotas = contents, quotas
         self._snapshot_revisions = sorted(row[0] for row in db.execute("SELECT revision FROM snapshot"))
-        self._oldest, self._whole, self._by_age, self._by_number = db.execute(
+        self._oldest_readable, self._oldest_complete, self._age_cursor, self._count_cursor = db.execute(
             "SELECT oldest, whole, by_age, by_number FROM pruning"
         ).fetchone()
-        self._has_forgotten = has_forgotten(db)
-        self.done = 0
+        self._has_forgotten = has_forgotten_rows(db)
+        self.rows_done = 0
 
     @property
     def _rows_left(self) -> int:
-        return max(0, self._rules.prune_rows_max - self.done)
+        return max(0, self._rules.prune_rows_max - self.rows_done)
 
-    def store(self) -> None:
+    def save_progress(self) -> None:
         self._db.execute(
             "UPDATE pruning SET oldest = ?, whole = ?, by_age = ?, by_number = ?",
-            (self._oldest, self._whole, self._by_age, self._by_number),
+            (self._oldest_readable, self._oldest_complete, self._age_cursor, self._count_cursor),
         )
         if self._version >= MINUTES_SINCE:
-            forget_minutes(self._db, self._oldest)
-            forget_removals(self._db, self._oldest)
+            prune_minutes(self._db, self._oldest_readable)
+            prune_removals(self._db, self._oldest_readable)
 
-    def forget_revision_spans(self) -> None:
-        self.done += forget_revision_spans(self._db, self._rows_left)
+    def prune_revision_spans(self) -> None:
+        self.rows_done += prune_revision_spans(self._db, self._rows_left)
 
-    def forget_what_was_forgotten(self) -> None:
+    def prune_forgotten_table(self) -> None:
         if self._has_forgotten:
-            self.done += delete_unreadable(self._db, self._rows_left)
+            self.rows_done += delete_obsolete_forgotten(self._db, self._rows_left)
 
     def free_contents(self) -> None:
         """Delete the chunk references and appended bytes of contents that no version references."""
-        self.done += self._contents.free(self._rows_left)
+        self.rows_done += self._contents.delete_unreferenced(self._rows_left)
 
-    def empty_directories(self) -> None:
+    def empty_removed_directories(self) -> None:
         """End the names and inodes below removed directories whose own names have been pruned."""
         while self._rows_left:
             directory = self._db.execute("SELECT * FROM directory_gone ORDER BY inode LIMIT 1").fetchone()
@@ -191,59 +193,59 @@ class _Step:
                     row = (parent, name, inode, rev_from, rev_to, ended_ms, 0)
                     self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
                 self._end_inode(inode, rev_to, ended_ms)
-            self.done += len(children) + 1
+            self.rows_done += len(children) + 1
 
-    def judge_by_age(self, cutoff_ms: int) -> None:
+    def prune_by_age(self, cutoff_ms: int) -> None:
         """Delete rows that ended by ``cutoff_ms``, unless they are visible in a snapshot."""
         if not self._rows_left:
             return
-        for ending in _endings(self._db, self._by_age, self._rows_left):
-            if ending.ended_ms > cutoff_ms and ending.rev_to > self._oldest:
+        for past in _past_rows_after(self._db, self._age_cursor, self._rows_left):
+            if past.ended_ms > cutoff_ms and past.rev_to > self._oldest_readable:
                 break
-            self._prune_row(ending)
-            self._by_age = ending.rev_to
-            self._oldest = max(self._oldest, ending.rev_to)
-            self._whole = max(self._whole, self._oldest)
-            self.done += 1
+            self._prune_row(past)
+            self._age_cursor = past.rev_to
+            self._oldest_readable = max(self._oldest_readable, past.rev_to)
+            self._oldest_complete = max(self._oldest_complete, self._oldest_readable)
+            self.rows_done += 1
 
-    def judge_by_number(self, cutoff_ms: int, versions: int) -> None:
+    def prune_by_count(self, cutoff_ms: int, versions: int) -> None:
         """For each row that ended by ``cutoff_ms``, keep at most ``versions`` old versions of its file or name."""
         if not self._rows_left:
             return
-        for ending in _endings(self._db, self._by_number, self._rows_left):
-            if ending.ended_ms > cutoff_ms:
+        for past in _past_rows_after(self._db, self._count_cursor, self._rows_left):
+            if past.ended_ms > cutoff_ms:
                 break
-            if ending.name is None:
-                if not self._drop_forgotten(ending):
-                    self._drop_oldest_version(ending, versions)
+            if past.name is None:
+                if not self._drop_forgotten(past):
+                    self._drop_excess_versions(past, versions)
             else:
-                self._drop_oldest_name(ending, versions)
-            self._by_number = ending.rev_to
-            self.done += 1
+                self._drop_oldest_name(past, versions)
+            self._count_cursor = past.rev_to
+            self.rows_done += 1
 
     def _is_in_snapshot(self, rev_from: int, rev_to: int) -> bool:
         """Return True if there is a snapshot of a revision in [``rev_from``, ``rev_to``)."""
         at = bisect_left(self._snapshot_revisions, rev_from)
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 
-    def _prune_row(self, ending: _Ending) -> None:
+    def _prune_row(self, past: _PastRow) -> None:
         """Delete an expired row, unless a snapshot needs it."""
-        kept = self._is_in_snapshot(ending.rev_from, ending.rev_to)
-        if ending.name is None:
-            if not kept:
-                self._drop_version(ending.inode, ending.rev_from, ending.content)
+        is_retained = self._is_in_snapshot(past.rev_from, past.rev_to)
+        if past.name is None:
+            if not is_retained:
+                self._drop_version(past.inode, past.rev_from, past.content)
             return
-        if ending.gone:
-            self._end_inode(ending.inode, ending.rev_to, ending.ended_ms)
-        row = (ending.parent, ending.name, ending.rev_from)
-        if not kept:
+        if past.gone:
+            self._end_inode(past.inode, past.rev_to, past.ended_ms)
+        row = (past.parent, past.name, past.rev_from)
+        if not is_retained:
             self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", row)
-        elif ending.gone:
+        elif past.gone:
             self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", row)
 
     def _end_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
         """End the still-live last version of a removed inode: delete it, or move it to the past for a snapshot."""
-        last = namespace.version(self._db, inode)
+        last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
         if self._is_in_snapshot(last.rev_from, rev_to):
             self._db.execute(
@@ -259,20 +261,20 @@ class _Step:
         self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, rev_from))
         self._contents.release(content)
 
-    def _drop_forgotten(self, ending: _Ending) -> bool:
+    def _drop_forgotten(self, past: _PastRow) -> bool:
         """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
         count towards the version limit."""
-        if not self._has_forgotten or self._is_in_snapshot(ending.rev_from, ending.rev_to):
+        if not self._has_forgotten or self._is_in_snapshot(past.rev_from, past.rev_to):
             return False
-        if not delete_waiting(self._db, ending.inode, ending.rev_from):
+        if not clear_pending_deletion(self._db, past.inode, past.rev_from):
             return False
-        self._drop_version(ending.inode, ending.rev_from, ending.content)
-        self._whole = max(self._whole, ending.rev_to)
+        self._drop_version(past.inode, past.rev_from, past.content)
+        self._oldest_complete = max(self._oldest_complete, past.rev_to)
         return True
 
-    def _drop_oldest_version(self, newest: _Ending, versions: int) -> None:
+    def _drop_excess_versions(self, newest: _PastRow, versions: int) -> None:
         """Delete an inode's past versions, up to ``newest``, that exceed the limit ``versions``."""
-        counted = _UNFORGOTTEN if self._has_forgotten else ""
+        counted = _VERSION_NOT_FORGOTTEN if self._has_forgotten else ""
         query = (
             f"SELECT rev_from, rev_to, content, size FROM version_past p WHERE inode = ? AND rev_from <= ?{counted}"
             " ORDER BY rev_from DESC LIMIT ? OFFSET ?"
@@ -285,16 +287,16 @@ class _Step:
                 {"inode": newest.inode, "at": newest.rev_to},
             ).fetchone()
             rows = self._db.execute(query, (newest.inode, newest.rev_from, -1, 0)).fetchall()
-            beyond = _too_many(rows, versions, following)
+            beyond = _excess_versions(rows, versions, following)
         for rev_from, rev_to, content, _ in beyond:
             if not self._is_in_snapshot(rev_from, rev_to):
                 self._drop_version(newest.inode, rev_from, content)
-                self._whole = max(self._whole, rev_to)
+                self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _drop_oldest_name(self, newest: _Ending, versions: int) -> None:
+    def _drop_oldest_name(self, newest: _PastRow, versions: int) -> None:
         """Delete the oldest file that had this name, up to ``newest``, if there are more than ``versions``. Directories
         are pruned only by age."""
-        counted = _WHOLE if self._version >= FORGOTTEN_SINCE else ""
+        counted = _NAME_NOT_FORGOTTEN if self._version >= FORGOTTEN_SINCE else ""
         row = self._db.execute(
             "SELECT inode, rev_from, rev_to, ended_ms, gone FROM dirent_past d WHERE parent = ? AND name = ?"
             f" AND rev_from <= ?{counted} ORDER BY rev_from DESC LIMIT 1 OFFSET ?",
@@ -304,7 +306,7 @@ class _Step:
             return
         inode, rev_from, rev_to, ended_ms, gone = row
         if gone:
-            if namespace.version(self._db, inode).is_directory:
+            if namespace.current_version(self._db, inode).is_directory:
                 return
             self._end_inode(inode, rev_to, ended_ms)
             older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
@@ -312,29 +314,31 @@ class _Step:
                 if not self._is_in_snapshot(version[0], version[1]):
                     self._drop_version(inode, version[0], version[2])
         self._mark_pruned(newest, rev_from, rev_to, ended_ms)
-        self._whole = max(self._whole, rev_to)
+        self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _mark_pruned(self, slot: _Ending, rev_from: int, rev_to: int, ended_ms: int) -> None:
+    def _mark_pruned(self, past: _PastRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
         """Bind a past name to PRUNED_INODE, so that reads at its revisions raise Pruned. If the preceding row is
         already such a tombstone, extend it instead, unless a snapshot between the two must stay readable."""
-        place = (slot.parent, slot.name)
-        self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", (*place, rev_from))
+        key = (past.parent, past.name)
+        self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", (*key, rev_from))
         before = self._db.execute(
             "SELECT rev_from, inode FROM dirent_past WHERE parent = ? AND name = ? AND rev_from < ?"
             " ORDER BY rev_from DESC LIMIT 1",
-            (*place, rev_from),
+            (*key, rev_from),
         ).fetchone()
         if before is not None and before[1] == PRUNED_INODE and not self._is_in_snapshot(before[0], rev_to):
             self._db.execute(
                 "UPDATE dirent_past SET rev_to = ?, ended_ms = ? WHERE parent = ? AND name = ? AND rev_from = ?",
-                (rev_to, ended_ms, *place, before[0]),
+                (rev_to, ended_ms, *key, before[0]),
             )
         else:
-            row = (*place, PRUNED_INODE, rev_from, rev_to, ended_ms, 0)
+            row = (*key, PRUNED_INODE, rev_from, rev_to, ended_ms, 0)
             self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
 
 
-def _too_many(rows: list[_Past], versions: int, following: tuple[int | None, int] | None) -> list[_Past]:
+def _excess_versions(
+    rows: list[_PastVersion], versions: int, following: tuple[int | None, int] | None
+) -> list[_PastVersion]:
     """Return the past versions of a file beyond the limits: ``versions`` per distinct content, and ``versions``
     distinct contents. ``rows``: all past versions, newest first. ``following``: (content, size) of their successor,
     whose data does not count as an old content."""

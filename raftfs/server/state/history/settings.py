@@ -5,9 +5,9 @@ from __future__ import annotations
 import sqlite3
 
 from raftfs.server.state.commands import Code, Result, SetSettings
-from raftfs.server.state.rejections import Refused, check_range
+from raftfs.server.state.rejections import Rejected, check_range
 from raftfs.server.state.rules import Rules
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
 
 def load_settings(db: sqlite3.Connection, rules: Rules) -> dict[str, int]:
@@ -15,10 +15,10 @@ def load_settings(db: sqlite3.Connection, rules: Rules) -> dict[str, int]:
     return {name: stored.get(name, setting.default) for name, setting in rules.settings.items()}
 
 
-class Settings:
+class ClusterSettings:
     """Applies ``SetSettings``, which does not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db = db
         self._meta = meta
 
@@ -26,7 +26,7 @@ class Settings:
         known = self._meta.rules.settings
         for name, value in command.values.items():
             if name not in known:
-                raise Refused(Code.INVALID, f"there is no setting {name!r}; the settings are {', '.join(known)}")
+                raise Rejected(Code.INVALID, f"there is no setting {name!r}; the settings are {', '.join(known)}")
             if value is not None:
                 check_range(name, value, known[name].low, known[name].high)
         for name, value in sorted(command.values.items()):

@@ -12,23 +12,23 @@ from raftfs import paths
 from raftfs.errors import Pruned
 from raftfs.server.state.access.tokens import is_permitted
 from raftfs.server.state.commands import Code, Result, Undelete
-from raftfs.server.state.files.rename_and_copy import Moves, check_target
-from raftfs.server.state.files.snapshots import check_kept
+from raftfs.server.state.files.rename_and_copy import RenameAndCopy, check_replaceable
+from raftfs.server.state.files.snapshots import check_not_pruned
 from raftfs.server.state.files.standby import is_replicated
-from raftfs.server.state.files.tree import ResolvedPath, Tree, require
+from raftfs.server.state.files.tree import ResolvedPath, Tree, require_existing
 from raftfs.server.state.formats import OWNERS_SINCE
 from raftfs.server.state.queries.path_history import name_bindings
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten, load_forgotten
-from raftfs.server.state.storage.namespace import PRUNED_INODE, Version
-from raftfs.server.state.storage.revision_spans import last_shown_before, visible_revision
+from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten_rows, load_forgotten
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
+from raftfs.server.state.storage.revision_spans import last_visible_before, visible_revision
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 
-class Restoring:
-    def __init__(self, tree: Tree, moves: Moves) -> None:
-        self._tree, self._moves = tree, moves
+class Undeleter:
+    def __init__(self, tree: Tree, copier: RenameAndCopy) -> None:
+        self._tree, self._copier = tree, copier
         self._db, self._meta = tree.db, tree.meta
 
     def undelete(self, command: Undelete) -> Result:
@@ -36,11 +36,11 @@ class Restoring:
         check_path(command.path, self._meta.rules)
         check_path(target, self._meta.rules)
         if paths.ROOT in (command.path, target):
-            raise Refused(Code.INVALID, "the root directory cannot be undeleted or replaced")
+            raise Rejected(Code.INVALID, "the root directory cannot be undeleted or replaced")
         try:
             return self._restore(command, target)
         except Pruned as error:
-            raise Refused(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
+            raise Rejected(Code.PRUNED, f"{command.path} cannot be restored: {error.detail}") from None
 
     def _restore(self, command: Undelete, target: str) -> Result:
         if command.revision is None:
@@ -48,20 +48,22 @@ class Restoring:
         else:
             check_range("revision", command.revision, 0, self._meta.revision)
             revision = visible_revision(self._db, command.revision)
-        check_kept(self._db, revision)
-        found = require(f"{command.path} at revision {revision}", namespace.find(self._db, command.path, revision))
+        check_not_pruned(self._db, revision)
+        found = require_existing(
+            f"{command.path} at revision {revision}", namespace.find(self._db, command.path, revision)
+        )
         resolved = self._tree.resolve(target, command.parents)
-        check_target(command.path, found, target, resolved.present, replace=command.replace)
-        place = self._place_of_removed(command.path, revision) if self._may_change(command.path) else None
-        if place is None:
-            restored = self._moves.add_copy(target, found, resolved, revision)
+        check_replaceable(command.path, found, target, resolved.present, replace=command.replace)
+        removed = self._find_removed_name(command.path, revision) if self._may_change(command.path) else None
+        if removed is None:
+            restored = self._copier.add_copy(target, found, resolved, revision)
         else:
-            self._tree.check_room(target, resolved, self._tree.quotas.of(found))
-            restored = self._restore_name(found, place, resolved)
-        return Result(resolved.done, self._meta.revision, namespace.to_stat(target, restored))
+            self._tree.check_quota(target, resolved, self._tree.quotas.usage_of(found))
+            restored = self._restore_name(found, removed, resolved)
+        return Result(resolved.success_code, self._meta.revision, namespace.to_stat(target, restored))
 
     def _may_change(self, path: str) -> bool:
-        if self._meta.version < OWNERS_SINCE:
+        if self._meta.format < OWNERS_SINCE:
             return True
         return is_permitted(self._db, self._meta.token, "writer", path) and not is_replicated(self._db, path)
 
@@ -69,26 +71,26 @@ class Restoring:
         """Return the last revision at which the path had an entry that has since been removed or replaced. Raise Pruned
         if that entry is no longer available, and reject the command if there was none."""
         oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
-        forgotten = load_forgotten(self._db, path) if has_forgotten(self._db) else {}
-        is_exact = self._meta.version >= FORGOTTEN_SINCE
-        for looked_at, stay in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
-            if looked_at >= self._meta.rules.undelete_rows_max:
-                raise Refused(
+        forgotten = load_forgotten(self._db, path) if has_forgotten_rows(self._db) else {}
+        is_exact = self._meta.format >= FORGOTTEN_SINCE
+        for scanned, binding in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
+            if scanned >= self._meta.rules.undelete_rows_max:
+                raise Rejected(
                     Code.INVALID, f"the history of {path} is too long to search: specify the revision to restore"
                 )
-            if stay is not None and stay.until != INTEGER_MAX:
-                if is_exact and last_shown_before(self._db, stay.until) < stay.since:
+            if binding is not None and binding.until != INTEGER_MAX:
+                if is_exact and last_visible_before(self._db, binding.until) < binding.since:
                     continue  # one command created and removed it, so it was never visible
-                last = namespace.version_at(self._db, stay.inode, stay.until - 1) if forgotten else None
-                if last is not None and last.rev_from in forgotten and stay.until <= forgotten[last.rev_from].until:
+                last = namespace.version_at(self._db, binding.inode, binding.until - 1) if forgotten else None
+                if last is not None and last.rev_from in forgotten and binding.until <= forgotten[last.rev_from].until:
                     raise Pruned("its last version was permanently deleted; specify the revision to restore")
                 # A binding that is retained only for a snapshot is not necessarily the last one.
-                if stay.inode == PRUNED_INODE or stay.until <= oldest:
+                if binding.inode == PRUNED_INODE or binding.until <= oldest:
                     raise Pruned("its last version was pruned from the history; specify the revision to restore")
-                return stay.until - 1
-        raise Refused(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
+                return binding.until - 1
+        raise Rejected(Code.NOT_FOUND, f"the history contains no deleted file or directory at {path}")
 
-    def _place_of_removed(self, path: str, revision: int) -> tuple[int, str, int] | None:
+    def _find_removed_name(self, path: str, revision: int) -> tuple[int, str, int] | None:
         """Return (parent, name, rev_from) of an entry removed right after ``revision``, if its rows are still live."""
         parent, name = paths.split(path)
         directory = namespace.find(self._db, parent, revision)
@@ -99,11 +101,11 @@ class Restoring:
         ).fetchone()
         return row
 
-    def _restore_name(self, found: Version, place: tuple[int, str, int], resolved: ResolvedPath) -> Version:
+    def _restore_name(self, found: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath) -> VersionRow:
         """Link a removed file or directory into the tree again."""
         revision = self._meta.next_revision()
         if resolved.present is not None:
             self._tree.end_name(resolved, revision)
-        self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", place)
+        self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", removed)
         self._tree.add_name(resolved, found, revision)
         return found

@@ -15,11 +15,11 @@ from raftfs import paths
 from raftfs.server.state.access.tokens import is_permitted
 from raftfs.server.state.commands import Code, LeaseAcquire, LeaseRelease, LeaseRenew, Result
 from raftfs.server.state.lease_claims import Claim, Lease
-from raftfs.server.state.rejections import Refused, check_path, check_range
+from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.rules import Rules
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
-ANOTHER_CLIENT: Final = "another client"
+REDACTED_HOLDER: Final = "another client"
 """Shown instead of a lease's holder to callers that may not read the lease's name."""
 
 _COLUMNS: Final = "name, token, holder, acquired_ms, expires_at_ms"
@@ -39,11 +39,11 @@ def list_leases(db: sqlite3.Connection, now_ms: int) -> list[Lease]:
 class Leases:
     """Applies the lease commands, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db = db
         self._meta = meta
 
-    def extend(self, ms: int) -> None:
+    def extend_all(self, ms: int) -> None:
         """Extend all leases that have not expired."""
         self._db.execute(
             "UPDATE lease SET expires_at_ms = expires_at_ms + ? WHERE expires_at_ms > ?", (ms, self._meta.clock_ms)
@@ -58,7 +58,7 @@ class Leases:
                 if found is None
                 else f"{found.holder} holds it now, with fencing token {found.token}"
             )
-            raise Refused(
+            raise Rejected(
                 Code.LEASE_LOST,
                 f"lease {claim.name} with fencing token {claim.token} has expired or was released; {now}",
             )
@@ -67,22 +67,22 @@ class Leases:
     def holder_of(self, token: int) -> str:
         """Return the holder of the lease with this fencing token, redacted if the caller may not see it."""
         name, holder = self._db.execute("SELECT name, holder FROM lease WHERE token = ?", (token,)).fetchone()
-        return str(holder) if is_permitted(self._db, self._meta.token, "reader", name) else ANOTHER_CLIENT
+        return str(holder) if is_permitted(self._db, self._meta.token, "reader", name) else REDACTED_HOLDER
 
     def acquire(self, command: LeaseAcquire) -> Result:
         now_ms, rules = self._meta.clock_ms, self._meta.rules
-        _check(command, rules)
+        _check_acquire(command, rules)
         present = find_lease(self._db, command.name, now_ms)
         if present is not None:
             left_s = (present.expires_at_ms - now_ms) / 1000
-            raise Refused(
+            raise Rejected(
                 Code.LEASE_HELD,
                 f"{present.holder} holds the lease {command.name}, which expires in {left_s:.1f} s unless it is "
                 "renewed",
             )
         (count,) = self._db.execute("SELECT count(*) FROM lease WHERE expires_at_ms > ?", (now_ms,)).fetchone()
         if count >= rules.leases_max:
-            raise Refused(Code.INVALID, f"the limit of {rules.leases_max} leases has been reached: release some")
+            raise Rejected(Code.INVALID, f"the limit of {rules.leases_max} leases has been reached: release some")
         self._db.execute("DELETE FROM lease WHERE expires_at_ms <= ?", (now_ms,))
         self._db.execute(
             "INSERT INTO lease (name, holder, acquired_ms, expires_at_ms) VALUES (?, ?, ?, ?)",
@@ -94,27 +94,27 @@ class Leases:
     def renew(self, command: LeaseRenew) -> Result:
         _check_ttl(command.ttl_ms, self._meta.rules)
         present = self.check(Claim(command.name, command.token))
-        ends_ms = self._meta.clock_ms + command.ttl_ms
-        self._db.execute("UPDATE lease SET expires_at_ms = ? WHERE token = ?", (ends_ms, present.token))
+        expiry_ms = self._meta.clock_ms + command.ttl_ms
+        self._db.execute("UPDATE lease SET expires_at_ms = ? WHERE token = ?", (expiry_ms, present.token))
         return Result(Code.OK, self._meta.revision, lease=find_lease(self._db, command.name, self._meta.clock_ms))
 
     def release(self, command: LeaseRelease) -> Result:
         if command.token is not None:
             self.check(Claim(command.name, command.token))
         elif find_lease(self._db, command.name, self._meta.clock_ms) is None:
-            raise Refused(Code.NOT_FOUND, f"there is no lease {command.name}")
+            raise Rejected(Code.NOT_FOUND, f"there is no lease {command.name}")
         self._db.execute("DELETE FROM lease WHERE name = ?", (command.name,))
         return Result(Code.OK, self._meta.revision)
 
 
-def _check(command: LeaseAcquire, rules: Rules) -> None:
+def _check_acquire(command: LeaseAcquire, rules: Rules) -> None:
     check_path(command.name, rules)
     if command.name == paths.ROOT:
-        raise Refused(Code.INVALID, "a lease needs a name")
+        raise Rejected(Code.INVALID, "a lease needs a name")
     _check_ttl(command.ttl_ms, rules)
     size = len(command.holder.encode())
     if not 0 < size <= rules.lease_holder_bytes_max or rules.control.search(command.holder):
-        raise Refused(
+        raise Rejected(
             Code.INVALID,
             f"the name of a lease holder must be 1 to {rules.lease_holder_bytes_max} bytes long, without control "
             "characters",

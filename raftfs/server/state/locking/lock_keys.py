@@ -15,16 +15,16 @@ from raftfs.server.state.storage import namespace
 
 INODE_LOCKS_SINCE: Final = FIELDS_SINCE[LockSet]["inode"]
 
-_INODE: Final = "#"
+_INODE_PREFIX: Final = "#"
 
 
 def lock_key(path: str, inode: int | None) -> str:
-    return path if inode is None else f"{_INODE}{inode}"
+    return path if inode is None else f"{_INODE_PREFIX}{inode}"
 
 
 def parse_lock_key(key: str) -> tuple[str, int | None]:
     """Return (path, None) or ("", inode)."""
-    return ("", int(key.removeprefix(_INODE))) if key.startswith(_INODE) else (key, None)
+    return ("", int(key.removeprefix(_INODE_PREFIX))) if key.startswith(_INODE_PREFIX) else (key, None)
 
 
 def conflicting_keys(db: sqlite3.Connection, version: int, path: str, inode: int | None) -> list[str]:

@@ -7,13 +7,13 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.commands import Code, Delegate, GiveBack, Lock, LockSet, Result
+from raftfs.server.state.commands import Code, Delegate, Lock, LockSet, Result, ReturnDelegation
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.locking.delegations import DELEGATIONS_SINCE, find_delegation
 from raftfs.server.state.locking.leases import Leases
 from raftfs.server.state.locking.lock_keys import conflicting_keys, lock_key
-from raftfs.server.state.rejections import Refused, check_path, check_range
-from raftfs.server.state.storage.schema import INTEGER_MAX, Meta
+from raftfs.server.state.rejections import Rejected, check_path, check_range
+from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 LOCKS_SINCE: Final = COMMANDS_SINCE[LockSet]
 """The data format in which the table was added."""
@@ -21,33 +21,35 @@ LOCKS_SINCE: Final = COMMANDS_SINCE[LockSet]
 _KINDS: Final = ("none", "read", "write")
 _COLUMNS: Final = "start, stop, is_write, lock.token, owner, lease.name, lease.holder"
 _INSERT: Final = "INSERT INTO lock (path, start, stop, is_write, token, owner) VALUES (?, ?, ?, ?, ?, ?)"
-_ALIVE: Final = "FROM lock JOIN lease ON lease.token = lock.token AND expires_at_ms > :now WHERE path = :path"
+_FROM_ACTIVE: Final = "FROM lock JOIN lease ON lease.token = lock.token AND expires_at_ms > :now WHERE path = :path"
 
 
 def list_locks(db: sqlite3.Connection, keys: list[str], now_ms: int) -> list[Lock]:
     """Return the locks under these keys (see ``lock_keys``) whose leases are held at ``now_ms``, sorted by offset."""
-    rows = (row for key in keys for row in db.execute(f"SELECT {_COLUMNS} {_ALIVE}", {"path": key, "now": now_ms}))
+    rows = (
+        row for key in keys for row in db.execute(f"SELECT {_COLUMNS} {_FROM_ACTIVE}", {"path": key, "now": now_ms})
+    )
     return sorted((Lock(*row) for row in rows), key=lambda lock: (lock.start, lock.token, lock.owner))
 
 
 class Locks:
     """Applies the commands for locks and delegations, which do not change the tree's revision."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta, leases: Leases) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, leases: Leases) -> None:
         self._db, self._meta, self._leases = db, meta, leases
 
     def set(self, command: LockSet) -> Result:
-        self._check(command)
+        self._check_set(command)
         token, now_ms = self._leases.check(command.lease).token, self._meta.clock_ms
-        key, *others = self._keys(command)
+        key, *others = self._conflicting_keys(command)
         if command.kind != "none":
-            self._refuse_delegated(command)
+            self._reject_if_delegated(command)
         locks = [lock for lock in list_locks(self._db, [key], now_ms) if _overlaps(lock, command)]
         for lock in (*locks, *list_locks(self._db, others, now_ms)):
             excludes = command.kind == "write" or (command.kind == "read" and lock.is_write)
             if excludes and _overlaps(lock, command) and (lock.token, lock.owner) != (token, command.owner):
-                raise self._held(lock, command.path)
-        self._drop_ended("lock")
+                raise self._conflict_error(lock, command.path)
+        self._delete_expired("lock")
         for lock in locks:
             if (lock.token, lock.owner) == (token, command.owner):
                 self._db.execute(
@@ -55,55 +57,55 @@ class Locks:
                     (key, lock.start, token, command.owner),
                 )
                 for start, stop in ((lock.start, command.start), (command.stop, lock.stop)):
-                    self._add(command, token, start, stop, is_write=lock.is_write)
+                    self._insert_lock(command, token, start, stop, is_write=lock.is_write)
         if command.kind != "none":
-            self._add(command, token, command.start, command.stop, is_write=command.kind == "write")
+            self._insert_lock(command, token, command.start, command.stop, is_write=command.kind == "write")
         return Result(Code.OK, self._meta.revision)
 
-    def _keys(self, command: LockSet | Delegate) -> list[str]:
-        return conflicting_keys(self._db, self._meta.version, command.path, command.inode)
+    def _conflicting_keys(self, command: LockSet | Delegate) -> list[str]:
+        return conflicting_keys(self._db, self._meta.format, command.path, command.inode)
 
-    def _refuse_delegated(self, command: LockSet) -> None:
-        if self._meta.version < DELEGATIONS_SINCE:
+    def _reject_if_delegated(self, command: LockSet) -> None:
+        if self._meta.format < DELEGATIONS_SINCE:
             return
-        if found := find_delegation(self._db, self._keys(command), self._meta.clock_ms):
+        if found := find_delegation(self._db, self._conflicting_keys(command), self._meta.clock_ms):
             holder = self._leases.holder_of(found.token)
-            raise Refused(Code.DELEGATED, f"the locks of {command.path} are currently delegated to {holder}")
+            raise Rejected(Code.DELEGATED, f"the locks of {command.path} are currently delegated to {holder}")
 
     def delegate(self, command: Delegate) -> Result:
         path, now_ms = command.path, self._meta.clock_ms
         check_path(path, self._meta.rules)
         check_range("number", command.number, 0, INTEGER_MAX)
         token = self._leases.check(command.lease).token
-        key, *others = keys = self._keys(command)
+        key, *others = keys = self._conflicting_keys(command)
         if (found := find_delegation(self._db, keys, now_ms)) is not None:
-            raise Refused(
+            raise Rejected(
                 Code.LEASE_HELD, f"the locks of {path} are delegated to {self._leases.holder_of(found.token)}"
             )
         foreign = [lock for lock in list_locks(self._db, [key], now_ms) if lock.token != token]
         if conflicts := [*foreign, *list_locks(self._db, others, now_ms)]:
-            raise self._held(conflicts[0], path)
+            raise self._conflict_error(conflicts[0], path)
         (count,) = self._db.execute(
             "SELECT count(*) FROM (SELECT token FROM lock UNION ALL SELECT token FROM delegation)"
             " JOIN lease USING (token) WHERE expires_at_ms > ?",
             (now_ms,),
         ).fetchone()
         if count >= self._meta.rules.leases_max:
-            raise Refused(
+            raise Rejected(
                 Code.INVALID, f"the limit on locks and delegations has been reached ({count} are held): release some"
             )
-        self._drop_ended("delegation")
+        self._delete_expired("delegation")
         self._db.execute("INSERT INTO delegation VALUES (?, ?, ?)", (key, token, command.number))
         return Result(Code.OK, self._meta.revision)
 
-    def give_back(self, command: GiveBack) -> Result:
+    def return_delegation(self, command: ReturnDelegation) -> Result:
         key, locks = lock_key(command.path, command.inode), command.locks
         check_path(command.path, self._meta.rules)
         check_range("number of locks", len(locks or ()), 0, self._meta.rules.delegated_locks_max)
         for lock in locks or ():
-            _check_place(lock.owner, lock.start, lock.stop)
+            _check_owner_and_range(lock.owner, lock.start, lock.stop)
         if len({(lock.owner, lock.start) for lock in locks or ()}) != len(locks or ()):
-            raise Refused(
+            raise Rejected(
                 Code.INVALID, "cannot return the lock delegation: two locks have the same owner and start offset"
             )
         token = self._leases.check(command.lease).token
@@ -116,33 +118,33 @@ class Locks:
                 self._db.executemany(_INSERT, rows)
         return Result(Code.OK, self._meta.revision)
 
-    def _held(self, lock: Lock, path: str) -> Refused:
+    def _conflict_error(self, lock: Lock, path: str) -> Rejected:
         holder = self._leases.holder_of(lock.token)
-        return Refused(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
+        return Rejected(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
 
-    def _drop_ended(self, table: str) -> None:
+    def _delete_expired(self, table: str) -> None:
         """Delete the rows whose leases have expired or were released."""
         self._db.execute(
             f"DELETE FROM {table} WHERE token NOT IN (SELECT token FROM lease WHERE expires_at_ms > ?)",
             (self._meta.clock_ms,),
         )
 
-    def _add(self, command: LockSet, token: int, start: int, stop: int, *, is_write: bool) -> None:
+    def _insert_lock(self, command: LockSet, token: int, start: int, stop: int, *, is_write: bool) -> None:
         if start < stop:
             key = lock_key(command.path, command.inode)
             self._db.execute(_INSERT, (key, start, stop, is_write, token, command.owner))
 
-    def _check(self, command: LockSet) -> None:
+    def _check_set(self, command: LockSet) -> None:
         check_path(command.path, self._meta.rules)
-        _check_place(command.owner, command.start, command.stop)
+        _check_owner_and_range(command.owner, command.start, command.stop)
         if command.kind not in _KINDS:
-            raise Refused(Code.INVALID, f"kind {command.kind!r} is not read, write or none")
+            raise Rejected(Code.INVALID, f"kind {command.kind!r} is not read, write or none")
         (count,) = self._db.execute("SELECT count(*) FROM lock").fetchone()
         if count >= self._meta.rules.leases_max and command.kind != "none":
-            raise Refused(Code.INVALID, f"the limit on locks has been reached ({count} are held): release some")
+            raise Rejected(Code.INVALID, f"the limit on locks has been reached ({count} are held): release some")
 
 
-def _check_place(owner: int, start: int, stop: int) -> None:
+def _check_owner_and_range(owner: int, start: int, stop: int) -> None:
     check_range("start", start, 0, INTEGER_MAX)
     check_range("stop", stop, start + 1, INTEGER_MAX)
     check_range("owner", owner, 0, INTEGER_MAX)

@@ -11,14 +11,14 @@ import sqlite3
 from collections.abc import Iterable, Set
 from typing import Literal, NamedTuple
 
-from raftfs.server.state.storage.patches import has_patches
+from raftfs.server.state.storage.patches import supports_patches
 from raftfs.server.state.storage.schema import ROOT_INODE
 
-_VERSIONS = (
+_VERSIONS_SQL = (
     "SELECT inode, rev_from, size, content, 1 FROM version WHERE content IS NOT NULL UNION ALL"
     " SELECT inode, rev_from, size, content, 0 FROM version_past WHERE content IS NOT NULL"
 )
-_NAMES = (
+_NAMES_SQL = (
     "SELECT inode, parent, name, rev_from, NULL FROM dirent UNION ALL"
     " SELECT inode, parent, name, rev_from, rev_to FROM dirent_past"
 )
@@ -39,7 +39,7 @@ class ChunkUse(NamedTuple):
     chunk_bytes: int
 
 
-class _Name(NamedTuple):
+class _Dirent(NamedTuple):
     """A directory entry of an inode, valid for the revisions [``rev_from``, ``rev_to``). ``rev_to`` is None if live."""
 
     parent: int
@@ -50,25 +50,25 @@ class _Name(NamedTuple):
 
 def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUse]:
     """Return all uses of these chunks, sorted by kind and path. Metadata-only versions are listed separately."""
-    places: dict[int, list[tuple[int, int]]] = {}
+    ranges: dict[int, list[tuple[int, int]]] = {}
     for content, offset, digest, length in db.execute("SELECT content, offset, digest, length FROM content_chunk"):
         if digest in digests:
-            places.setdefault(content, []).append((offset, length))
-    return sorted(use for _, use in _find_uses(db, places))
+            ranges.setdefault(content, []).append((offset, length))
+    return sorted(use for _, use in _find_uses(db, ranges))
 
 
 def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[int, list[ChunkUse]]:
     """Return the uses of each of these small contents, which are the initial bytes of files or patches."""
-    wanted = set(contents)
-    users = {content: {content} for content in wanted}  # a version's content → the requested contents in it
-    if has_patches(db):
+    requested = set(contents)
+    users = {content: {content} for content in requested}  # a version's content → the requested contents in it
+    if supports_patches(db):
         shown = (
             "SELECT patched.content, base FROM patched JOIN series ON id = series UNION ALL"
             " SELECT patched.content, patch.content FROM patch JOIN patched USING (series)"
             " WHERE patch.content IN (SELECT value FROM json_each(?)) AND patch.content <= last"
         )
-        for user, content in db.execute(shown, (json.dumps([*wanted]),)):
-            if content in wanted:
+        for user, content in db.execute(shown, (json.dumps([*requested]),)):
+            if content in requested:
                 users.setdefault(user, set()).add(content)
     found: dict[int, list[ChunkUse]] = {}
     for user, use in sorted(_find_uses(db, {user: [(0, 1)] for user in users}), key=lambda pair: pair[1]):
@@ -77,52 +77,52 @@ def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[i
     return found
 
 
-def _find_uses(db: sqlite3.Connection, places: dict[int, list[tuple[int, int]]]) -> list[tuple[int, ChunkUse]]:
+def _find_uses(db: sqlite3.Connection, ranges: dict[int, list[tuple[int, int]]]) -> list[tuple[int, ChunkUse]]:
     """Return (content, use) for each use of ``ranges``, which maps content ids to lists of (offset, length)."""
-    if has_patches(db):
+    if supports_patches(db):
         for content, base, size in db.execute("SELECT content, base, size FROM patched JOIN series ON id = series"):
-            if base in places:
-                shown = [(offset, length) for offset, length in places[base] if offset < size]
-                places[content] = shown + places.get(content, [])
+            if base in ranges:
+                shown = [(offset, length) for offset, length in ranges[base] if offset < size]
+                ranges[content] = shown + ranges.get(content, [])
     found = []
-    for inode, revision, size, content, live in db.execute(_VERSIONS):
+    for inode, revision, size, content, live in db.execute(_VERSIONS_SQL):
         # After appends, an old version covers only a prefix of the content.
-        lengths = [min(length, size - offset) for offset, length in places.get(content, ()) if offset < size]
+        lengths = [min(length, size - offset) for offset, length in ranges.get(content, ()) if offset < size]
         if lengths:
             found.append((inode, content, revision, size, live, lengths))
-    names = _names(db, {row[0] for row in found})
-    holders = []
+    names = _load_dirents(db, {row[0] for row in found})
+    uses = []
     for inode, content, revision, size, live, lengths in found:
-        path = _path(names, inode, None) if live else None
+        path = _resolve_path(names, inode, None) if live else None
         # List an old version under the path at which it was created, the one path that it is known to have had.
         kind: Literal["file", "version"] = "version" if path is None else "file"
-        path = path or _path(names, inode, _first_named(names, inode, revision)) or f"inode {inode}"
-        holders.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
+        path = path or _resolve_path(names, inode, _first_named_revision(names, inode, revision)) or f"inode {inode}"
+        uses.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
     for upload, path, offset in db.execute("SELECT id, path, offset FROM upload"):
-        if upload in places:
-            lengths = [length for _, length in places[upload]]
-            holders.append((upload, ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths))))
-    return holders
+        if upload in ranges:
+            lengths = [length for _, length in ranges[upload]]
+            uses.append((upload, ChunkUse("upload", path, offset, 0, len(lengths), sum(lengths))))
+    return uses
 
 
-def _names(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Name]]:
+def _load_dirents(db: sqlite3.Connection, inodes: Iterable[int]) -> dict[int, list[_Dirent]]:
     """Return all current and past directory entries of these inodes and their ancestors, by inode."""
-    names: dict[int, list[_Name]] = {}
-    wanted = set(inodes)
-    while wanted:
-        for inode, *name in db.execute(_NAMES):
-            if inode in wanted:
-                names.setdefault(inode, []).append(_Name(*name))
-        above = {name.parent for inode in wanted for name in names.get(inode, ())}
-        wanted = above - names.keys() - {ROOT_INODE}
+    names: dict[int, list[_Dirent]] = {}
+    pending = set(inodes)
+    while pending:
+        for inode, *name in db.execute(_NAMES_SQL):
+            if inode in pending:
+                names.setdefault(inode, []).append(_Dirent(*name))
+        above = {name.parent for inode in pending for name in names.get(inode, ())}
+        pending = above - names.keys() - {ROOT_INODE}
     return names
 
 
-def _path(names: dict[int, list[_Name]], inode: int, revision: int | None) -> str | None:
+def _resolve_path(names: dict[int, list[_Dirent]], inode: int, revision: int | None) -> str | None:
     """Return the path of an inode at ``revision`` (None: now), or None if it has none."""
     parts: list[str] = []
     while inode != ROOT_INODE:
-        name = next((name for name in names.get(inode, ()) if _is_valid(name, revision)), None)
+        name = next((name for name in names.get(inode, ()) if _is_valid_at(name, revision)), None)
         if name is None:
             return None
         parts.append(name.name)
@@ -130,13 +130,13 @@ def _path(names: dict[int, list[_Name]], inode: int, revision: int | None) -> st
     return "/" + "/".join(reversed(parts))
 
 
-def _first_named(names: dict[int, list[_Name]], inode: int, revision: int) -> int:
+def _first_named_revision(names: dict[int, list[_Dirent]], inode: int, revision: int) -> int:
     """Return the first revision at which the version ``revision`` of an inode had a name. This can be later than
     ``revision`` if the version was copied or restored."""
     return max(revision, min((name.rev_from for name in names.get(inode, ())), default=0))
 
 
-def _is_valid(name: _Name, revision: int | None) -> bool:
+def _is_valid_at(name: _Dirent, revision: int | None) -> bool:
     if revision is None:
         return name.rev_to is None
     return name.rev_from <= revision and (name.rev_to is None or revision < name.rev_to)

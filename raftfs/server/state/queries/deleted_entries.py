@@ -12,7 +12,7 @@ from raftfs.server.state.commands import SetClock
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.queries.events import stored_events
 from raftfs.server.state.queries.key_history import KeyHistoryPage
-from raftfs.server.state.queries.path_history import HistoryPage, Past, PastVersion, name_bindings
+from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, PathHistory, name_bindings
 from raftfs.server.state.storage.cancellation import check_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
@@ -20,26 +20,30 @@ REMOVALS_SINCE: Final = COMMANDS_SINCE[SetClock]
 """The first data format with the table ``removal``."""
 
 
-def read_removed(
+def list_deleted_entries(
     db: sqlite3.Connection, directory: int, path: str, after: str, limit: int, current: int
 ) -> KeyHistoryPage:
     """Return a page of the entries deleted from ``path``, whose inode is ``directory``: the last version of each name
     after ``after`` that no longer exists and was not renamed. ``current``: the current revision."""
-    past, found = Past(db, current), list[PastVersion]()
-    for looked_at, (name, is_removed) in enumerate(_ended(db, directory, path, after)):
-        if len(found) == limit or looked_at == limits.PAGE_SCAN_ENTRIES_MAX:
+    history, found = PathHistory(db, current), list[PastVersion]()
+    for scanned, (name, is_removed) in enumerate(_past_names(db, directory, path, after)):
+        if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
             return KeyHistoryPage(found, [], after)
         after = name
         if is_removed:
-            found += [one for one in past.page(paths.join(path, name), 1).entries if one.removed]
+            found += [one for one in history.read_page(paths.join(path, name), 1).entries if one.removed]
     return KeyHistoryPage(found, [])
 
 
-def _ended(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
+def _past_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
     """Yield each past name in a directory, and whether its last entry was deleted and the name is still unused. Skip
     names from when the directory had another path: they are not part of this path's history, and a page that ended at
     such a name would leak it."""
-    stays = [stay for stay in name_bindings(db, path) if stay and stay.inode == directory] if path != paths.ROOT else []
+    bindings = (
+        [binding for binding in name_bindings(db, path) if binding and binding.inode == directory]
+        if path != paths.ROOT
+        else []
+    )
     query = (
         "SELECT name, max(rev_from), rev_to, gone AND NOT EXISTS"  # gone comes from the row with the maximum
         " (SELECT 1 FROM dirent WHERE dirent.parent = dirent_past.parent AND dirent.name = dirent_past.name)"
@@ -48,41 +52,43 @@ def _ended(db: sqlite3.Connection, directory: int, path: str, after: str) -> Ite
     with closing(db.execute(query, (directory, after))) as rows:
         for name, since, until, is_removed in rows:
             check_cancelled()
-            if path == paths.ROOT or any(since < stay.until and stay.since < until for stay in stays):
+            if path == paths.ROOT or any(since < binding.until and binding.since < until for binding in bindings):
                 yield name, bool(is_removed)
 
 
-def read_removals(db: sqlite3.Connection, path: str, before: int | None, limit: int, current: int) -> HistoryPage:
+def list_recent_deletions(
+    db: sqlite3.Connection, path: str, before: int | None, limit: int, current: int
+) -> HistoryPage:
     """Return a page of the entries deleted in the subtree ``path`` before the revision ``before``, newest first.
 
     A file is omitted if its path was reused later, because the history of that path lists it. A directory is included
     even then, because the path's history does not show its contents. ``current``: the current revision.
     """
-    past, found = Past(db, current), list[PastVersion]()
+    history, found = PathHistory(db, current), list[PastVersion]()
     query = (
         "SELECT revision, path, EXISTS (SELECT 1 FROM dirent_past WHERE rev_to = revision AND gone) FROM removal"
         " WHERE revision < ? ORDER BY revision DESC"
     )
     before = INTEGER_MAX if before is None else before
     with closing(db.execute(query, (before,))) as rows:
-        for looked_at, (revision, removed, is_gone) in enumerate(rows):
-            if len(found) == limit or looked_at == limits.PAGE_SCAN_ENTRIES_MAX:
+        for scanned, (revision, removed, is_gone) in enumerate(rows):
+            if len(found) == limit or scanned == limits.PAGE_SCAN_ENTRIES_MAX:
                 return HistoryPage(found, [], before)
             before = revision
             if is_gone and paths.is_inside(removed, path):  # is_gone is false after an undelete
-                found += _removed_at(past, removed, revision)
+                found += _version_deleted_at(history, removed, revision)
     return HistoryPage(found, [])
 
 
-def _removed_at(past: Past, path: str, revision: int) -> list[PastVersion]:
+def _version_deleted_at(history: PathHistory, path: str, revision: int) -> list[PastVersion]:
     """Return the version of a path deleted at ``revision``, unless it is a file whose path was reused later."""
-    last = past.page(path, 1).entries
+    last = history.read_page(path, 1).entries
     if last and last[0].until != revision:
-        last = [one for one in past.page(path, 1, revision).entries if one.stat.is_directory]
+        last = [one for one in history.read_page(path, 1, revision).entries if one.stat.is_directory]
     return [one for one in last if one.removed and one.until == revision]
 
 
-def note_earlier_removals(db: sqlite3.Connection) -> None:
+def backfill_removals(db: sqlite3.Connection) -> None:
     """Fill the ``removal`` table from the retained events. The names in an event are looked up in order, because a
     transaction may have deleted several."""
     for event in stored_events(db):
@@ -95,14 +101,14 @@ def note_earlier_removals(db: sqlite3.Connection) -> None:
                 (last, event.revision, paths.split(change.path)[1]),
             ).fetchone()
             if found is not None:
-                note_removal(db, found, change.path)
+                record_removal(db, found, change.path)
                 last = found
 
 
-def note_removal(db: sqlite3.Connection, revision: int, path: str) -> None:
+def record_removal(db: sqlite3.Connection, revision: int, path: str) -> None:
     db.execute("INSERT INTO removal VALUES (?, ?)", (revision, path))
 
 
-def forget_removals(db: sqlite3.Connection, oldest: int) -> None:
+def prune_removals(db: sqlite3.Connection, oldest: int) -> None:
     """Delete the ``removal`` rows up to and including the revision ``oldest``."""
     db.execute("DELETE FROM removal WHERE revision <= ?", (oldest,))

@@ -30,9 +30,9 @@ from raftfs.server.state.commands import (
     SetMetadata,
     Undelete,
 )
-from raftfs.server.state.storage.batch_insert import NewRows
-from raftfs.server.state.storage.schema import Meta
-from raftfs.server.state.storage.time_index import MINUTES_SINCE, note_minute
+from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.schema import StateMeta
+from raftfs.server.state.storage.time_index import MINUTES_SINCE, record_minute
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
@@ -72,17 +72,17 @@ class Event(NamedTuple):
     changes: Sequence[Change]
 
 
-_WITH_ALL_IN_IT: Final = frozenset({"removed", "renamed", "copied", "restored"})  # these affect whole subtrees
+_RECURSIVE_KINDS: Final = frozenset({"removed", "renamed", "copied", "restored"})  # these affect whole subtrees
 _encode: Final = msgspec.msgpack.Encoder().encode
 _decode: Final = msgspec.msgpack.Decoder(list[Change]).decode
 
 
-def describe(command: Command, result: Result) -> list[Change]:
+def describe_changes(command: Command, result: Result) -> list[Change]:
     """Return the changes of a command that advanced the revision, omitting implicitly created parent directories."""
-    source, done = None, result.code
+    source, code = None, result.code
     match command:
         case CommitFile() | PatchFile() | Append():
-            kind, done = ("created" if done is Code.CREATED else "modified"), Code.OK
+            kind, code = ("created" if code is Code.CREATED else "modified"), Code.OK
         case MakeDirectory():
             kind = "created"
         case SetMetadata():
@@ -91,31 +91,31 @@ def describe(command: Command, result: Result) -> list[Change]:
             kind = "removed"
         case Rename():
             kind, source = "renamed", command.source
-        case Copy() if done is Code.OK:  # the file kept its own mode or owner, so a standby cannot replay the copy
+        case Copy() if code is Code.OK:  # the file kept its own mode or owner, so a standby cannot replay the copy
             kind = "modified"
         case Copy():
             kind, source = "copied", command.source
         case Undelete():
             kind = "restored"
         case Forget():
-            kind = "removed" if done is Code.OK else "restored"
+            kind = "removed" if code is Code.OK else "restored"
         case _:
             raise TypeError(f"{type(command).__name__} moved the revision, and nothing says what watchers are told")
     stat = result.stat
     assert stat is not None, "whatever changes the namespace answers with what it changed"
     return [
-        Change(kind, stat.path, stat.is_directory, stat.size, stat.revision, source, replaced=done is Code.REPLACED)
+        Change(kind, stat.path, stat.is_directory, stat.size, stat.revision, source, replaced=code is Code.REPLACED)
     ]
 
 
-def seen_from(changes: Sequence[Change], prefix: str) -> list[Change]:
+def changes_for_prefix(changes: Sequence[Change], prefix: str) -> list[Change]:
     """Return the changes as they appear to a client that watches only the subtree at the normalized path ``prefix``."""
     if prefix == paths.ROOT:
         return list(changes)
-    return [seen for change in changes if (seen := _seen_from(change, prefix)) is not None]
+    return [seen for change in changes if (seen := _change_for_prefix(change, prefix)) is not None]
 
 
-def _seen_from(change: Change, prefix: str) -> Change | None:
+def _change_for_prefix(change: Change, prefix: str) -> Change | None:
     source = change.source
     from_inside = source is not None and paths.is_inside(source, prefix)
     if paths.is_inside(change.path, prefix):
@@ -128,7 +128,7 @@ def _seen_from(change: Change, prefix: str) -> Change | None:
         return MovedOut("removed", source, change.is_directory, change.size, change.revision)
     if moved and change.is_directory and source is not None and paths.is_inside(prefix, source):
         return MovedOut("reset", prefix, is_directory=True, size=0, revision=0)
-    if paths.is_inside(prefix, change.path) and change.is_directory and change.kind in _WITH_ALL_IN_IT:
+    if paths.is_inside(prefix, change.path) and change.is_directory and change.kind in _RECURSIVE_KINDS:
         return Change("reset", prefix, is_directory=True, size=0, revision=0)
     return None
 
@@ -162,14 +162,14 @@ def stored_events(db: sqlite3.Connection) -> Iterator[Event]:
             yield Event(revision, since, time_ms, _decode(changes))
 
 
-class Events:
+class EventLog:
     """Appends to the ``event`` table and prunes it."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta, rows: NewRows) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, rows: InsertBuffer) -> None:
         self._db, self._meta, self._rows = db, meta, rows
-        self.forget_times()
+        self.reset_cache()
 
-    def forget_times(self) -> None:
+    def reset_cache(self) -> None:
         """Drop the cached current minute and oldest event, after a rollback or after the clock was set back."""
         self._minute_end_ms = 0
         self._oldest: tuple[int, int] | None = None  # (revision, time)
@@ -178,8 +178,8 @@ class Events:
         """Store the changes of a command that advanced the tree from revision ``since`` to the current one."""
         row = (self._meta.revision, since, self._meta.clock_ms, _encode(changes))
         self._rows.add("event", row)
-        if self._meta.version >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
-            self._minute_end_ms = note_minute(self._db, self._meta.clock_ms, since)
+        if self._meta.format >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
+            self._minute_end_ms = record_minute(self._db, self._meta.clock_ms, since)
 
     def prune(self) -> None:
         """Delete all events beyond the maximum count, and a bounded number of expired ones. Called once per entry."""
@@ -187,10 +187,10 @@ class Events:
         if self._oldest is None or self._oldest[0] <= last - rules.events_max:
             self._db.execute("DELETE FROM event WHERE revision <= ?", (last - rules.events_max,))
             self._oldest = self._db.execute("SELECT revision, time_ms FROM event ORDER BY revision LIMIT 1").fetchone()
-        cutoff_ms, kept_from = self._meta.clock_ms - rules.event_age_ms_max, last - rules.events_min + 1
-        if self._oldest is not None and self._oldest[1] < cutoff_ms and self._oldest[0] < kept_from:
+        cutoff_ms, retained_from = self._meta.clock_ms - rules.event_age_ms_max, last - rules.events_min + 1
+        if self._oldest is not None and self._oldest[1] < cutoff_ms and self._oldest[0] < retained_from:
             self._db.execute(
                 "DELETE FROM event WHERE revision < ? AND time_ms < ?",
-                (min(self._oldest[0] + rules.events_pruned_max, kept_from), cutoff_ms),
+                (min(self._oldest[0] + rules.events_pruned_max, retained_from), cutoff_ms),
             )
             self._oldest = None

@@ -39,7 +39,7 @@ class Glob:
         return len(self._parts)
 
     def start(self) -> frozenset[int]:
-        return self._skip({0})
+        return self._epsilon_closure({0})
 
     def step(self, positions: frozenset[int], name: str) -> frozenset[int]:
         after = set()
@@ -51,12 +51,12 @@ class Glob:
                 after.add(position)
             elif part.match(name):
                 after.add(position + 1)
-        return self._skip(after)
+        return self._epsilon_closure(after)
 
     def accepts(self, positions: frozenset[int]) -> bool:
         return len(self._parts) in positions
 
-    def _skip(self, positions: set[int]) -> frozenset[int]:
+    def _epsilon_closure(self, positions: set[int]) -> frozenset[int]:
         """Add the positions that are reachable when ``**`` matches zero directories."""
         closed = set()
         for position in positions:

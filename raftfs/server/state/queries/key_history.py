@@ -10,14 +10,14 @@ import msgspec
 
 from raftfs import limits, paths
 from raftfs.server.state.queries.listing import KeyWalk
-from raftfs.server.state.queries.path_history import Past, PastVersion, Removal, is_directory, name_bindings
+from raftfs.server.state.queries.path_history import PastVersion, PathHistory, Removal, is_directory, name_bindings
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import check_cancelled
-from raftfs.server.state.storage.namespace import PRUNED_INODE, Version
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
-_FILE = Version(0, 0, 0, 0, 0, 0, None, None)
-_DIRECTORY = _FILE._replace(content=None, metadata=b"")  # has metadata, so that the walk yields it
+_FILE_STUB = VersionRow(0, 0, 0, 0, 0, 0, None, None)
+_DIRECTORY_STUB = _FILE_STUB._replace(content=None, metadata=b"")  # has metadata, so that the walk yields it
 
 
 class KeyHistoryPage(msgspec.Struct, frozen=True):
@@ -31,7 +31,7 @@ class KeyHistoryPage(msgspec.Struct, frozen=True):
     before: int | None = None
 
 
-class _Stay(NamedTuple):
+class _InodeSpan(NamedTuple):
     """The revisions [``since``, ``until``) during which an inode had a given path."""
 
     inode: int
@@ -39,7 +39,7 @@ class _Stay(NamedTuple):
     until: int
 
 
-class _PastNodes:
+class _HistoricalTree:
     """The union of all paths that ever existed, as a tree for a ``KeyWalk``.
 
     A directory here represents every directory that ever had its path, so it has a synthetic number instead of an
@@ -49,50 +49,50 @@ class _PastNodes:
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._directories: list[list[_Stay]] = []  # indexed by synthetic number
+        self._directories: list[list[_InodeSpan]] = []  # indexed by synthetic number
 
-    def directory(self, stays: list[_Stay]) -> Version:
+    def add_directory(self, spans: list[_InodeSpan]) -> VersionRow:
         """Return a new synthetic directory that represents all of ``spans``."""
-        self._directories.append(stays)
-        return _DIRECTORY._replace(inode=len(self._directories) - 1)
+        self._directories.append(spans)
+        return _DIRECTORY_STUB._replace(inode=len(self._directories) - 1)
 
-    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]:
-        found: list[tuple[str, Version]] = []
-        while len(found) < limit and (names := self._names(inode, after, limit)):
-            found += [(name, version) for name in names for version in self.named(inode, name)]
+    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
+        found: list[tuple[str, VersionRow]] = []
+        while len(found) < limit and (names := self._list_names(inode, after, limit)):
+            found += [(name, version) for name in names for version in self.entries_named(inode, name)]
             after = names[-1]
         return found
 
-    def _names(self, directory: int, after: str, limit: int) -> list[str]:
+    def _list_names(self, directory: int, after: str, limit: int) -> list[str]:
         """Return up to ``limit`` names after ``after`` that a directory has ever contained."""
         found: set[str] = set()
-        for stay in self._directories[directory]:
+        for span in self._directories[directory]:
             check_cancelled()
-            wanted = {**stay._asdict(), "after": after, "limit": limit}
+            parameters = {**span._asdict(), "after": after, "limit": limit}
             for table, condition in (("dirent", ""), ("dirent_past", " AND rev_to > :since")):
                 rows = self._db.execute(
                     f"SELECT DISTINCT name FROM {table} WHERE parent = :inode AND name > :after AND rev_from < :until"
                     f"{condition} ORDER BY name LIMIT :limit",
-                    wanted,
+                    parameters,
                 )
                 found.update(name for (name,) in rows)
         return sorted(found)[:limit]
 
-    def named(self, parent: int, name: str) -> list[Version]:
+    def entries_named(self, parent: int, name: str) -> list[VersionRow]:
         """Return a file stub if the name ever was a file, and a synthetic directory if it ever was a directory."""
         found = [
-            _Stay(inode, max(since, stay.since), min(until, stay.until))
-            for stay in self._directories[parent]
+            _InodeSpan(inode, max(since, span.since), min(until, span.until))
+            for span in self._directories[parent]
             for inode, since, until in self._db.execute(
                 "SELECT inode, rev_from, :now FROM dirent WHERE parent = :inode AND name = :name UNION ALL"
                 " SELECT inode, rev_from, rev_to FROM dirent_past WHERE parent = :inode AND name = :name",
-                {"inode": stay.inode, "name": name, "now": INTEGER_MAX},
+                {"inode": span.inode, "name": name, "now": INTEGER_MAX},
             )
-            if inode != PRUNED_INODE and since < stay.until and until > stay.since
+            if inode != PRUNED_INODE and since < span.until and until > span.since
         ]
-        directories = [stay for stay in found if is_directory(self._db, stay.inode)]
-        files = [_FILE] if len(directories) < len(found) else []
-        return files + ([self.directory(directories)] if directories else [])
+        directories = [span for span in found if is_directory(self._db, span.inode)]
+        files = [_FILE_STUB] if len(directories) < len(found) else []
+        return files + ([self.add_directory(directories)] if directories else [])
 
 
 def read_key_history(
@@ -100,40 +100,40 @@ def read_key_history(
 ) -> KeyHistoryPage:
     """Return up to ``limit`` versions of the files whose keys start with ``prefix``. If ``before`` is given, start with
     the versions of the key ``after`` that are older than that revision; then continue with the keys after ``after``."""
-    nodes, past = _PastNodes(db), Past(db, current)
+    tree, history = _HistoricalTree(db), PathHistory(db, current)
     entries, removals = list[PastVersion](), list[Removal]()
 
-    def add(key: str, older: int | None = None) -> KeyHistoryPage | None:
+    def add_versions(key: str, older: int | None = None) -> KeyHistoryPage | None:
         """Add the versions of a key (only those before ``older``, if given). Return the page if it is now full."""
-        page = past.page(paths.join(path, key), limit - len(entries), older, only_files=True)
+        page = history.read_page(paths.join(path, key), limit - len(entries), older, only_files=True)
         entries.extend(page.entries)
         removals.extend(page.removals)
         if page.next is None and len(entries) < limit:
             return None
         return KeyHistoryPage(entries, removals, key, page.next)
 
-    if before is not None and (full := add(after, before)) is not None:
+    if before is not None and (full := add_versions(after, before)) is not None:
         return full
     if path == paths.ROOT:
-        stays = [_Stay(ROOT_INODE, 0, INTEGER_MAX)]
+        spans = [_InodeSpan(ROOT_INODE, 0, INTEGER_MAX)]
     else:
-        stays = [_Stay(*stay[:3]) for stay in name_bindings(db, path) if stay is not None]
-    top = nodes.directory([stay for stay in stays if stay.inode != PRUNED_INODE and is_directory(db, stay.inode)])
-    for looked_at, (key, version) in enumerate(KeyWalk(nodes, recursive=True).entries(top.inode, prefix, after)):
-        if looked_at >= limits.PAGE_HISTORIES_MAX:
+        spans = [_InodeSpan(*span[:3]) for span in name_bindings(db, path) if span is not None]
+    top = tree.add_directory([span for span in spans if span.inode != PRUNED_INODE and is_directory(db, span.inode)])
+    for scanned, (key, version) in enumerate(KeyWalk(tree, recursive=True).entries(top.inode, prefix, after)):
+        if scanned >= limits.PAGE_HISTORIES_MAX:
             return KeyHistoryPage(entries, removals, after)
         if not version.is_directory:
-            if (full := add(key)) is not None:
+            if (full := add_versions(key)) is not None:
                 return full
-        elif (folder := _present_key(db, paths.join(path, key.removesuffix("/")), current)) is not None:
-            entries.append(folder)
+        elif (directory := _current_directory_key(db, paths.join(path, key.removesuffix("/")), current)) is not None:
+            entries.append(directory)
             if len(entries) == limit:
                 return KeyHistoryPage(entries, removals, key)
         after = key
     return KeyHistoryPage(entries, removals)
 
 
-def _present_key(db: sqlite3.Connection, path: str, current: int) -> PastVersion | None:
+def _current_directory_key(db: sqlite3.Connection, path: str, current: int) -> PastVersion | None:
     """Return the directory that is currently at ``path``, if it is listed as a key (see ``KeyWalk``)."""
     found = namespace.find(db, path)
     if found is None or not found.is_directory:

@@ -27,17 +27,17 @@ from raftfs.server.state.commands import Page, Stat
 from raftfs.server.state.queries.glob import Glob
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import check_cancelled
-from raftfs.server.state.storage.namespace import Version
+from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.schema import ROOT_INODE
 
-Place = TypeVar("Place", bound=msgspec.Struct)
+CursorT = TypeVar("CursorT", bound=msgspec.Struct)
 
-_FETCH_MIN = 16  # entries per query in a directory; doubles with each query, up to the maximum
-_FETCH_MAX = 512
+_READ_AHEAD_MIN = 16  # entries per query in a directory; doubles with each query, up to the maximum
+_READ_AHEAD_MAX = 512
 _ENTRY_BYTES = 200  # estimated size of an entry in the response, without path and metadata
 
 
-class _Cursor(msgspec.Struct, frozen=True, array_like=True):
+class _ListingCursor(msgspec.Struct, frozen=True, array_like=True):
     """The next page starts after the entry ``last`` (its path components below the listed directory). ``query``: a
     digest of the query, so that the cursor is accepted only for its own listing."""
 
@@ -46,10 +46,10 @@ class _Cursor(msgspec.Struct, frozen=True, array_like=True):
     last: list[str]
 
 
-_cursor_decoder = msgspec.msgpack.Decoder(_Cursor)
+_cursor_decoder = msgspec.msgpack.Decoder(_ListingCursor)
 
 
-class Query(msgspec.Struct, frozen=True):
+class ListingQuery(msgspec.Struct, frozen=True):
     """The arguments of a listing that must be the same for all its pages."""
 
     path: str
@@ -60,11 +60,11 @@ class Query(msgspec.Struct, frozen=True):
         return blake3(msgspec.msgpack.encode([self.path, self.recursive, self.glob])).digest(8)
 
 
-def encode_place(place: msgspec.Struct) -> str:
-    return urlsafe_b64encode(msgspec.msgpack.encode(place)).decode().rstrip("=")
+def serialize_cursor(cursor: msgspec.Struct) -> str:
+    return urlsafe_b64encode(msgspec.msgpack.encode(cursor)).decode().rstrip("=")
 
 
-def decode_place(text: str, decoder: msgspec.msgpack.Decoder[Place]) -> Place:
+def parse_cursor(text: str, decoder: msgspec.msgpack.Decoder[CursorT]) -> CursorT:
     """Decode a cursor string. Raises InvalidRequest if it is malformed."""
     try:
         padded = text.encode("ascii") + b"=" * (-len(text) % 4)
@@ -73,25 +73,25 @@ def decode_place(text: str, decoder: msgspec.msgpack.Decoder[Place]) -> Place:
         raise InvalidRequest("the cursor is invalid: pass the `next` value of the previous page unchanged") from None
 
 
-def encode_cursor(query: Query, revision: int, last: list[str]) -> str:
-    return encode_place(_Cursor(query.digest(), revision, last))
+def encode_cursor(query: ListingQuery, revision: int, last: list[str]) -> str:
+    return serialize_cursor(_ListingCursor(query.digest(), revision, last))
 
 
 def cursor_revision(text: str) -> int:
     """Return the revision that a listing or export cursor is pinned to. Raises InvalidRequest if it is malformed."""
-    return decode_place(text, _cursor_decoder).revision
+    return parse_cursor(text, _cursor_decoder).revision
 
 
-def decode_cursor(query: Query, text: str) -> tuple[int, list[str]]:
+def decode_cursor(query: ListingQuery, text: str) -> tuple[int, list[str]]:
     """Return a cursor's revision and last entry. Raises InvalidRequest if the cursor belongs to another listing."""
-    cursor = decode_place(text, _cursor_decoder)
+    cursor = parse_cursor(text, _cursor_decoder)
     depth_fits = len(cursor.last) == 1 or (cursor.last and query.recursive)
     if cursor.query != query.digest() or not depth_fits:
         raise InvalidRequest("the cursor belongs to a different listing: path, recursive and glob must stay the same")
     return cursor.revision, cursor.last
 
 
-class _Level(msgspec.Struct):
+class _WalkFrame(msgspec.Struct):
     """One directory on the stack of a ``PathWalk``. ``names``: its relative path components. ``positions``: the state
     of the glob. ``after``: the last name yielded. ``fetch``: the number of entries to read next. ``ahead``: entries
     read but not yet yielded. ``at_end``: nothing is left to read."""
@@ -100,18 +100,18 @@ class _Level(msgspec.Struct):
     names: list[str]
     positions: frozenset[int]
     after: str = ""
-    fetch: int = _FETCH_MIN
-    ahead: deque[tuple[str, Version]] = msgspec.field(default_factory=deque)
+    fetch: int = _READ_AHEAD_MIN
+    ahead: deque[tuple[str, VersionRow]] = msgspec.field(default_factory=deque)
     at_end: bool = False
 
 
-class Tree:
+class TreeView:
     """A read-only view of the tree at a revision (None: the current one)."""
 
     def __init__(self, db: sqlite3.Connection, revision: int | None) -> None:
         self._db, self._revision = db, revision
 
-    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]:
+    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
         """Return up to ``limit`` entries of a directory, sorted by name, starting after the name ``after``."""
         check_cancelled()
         if self._revision is None:
@@ -123,18 +123,18 @@ class Tree:
             return namespace.lookup(self._db, parent, name)
         return namespace.lookup_at(self._db, parent, name, self._revision)
 
-    def version(self, inode: int) -> Version:
+    def version(self, inode: int) -> VersionRow:
         if self._revision is None:
-            return namespace.version(self._db, inode)
+            return namespace.current_version(self._db, inode)
         return namespace.version_at(self._db, inode, self._revision)
 
-    def named(self, parent: int, name: str) -> list[Version]:
+    def entries_named(self, parent: int, name: str) -> list[VersionRow]:
         """Return the entry with this name in the directory ``parent``, as a list of zero or one items."""
         inode = self.lookup(parent, name)
         return [] if inode is None else [self.version(inode)]
 
 
-class PartialTree(Tree):
+class RestrictedTreeView(TreeView):
     """The tree as seen by a client that may read only the disjoint subtrees ``tops``. Their ancestors appear without
     metadata, and contain only the entries that lead to ``tops``."""
 
@@ -152,69 +152,69 @@ class PartialTree(Tree):
                 if inode is None:
                     break
 
-    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]:
+    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
         if inode not in self._visible_names:
             return super().children(inode, after, limit)
         names = sorted(name for name in self._visible_names[inode] if name > after)
-        return [(name, found) for name in names for found in self.named(inode, name)][:limit]
+        return [(name, found) for name in names for found in self.entries_named(inode, name)][:limit]
 
     def lookup(self, parent: int, name: str) -> int | None:
-        ways = self._visible_names.get(parent)
-        if ways is not None and name not in ways:
+        visible = self._visible_names.get(parent)
+        if visible is not None and name not in visible:
             return None
         inode = super().lookup(parent, name)
-        leads = ways is None or ways[name] or inode is None or super().version(inode).is_directory
-        return inode if leads else None
+        is_visible = visible is None or visible[name] or inode is None or super().version(inode).is_directory
+        return inode if is_visible else None
 
-    def version(self, inode: int) -> Version:
+    def version(self, inode: int) -> VersionRow:
         found = super().version(inode)
         return found._replace(metadata=None) if inode in self._visible_names else found
 
 
-class Nodes(Protocol):
+class KeyTree(Protocol):
     """A tree that a ``KeyWalk`` can list. Unlike in ``TreeView``, one name may be both a file and a directory."""
 
-    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, Version]]: ...
-    def named(self, parent: int, name: str) -> list[Version]: ...
+    def children(self, inode: int, after: str, limit: int) -> list[tuple[str, VersionRow]]: ...
+    def entries_named(self, parent: int, name: str) -> list[VersionRow]: ...
 
 
-class Walk:
+class PathWalk:
     """Lists a directory in path order, depth-first if the query is recursive."""
 
-    def __init__(self, tree: Tree, query: Query) -> None:
+    def __init__(self, tree: TreeView, query: ListingQuery) -> None:
         self._tree = tree
         self._recursive = query.recursive
         self._glob = Glob(query.glob) if query.glob is not None else None
         if self._glob is not None and not query.recursive and self._glob.depth > 1:
             raise InvalidRequest(f"glob {query.glob!r} contains a slash, so it can match only in a recursive listing")
-        self._ahead = 0  # the total length of ``ahead`` over all frames
+        self._buffered_entries = 0  # the total length of ``ahead`` over all frames
 
-    def entries(self, directory: int, last: list[str]) -> Iterator[tuple[list[str], Version, bool]]:
+    def entries(self, directory: int, last: list[str]) -> Iterator[tuple[list[str], VersionRow, bool]]:
         """Yield (relative path components, version, whether it matches the glob) for each entry after ``last``."""
-        stack = self._resume(directory, last)
+        stack = self._rebuild_stack(directory, last)
         while stack:
             level = stack[-1]
-            found = self._next(level)
+            found = self._next_entry(level)
             if found is None:
                 stack.pop()
                 continue
             name, version = found
             names = [*level.names, name]
-            positions, matches = self._match(level.positions, name)
+            positions, matches = self._step_glob(level.positions, name)
             yield names, version, matches
             if self._recursive and version.is_directory and (self._glob is None or positions):
                 self._limit_memory(level)
-                stack.append(_Level(version.inode, names, positions))
+                stack.append(_WalkFrame(version.inode, names, positions))
 
-    def _match(self, positions: frozenset[int], name: str) -> tuple[frozenset[int], bool]:
+    def _step_glob(self, positions: frozenset[int], name: str) -> tuple[frozenset[int], bool]:
         if self._glob is None:
             return positions, True
         after = self._glob.step(positions, name)
         return after, self._glob.accepts(after)
 
-    def _resume(self, directory: int, last: list[str]) -> list[_Level]:
+    def _rebuild_stack(self, directory: int, last: list[str]) -> list[_WalkFrame]:
         """Return the walk's stack as it was just after yielding ``last``."""
-        stack = [_Level(directory, [], self._glob.start() if self._glob else frozenset())]
+        stack = [_WalkFrame(directory, [], self._glob.start() if self._glob else frozenset())]
         for name in last:
             level = stack[-1]
             level.after = name
@@ -223,39 +223,39 @@ class Walk:
             inode = self._tree.lookup(level.inode, name)
             if inode is None:
                 break  # deleted since: the pages of a public directory continue at the current revision
-            positions, _ = self._match(level.positions, name)
+            positions, _ = self._step_glob(level.positions, name)
             is_directory = self._tree.version(inode).is_directory
             if not is_directory or (self._glob is not None and not positions):
                 break
-            stack.append(_Level(inode, [*level.names, name], positions))
+            stack.append(_WalkFrame(inode, [*level.names, name], positions))
         return stack
 
-    def _next(self, level: _Level) -> tuple[str, Version] | None:
+    def _next_entry(self, level: _WalkFrame) -> tuple[str, VersionRow] | None:
         if not level.ahead:
             if level.at_end:
                 return None
             rows = self._tree.children(level.inode, level.after, level.fetch)
             level.ahead.extend(rows)
             level.at_end = len(rows) < level.fetch
-            level.fetch = min(2 * level.fetch, _FETCH_MAX)
-            self._ahead += len(rows)
+            level.fetch = min(2 * level.fetch, _READ_AHEAD_MAX)
+            self._buffered_entries += len(rows)
             if not rows:
                 return None
-        self._ahead -= 1
+        self._buffered_entries -= 1
         found = level.ahead.popleft()
         level.after = found[0]
         return found
 
-    def _limit_memory(self, level: _Level) -> None:
+    def _limit_memory(self, level: _WalkFrame) -> None:
         """Before descending, drop this directory's read-ahead if too many entries are buffered. It is reread later."""
-        if self._ahead > limits.PAGE_BUFFER_ENTRIES_MAX:
-            self._ahead -= len(level.ahead)
+        if self._buffered_entries > limits.PAGE_BUFFER_ENTRIES_MAX:
+            self._buffered_entries -= len(level.ahead)
             level.ahead.clear()
             level.at_end = False
-            level.fetch = _FETCH_MIN
+            level.fetch = _READ_AHEAD_MIN
 
 
-def read_page(walk: Walk, query: Query, directory: int, last: list[str], limit: int, revision: int) -> Page:
+def read_page(walk: PathWalk, query: ListingQuery, directory: int, last: list[str], limit: int, revision: int) -> Page:
     """Return a page of up to ``limit`` matching entries after ``last``, labelled with ``revision``."""
     entries: list[Stat] = []
     size = 0
@@ -270,7 +270,7 @@ def read_page(walk: Walk, query: Query, directory: int, last: list[str], limit: 
     return Page(entries, None, revision)
 
 
-class _KeyLevel(msgspec.Struct):
+class _KeyWalkFrame(msgspec.Struct):
     """One directory on the stack of a ``KeyWalk``. ``key``: its own key. ``only``: the prefix of the names to list.
     ``held``: a heap of subdirectories, with trailing slashes, that were read but are not due yet, because the slash
     sorts after characters such as ``-``. The other fields are as in ``_WalkFrame``."""
@@ -279,9 +279,9 @@ class _KeyLevel(msgspec.Struct):
     key: str
     only: str = ""
     after: str = ""
-    fetch: int = _FETCH_MIN
-    ahead: deque[tuple[str, Version]] = msgspec.field(default_factory=deque)
-    held: list[tuple[str, Version]] = []
+    fetch: int = _READ_AHEAD_MIN
+    ahead: deque[tuple[str, VersionRow]] = msgspec.field(default_factory=deque)
+    held: list[tuple[str, VersionRow]] = []
     at_end: bool = False
 
 
@@ -290,16 +290,16 @@ class KeyWalk:
     with a slash. With ``recursive``, it lists all files in the subtree, but only those directories that are empty or
     have metadata, because the keys of the files imply the others."""
 
-    def __init__(self, tree: Nodes, *, recursive: bool) -> None:
+    def __init__(self, tree: KeyTree, *, recursive: bool) -> None:
         self._tree, self._recursive = tree, recursive
 
-    def entries(self, directory: int, prefix: str, after: str) -> Iterator[tuple[str, Version]]:
+    def entries(self, directory: int, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
         """Yield (key, version) for each entry after the key ``after``, which need not exist. ``prefix`` restricts the
         keys and must not contain a slash."""
-        stack = self._resume(directory, prefix, after)
+        stack = self._rebuild_stack(directory, prefix, after)
         while stack:
             level = stack[-1]
-            found = self._next(level)
+            found = self._next_entry(level)
             if found is None:
                 stack.pop()
                 continue
@@ -307,7 +307,7 @@ class KeyWalk:
             if not (self._recursive and version.is_directory):
                 yield key, version
                 continue
-            below = _KeyLevel(version.inode, key)
+            below = _KeyWalkFrame(version.inode, key)
             is_empty = self._peek(below) is None
             if is_empty or version.metadata is not None:
                 yield key, version
@@ -315,12 +315,12 @@ class KeyWalk:
                 self._limit_memory(stack)
                 stack.append(below)
 
-    def _resume(self, directory: int, prefix: str, after: str) -> list[_KeyLevel]:
+    def _rebuild_stack(self, directory: int, prefix: str, after: str) -> list[_KeyWalkFrame]:
         """Return the walk's stack as it was just after reaching the key ``after``."""
-        stack = [_KeyLevel(directory, "", prefix)]
+        stack = [_KeyWalkFrame(directory, "", prefix)]
         if after < prefix:
             stack[0].after = prefix
-            stack[0].ahead.extend((prefix, found) for found in self._tree.named(directory, prefix))
+            stack[0].ahead.extend((prefix, found) for found in self._tree.entries_named(directory, prefix))
             return stack
         while True:
             level = stack[-1]
@@ -329,20 +329,20 @@ class KeyWalk:
             for size in range(max(1, len(level.only)), len(name) + (not slash)):
                 # A directory comes after longer names whose next character sorts before the slash.
                 if size == len(name) or name[size] < "/":
-                    earlier = self._directory(level, name[:size])
+                    earlier = self._find_directory(level, name[:size])
                     if earlier is not None:
                         heappush(level.held, (f"{name[:size]}/", earlier))
-            found = self._directory(level, name) if slash and self._recursive else None
+            found = self._find_directory(level, name) if slash and self._recursive else None
             if found is None:
                 return stack
-            stack.append(_KeyLevel(found.inode, f"{level.key}{name}/"))
+            stack.append(_KeyWalkFrame(found.inode, f"{level.key}{name}/"))
 
-    def _directory(self, level: _KeyLevel, name: str) -> Version | None:
+    def _find_directory(self, level: _KeyWalkFrame, name: str) -> VersionRow | None:
         """Return the subdirectory with this name, or None if there is none or the prefix excludes it."""
-        found = self._tree.named(level.inode, name) if name.startswith(level.only) else []
+        found = self._tree.entries_named(level.inode, name) if name.startswith(level.only) else []
         return next((version for version in found if version.is_directory), None)
 
-    def _next(self, level: _KeyLevel) -> tuple[str, Version] | None:
+    def _next_entry(self, level: _KeyWalkFrame) -> tuple[str, VersionRow] | None:
         """Return the next entry of a directory in key order, or None at its end."""
         while True:
             following = self._peek(level)
@@ -356,13 +356,13 @@ class KeyWalk:
                 return following
             heappush(level.held, (level.after + "/", version))
 
-    def _peek(self, level: _KeyLevel) -> tuple[str, Version] | None:
+    def _peek(self, level: _KeyWalkFrame) -> tuple[str, VersionRow] | None:
         """Return the next entry in name order (directories without a trailing slash), without consuming it."""
         if not level.ahead and not level.at_end:
             rows = self._tree.children(level.inode, level.after, level.fetch)
             level.ahead.extend(rows)
             level.at_end = len(rows) < level.fetch
-            level.fetch = min(2 * level.fetch, _FETCH_MAX)
+            level.fetch = min(2 * level.fetch, _READ_AHEAD_MAX)
         if level.ahead and level.ahead[0][0].startswith(level.only):
             return level.ahead[0]
         level.ahead.clear()
@@ -370,35 +370,35 @@ class KeyWalk:
         return None
 
     @staticmethod
-    def _limit_memory(stack: list[_KeyLevel]) -> None:
+    def _limit_memory(stack: list[_KeyWalkFrame]) -> None:
         """Before descending in a very deep tree, drop the current directory's read-ahead. It is reread later."""
-        if len(stack) * _FETCH_MAX > limits.PAGE_BUFFER_ENTRIES_MAX:
+        if len(stack) * _READ_AHEAD_MAX > limits.PAGE_BUFFER_ENTRIES_MAX:
             level = stack[-1]
             level.ahead.clear()
-            level.at_end, level.fetch = False, _FETCH_MIN
+            level.at_end, level.fetch = False, _READ_AHEAD_MIN
 
 
-def read_keys(
-    walk: KeyWalk, path: str, directory: Version, prefix: str, after: str | None, limit: int, revision: int
+def read_key_page(
+    walk: KeyWalk, path: str, directory: VersionRow, prefix: str, after: str | None, limit: int, revision: int
 ) -> Page:
     """Return a page of up to ``limit`` entries whose ``next`` is the last key. If ``after`` is None, start with the
     directory itself if it has metadata or is empty, because it would not appear otherwise."""
-    found = list[tuple[str, Version]]()
+    found = list[tuple[str, VersionRow]]()
     size = 0
     entries = walk.entries(directory.inode, prefix, after or "")
     if after is None and not prefix and directory.metadata is not None:
         found.append(("", directory))
     for key, version in entries:
         if len(found) >= limit or size >= limits.PAGE_BYTES_MAX:
-            return Page(_stats(path, found), found[-1][0], revision)
+            return Page(_keys_to_stats(path, found), found[-1][0], revision)
         size += _ENTRY_BYTES + len(path) + len(key) + len(version.metadata or b"")
         found.append((key, version))
     if after is None and not prefix and not found:
         found.append(("", directory))
-    return Page(_stats(path, found), None, revision)
+    return Page(_keys_to_stats(path, found), None, revision)
 
 
-def _stats(path: str, found: list[tuple[str, Version]]) -> list[Stat]:
+def _keys_to_stats(path: str, found: list[tuple[str, VersionRow]]) -> list[Stat]:
     return [
         namespace.to_stat(paths.join(path, key.removesuffix("/")) if key else path, version) for key, version in found
     ]

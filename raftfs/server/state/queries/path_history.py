@@ -18,12 +18,12 @@ from raftfs.errors import Pruned
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import check_cancelled
-from raftfs.server.state.storage.forgotten import has_forgotten, load_forgotten
-from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, Version
-from raftfs.server.state.storage.revision_spans import last_shown_before
+from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten
+from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
+from raftfs.server.state.storage.revision_spans import last_visible_before
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
 
-_ROWS_AT_ONCE = 32
+_ROWS_PER_QUERY = 32
 
 
 class NameBinding(NamedTuple):
@@ -66,10 +66,10 @@ class HistoryPage(msgspec.Struct, frozen=True):
     next: int | None = None
 
 
-class Held(NamedTuple):
+class VersionSpan(NamedTuple):
     """A version row with the revisions during which it was at a path. The other fields are as in PastVersion."""
 
-    version: Version
+    version: VersionRow
     since: int
     until: int | None
     ended_ms: int | None
@@ -99,14 +99,14 @@ def name_bindings(db: sqlite3.Connection, path: str, *, all_pruned: bool = False
     names = paths.components(path)
     levels = [_bindings_of(db, names[0], NameBinding(ROOT_INODE, 0, INTEGER_MAX, None))]
     while levels:
-        stay = next(levels[-1], None)
-        if stay is None:
+        binding = next(levels[-1], None)
+        if binding is None:
             levels.pop()
-        elif len(levels) == len(names) or (all_pruned and stay.inode == PRUNED_INODE):
-            yield stay
+        elif len(levels) == len(names) or (all_pruned and binding.inode == PRUNED_INODE):
+            yield binding
         else:
             yield None
-            levels.append(_bindings_of(db, names[len(levels)], stay))
+            levels.append(_bindings_of(db, names[len(levels)], binding))
 
 
 def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> Iterator[NameBinding]:
@@ -119,45 +119,47 @@ def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> I
             " WHERE parent = :parent AND name = :name AND rev_from < :before UNION ALL"
             " SELECT inode, rev_from, rev_to, ended_ms FROM dirent_past"
             " WHERE parent = :parent AND name = :name AND rev_from < :before ORDER BY rev_from DESC LIMIT :rows",
-            {"parent": directory.inode, "name": name, "before": before, "rows": _ROWS_AT_ONCE, "now": INTEGER_MAX},
+            {"parent": directory.inode, "name": name, "before": before, "rows": _ROWS_PER_QUERY, "now": INTEGER_MAX},
         ).fetchall()
         for row in rows:
-            stay = _clip(NameBinding(*row), directory)
-            if stay.until <= directory.since:
+            binding = _clip_binding(NameBinding(*row), directory)
+            if binding.until <= directory.since:
                 return
-            yield stay
-        if len(rows) < _ROWS_AT_ONCE:
+            yield binding
+        if len(rows) < _ROWS_PER_QUERY:
             return
         before = rows[-1][1]
 
 
-def _clip(stay: NameBinding, outer: NameBinding) -> NameBinding:
+def _clip_binding(binding: NameBinding, outer: NameBinding) -> NameBinding:
     """Return the part of a binding that lies within ``outer``."""
-    since = max(stay.since, outer.since)
-    if stay.until <= outer.until:
-        return stay._replace(since=since)
-    return stay._replace(since=since, until=outer.until, ended_ms=outer.ended_ms)
+    since = max(binding.since, outer.since)
+    if binding.until <= outer.until:
+        return binding._replace(since=since)
+    return binding._replace(since=since, until=outer.until, ended_ms=outer.ended_ms)
 
 
-class Past:
+class PathHistory:
     """Queries the history of paths as of the revision ``current``, omitting versions that are no longer readable. The
     ``Forget`` command uses it, so it must be deterministic."""
 
     def __init__(self, db: sqlite3.Connection, current: int) -> None:
         self._db, self._current = db, current
-        self._oldest = db.execute("SELECT oldest FROM pruning").fetchone()[0]  # older revisions need a snapshot
+        self._oldest_revision = db.execute("SELECT oldest FROM pruning").fetchone()[
+            0
+        ]  # older revisions need a snapshot
         self._snapshot_revisions = [
             row[0] for row in db.execute("SELECT revision FROM snapshot ORDER BY revision DESC")
         ]
-        self._has_forgotten = has_forgotten(db)
+        self._has_forgotten = has_forgotten_rows(db)
 
-    def page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
+    def read_page(self, path: str, limit: int, before: int | None = None, *, only_files: bool = False) -> HistoryPage:
         """Return a page of up to ``limit`` versions older than the revision ``before`` (None: from the newest)."""
         entries, removals, following = list[PastVersion](), list[Removal](), list[Removal]()
-        for looked_at, found in enumerate(self.history_of(path, before)):
+        for scanned, found in enumerate(self.history_of(path, before)):
             if isinstance(found, Removal):
                 following.append(found)
-            elif isinstance(found, Held):
+            elif isinstance(found, VersionSpan):
                 if only_files and not found.is_file:
                     continue
                 if len(entries) == limit:
@@ -165,11 +167,11 @@ class Past:
                 entries.append(found.to_past_version(path))
                 removals += following
                 following = []
-            elif found and looked_at >= limits.PAGE_SCAN_ENTRIES_MAX:
+            elif found and scanned >= limits.PAGE_SCAN_ENTRIES_MAX:
                 return HistoryPage(entries, removals, found)
         return HistoryPage(entries, removals + following)
 
-    def history_of(self, path: str, before: int | None = None) -> Iterator[Held | Removal | int]:
+    def history_of(self, path: str, before: int | None = None) -> Iterator[VersionSpan | Removal | int]:
         """Yield the versions and deletions older than the revision ``before`` (None: all), newest first.
 
         A version that became current again because later ones were forgotten appears at its original position.
@@ -178,68 +180,76 @@ class Past:
         """
         forgotten = load_forgotten(self._db, path) if self._has_forgotten else {}
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
-        whole = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
-        for stay in name_bindings(self._db, path) if path != paths.ROOT else whole:
-            if stay is None:
+        root = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
+        for binding in name_bindings(self._db, path) if path != paths.ROOT else root:
+            if binding is None:
                 yield 0
                 continue
-            yield min(stay.until, limit)
-            if stay.until < limit and stay.until not in forgotten and self.shows_removal(path, stay, newer):
-                yield Removal(path, stay.until, stay.ended_ms or 0)
-            is_removed = stay.until not in (newer, INTEGER_MAX)
-            for held in self._versions_during(stay, limit, is_removed=is_removed):
-                hidden = forgotten.get(held.revision)
-                if hidden is not None and held.since < hidden.until:
+            yield min(binding.until, limit)
+            if binding.until < limit and binding.until not in forgotten and self.ends_in_deletion(path, binding, newer):
+                yield Removal(path, binding.until, binding.ended_ms or 0)
+            is_removed = binding.until not in (newer, INTEGER_MAX)
+            for span in self._versions_during(binding, limit, is_removed=is_removed):
+                hidden = forgotten.get(span.revision)
+                if hidden is not None and span.since < hidden.until:
                     continue
-                since = hidden.since if hidden is not None and held.since == hidden.back else held.since
+                since = hidden.since if hidden is not None and span.since == hidden.reinstated_at else span.since
                 if since < limit:
-                    yield held._replace(since=since)
-            newer = stay.since
+                    yield span._replace(since=since)
+            newer = binding.since
 
-    def shows_removal(self, path: str, stay: NameBinding, newer: int | None) -> bool:
+    def ends_in_deletion(self, path: str, binding: NameBinding, newer: int | None) -> bool:
         """Return True if a binding ended with the deletion of a file, and a read could have seen the path empty
         afterwards. ``newer``: the revision at which the next binding started, or None if there is none."""
-        if stay.inode == PRUNED_INODE or stay.until in (newer, INTEGER_MAX):
+        if binding.inode == PRUNED_INODE or binding.until in (newer, INTEGER_MAX):
             return False
-        if stay.until <= self._oldest:  # the next binding may have been pruned
+        if binding.until <= self._oldest_revision:  # the next binding may have been pruned
             return False
-        if newer is not None and last_shown_before(self._db, newer) < stay.until:
+        if newer is not None and last_visible_before(self._db, newer) < binding.until:
             return False
         try:
-            return namespace.find(self._db, path, stay.until) is None and not is_directory(self._db, stay.inode)
+            return namespace.find(self._db, path, binding.until) is None and not is_directory(self._db, binding.inode)
         except Pruned:
             return False
 
-    def _readable(self, since: int, until: int) -> int | None:
+    def _last_readable_revision(self, since: int, until: int) -> int | None:
         """Return the last readable revision in [since, until), or None if none of them was ever visible, or all are
         pruned or about to be."""
-        last = self._current if until > self._current else last_shown_before(self._db, until)
-        if last >= self._oldest:
+        last = self._current if until > self._current else last_visible_before(self._db, until)
+        if last >= self._oldest_revision:
             return last if last >= since else None
         return next((revision for revision in self._snapshot_revisions if since <= revision <= last), None)
 
-    def _versions_during(self, stay: NameBinding, limit: int, *, is_removed: bool) -> Iterator[Held]:
+    def _versions_during(self, binding: NameBinding, limit: int, *, is_removed: bool) -> Iterator[VersionSpan]:
         """Yield the readable versions of a binding's inode that started before the revision ``limit``, newest first.
         ``is_removed``: the binding ended with a deletion."""
-        if stay.inode == PRUNED_INODE:
+        if binding.inode == PRUNED_INODE:
             return
-        limit = min(stay.until, limit)
+        limit = min(binding.until, limit)
         while True:
             check_cancelled()
             rows = self._db.execute(
                 f"SELECT {VERSION_COLUMNS}, :now, NULL FROM version WHERE inode = :inode AND rev_from < :limit"
                 f" UNION ALL SELECT {VERSION_COLUMNS}, rev_to, ended_ms FROM version_past"
                 " WHERE inode = :inode AND rev_from < :limit AND rev_to > :since ORDER BY rev_from DESC LIMIT :rows",
-                {"inode": stay.inode, "since": stay.since, "limit": limit, "rows": _ROWS_AT_ONCE, "now": INTEGER_MAX},
+                {
+                    "inode": binding.inode,
+                    "since": binding.since,
+                    "limit": limit,
+                    "rows": _ROWS_PER_QUERY,
+                    "now": INTEGER_MAX,
+                },
             ).fetchall()
             for *columns, until, ended_ms in rows:
-                version = Version(*columns)
-                one = _clip(NameBinding(version.inode, version.rev_from, until, ended_ms), stay)
-                at = self._readable(one.since, one.until)
+                version = VersionRow(*columns)
+                one = _clip_binding(NameBinding(version.inode, version.rev_from, until, ended_ms), binding)
+                at = self._last_readable_revision(one.since, one.until)
                 if at is not None:
                     end = None if one.until == INTEGER_MAX else one.until
-                    yield Held(version, one.since, end, one.ended_ms, is_removed and one.until == stay.until, at)
-            if len(rows) < _ROWS_AT_ONCE:
+                    yield VersionSpan(
+                        version, one.since, end, one.ended_ms, is_removed and one.until == binding.until, at
+                    )
+            if len(rows) < _ROWS_PER_QUERY:
                 return
             limit = rows[-1][1]
 

@@ -6,7 +6,7 @@ import threading
 from contextvars import ContextVar
 from typing import Final
 
-CANCELLED: Final[ContextVar[threading.Event | None]] = ContextVar("cancelled", default=None)
+CANCEL_EVENT: Final[ContextVar[threading.Event | None]] = ContextVar("cancelled", default=None)
 """The event that cancels the current read. It is never set for the state machine."""
 
 
@@ -16,6 +16,6 @@ class ReadCancelled(Exception):
 
 def check_cancelled() -> None:
     """Raise ReadCancelled if the current read was cancelled. Call this regularly in loops over many rows."""
-    cancelled = CANCELLED.get()
+    cancelled = CANCEL_EVENT.get()
     if cancelled is not None and cancelled.is_set():
         raise ReadCancelled

@@ -11,17 +11,17 @@ from __future__ import annotations
 import sqlite3
 
 from raftfs.server.state.storage.pack_writer import PackWriter
-from raftfs.server.state.storage.patches import Patched, find_patched, has_patches
+from raftfs.server.state.storage.patches import PatchedContent, find_patched, supports_patches
 
 
-class Contents:
+class ContentRefCounts:
     """Counts the versions that reference each content, and deletes unreferenced contents."""
 
     def __init__(self, db: sqlite3.Connection, packs: PackWriter) -> None:
         self._db = db
         self.packs = packs
 
-    def share(self, content: int | None) -> None:
+    def retain(self, content: int | None) -> None:
         """Add a reference to a content. Does nothing for None, which stands for a directory."""
         if content is not None:
             self._db.execute(
@@ -38,16 +38,16 @@ class Contents:
             if shared[0] == 1:
                 self._db.execute("DELETE FROM content_share WHERE content = ?", (content,))
             return
-        self.drop_first(content)
+        self.drop_initial_bytes(content)
         if (patched := find_patched(self._db, content)) is not None:
-            self.leave_series(patched)
+            self.remove_from_series(patched)
         self._db.execute(
             "INSERT INTO content_freed SELECT :id WHERE EXISTS (SELECT 1 FROM content_chunk WHERE content = :id)"
             " OR EXISTS (SELECT 1 FROM content_appended WHERE content = :id)",
             {"id": content},
         )
 
-    def leave_series(self, patched: Patched) -> None:
+    def remove_from_series(self, patched: PatchedContent) -> None:
         """Remove a content from its patch series, because it is being compacted or deleted."""
         self._db.execute("DELETE FROM patched WHERE content = ?", (patched.content,))
         self._db.execute(
@@ -58,14 +58,14 @@ class Contents:
             self._db.execute("INSERT INTO content_freed VALUES (?)", (patched.series,))
             self.release(patched.base)
 
-    def drop_first(self, content: int) -> None:
+    def drop_initial_bytes(self, content: int) -> None:
         """Delete the inline bytes with which a content was created."""
-        place = self._db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
-        if (found := place.fetchone()) is not None:
+        rows = self._db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
+        if (found := rows.fetchone()) is not None:
             self.packs.release(found[0])
         self._db.execute("DELETE FROM content WHERE id = ?", (content,))
 
-    def free(self, limit: int) -> int:
+    def delete_unreferenced(self, limit: int) -> int:
         """Delete up to ``limit`` pieces of unreferenced contents and patches of ended series. Return the row count."""
         done = 0
         while done < limit:
@@ -88,13 +88,13 @@ class Contents:
         ).rowcount
 
     def _drop_patches(self, series: int, limit: int) -> int:
-        if not has_patches(self._db):
+        if not supports_patches(self._db):
             return 0
         query = "SELECT * FROM patch WHERE series = ? ORDER BY offset, length, content LIMIT ?"
         rows = self._db.execute(query, (series, limit)).fetchall()
         self._db.executemany("DELETE FROM patch WHERE series = ? AND offset = ? AND length = ? AND content = ?", rows)
         for *_, content in rows:
-            self.drop_first(content)
+            self.drop_initial_bytes(content)
         return len(rows)
 
 

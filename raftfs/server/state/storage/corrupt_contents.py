@@ -11,17 +11,17 @@ import sqlite3
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from raftfs.server.state.storage.packs import ContentDamaged, Database, is_placeholder, placeholder
+from raftfs.server.state.storage.packs import CorruptContent, StateConnection, is_placeholder, placeholder_location
 
 if TYPE_CHECKING:
     from raftfs.server.state.machine import StateMachine
 
 
-def add_placeholder(db: Database, content: int, length: int) -> None:
+def add_placeholder(db: StateConnection, content: int, length: int) -> None:
     """Mark the first ``length`` bytes of a content, which are in ``content_appended``, as unknown."""
-    stored = placeholder(length)
+    stored = placeholder_location(length)
     db.execute("INSERT INTO content VALUES (?, ?)", (content, stored))
-    db.packs.note_damage(db.packs.missing(content, stored))
+    db.packs.on_corruption(db.packs.missing_content_error(content, stored))
 
 
 def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> set[int]:
@@ -29,7 +29,7 @@ def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> se
     between entries. A crash may undo the repair; the corruption is then detected again. Raises StorageFull."""
     restored = set[int]()
     with machine.local_transaction() as (db, packs):
-        packs.leave_incomplete_pack()
+        packs.skip_incomplete_pack()
         for content, data in contents.items():
             row = db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
             if (found := row.fetchone()) is None:
@@ -37,7 +37,7 @@ def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> se
             try:
                 packs.read_record(content, stored := found[0])
                 continue
-            except ContentDamaged as damage:
+            except CorruptContent as damage:
                 if damage.length != len(data):
                     continue
             if is_placeholder(stored):

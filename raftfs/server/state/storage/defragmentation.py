@@ -10,53 +10,55 @@ import sqlite3
 from typing import Any, Final
 
 from raftfs import limits
-from raftfs.server.state.storage.repacking import Budget
+from raftfs.server.state.storage.repacking import StepBudget
 
-_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
+_PER_FILE_TABLES: Final = (("content", ("id",)), ("version", ("inode",)), ("dirent", ("parent", "name")))
 """The tables with one row per file, each with its primary key, which consists of its first columns."""
 
 
-class Defragmentation:
+class Defragmenter:
     """Makes one pass over the tables after startup, and another whenever many rows have been pruned."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db
-        self._table, self._after = 0, tuple[Any, ...]()  # the position of the current pass
-        self._rows = self._pruned = 0  # both counted since the last pass started
+        self._table_index, self._last_key = 0, tuple[Any, ...]()  # the position of the current pass
+        self._scanned_rows = self._pruned_rows = 0  # both counted since the last pass started
 
-    def note_pruned(self, rows: int) -> None:
-        self._pruned += rows
+    def record_pruned_rows(self, rows: int) -> None:
+        self._pruned_rows += rows
 
-    def step(self, budget: Budget) -> bool:
+    def step(self, budget: StepBudget) -> bool:
         """Run one step. Return False if there is nothing to do. SQLite errors are not translated."""
-        if self._table == len(_TABLES):
-            if self._pruned * 100 <= self._rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
+        if self._table_index == len(_PER_FILE_TABLES):
+            if self._pruned_rows * 100 <= self._scanned_rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
                 return False
-            self._table = self._rows = self._pruned = 0
-        table, key = _TABLES[self._table]
+            self._table_index = self._scanned_rows = self._pruned_rows = 0
+        table, key = _PER_FILE_TABLES[self._table_index]
         columns, marks = ", ".join(key), ", ".join("?" * len(key))
-        later = f"({columns}) > ({marks})" if self._after else "1"
-        rows = self._read(f"SELECT * FROM {table} WHERE {later} ORDER BY {columns}", budget)
+        later = f"({columns}) > ({marks})" if self._last_key else "1"
+        rows = self._read_batch(f"SELECT * FROM {table} WHERE {later} ORDER BY {columns}", budget)
         if not rows:
-            self._table, self._after = self._table + 1, ()
+            self._table_index, self._last_key = self._table_index + 1, ()
             return True
         last = rows[-1][: len(key)]
         self._db.execute("BEGIN IMMEDIATE")
         try:
             used = self._used_pages()
-            self._db.execute(f"DELETE FROM {table} WHERE {later} AND ({columns}) <= ({marks})", (*self._after, *last))
+            self._db.execute(
+                f"DELETE FROM {table} WHERE {later} AND ({columns}) <= ({marks})", (*self._last_key, *last)
+            )
             self._db.executemany(f"INSERT INTO {table} VALUES ({', '.join('?' * len(rows[0]))})", rows)
             if self._used_pages() < used:
                 self._db.execute("COMMIT")
         finally:
             if self._db.in_transaction:
                 self._db.execute("ROLLBACK")
-        self._after, self._rows = last, self._rows + len(rows)
+        self._last_key, self._scanned_rows = last, self._scanned_rows + len(rows)
         return True
 
-    def _read(self, query: str, budget: Budget) -> list[tuple[Any, ...]]:
+    def _read_batch(self, query: str, budget: StepBudget) -> list[tuple[Any, ...]]:
         rows, size = [], 0
-        cursor = self._db.execute(query, self._after)
+        cursor = self._db.execute(query, self._last_key)
         for row in cursor:
             rows.append(row)
             size += sum(len(value) if isinstance(value, bytes | str) else 8 for value in row)

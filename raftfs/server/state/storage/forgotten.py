@@ -18,59 +18,66 @@ FORGOTTEN_SINCE: Final = COMMANDS_SINCE[Forget]
 """The first data format with the ``forgotten`` table."""
 
 
-def has_forgotten(db: sqlite3.Connection) -> bool:
+def has_forgotten_rows(db: sqlite3.Connection) -> bool:
     if db.execute("PRAGMA user_version").fetchone()[0] < FORGOTTEN_SINCE:
         return False
     return bool(db.execute("SELECT EXISTS (SELECT 1 FROM forgotten)").fetchone()[0])
 
 
-class Forgotten(NamedTuple):
+class ForgottenEntry(NamedTuple):
     """A version or deletion that is hidden from a path's history up to the revision ``until``. If the version became
     current again because later ones were forgotten, ``reinstated_at`` is the revision at which it did, and ``since`` is
     the revision at which it originally appeared at the path. Otherwise both are 0."""
 
     until: int
-    back: int
+    reinstated_at: int
     since: int
 
 
-def load_forgotten(db: sqlite3.Connection, path: str) -> dict[int, Forgotten]:
+def load_forgotten(db: sqlite3.Connection, path: str) -> dict[int, ForgottenEntry]:
     """Return the forgotten entries of a path, keyed by the revision of the version or deletion."""
     rows = db.execute(
         "SELECT revision, max(until), max(back), max(since) FROM forgotten WHERE path = ? GROUP BY revision", (path,)
     ).fetchall()
-    return {revision: Forgotten(*row) for revision, *row in rows}
+    return {revision: ForgottenEntry(*row) for revision, *row in rows}
 
 
 def add_forgotten(
-    db: sqlite3.Connection, path: str, revision: int, until: int, *, inode: int = 0, back: int = 0, since: int = 0
+    db: sqlite3.Connection,
+    path: str,
+    revision: int,
+    until: int,
+    *,
+    inode: int = 0,
+    reinstated_at: int = 0,
+    since: int = 0,
 ) -> None:
     db.execute(
         "INSERT INTO forgotten VALUES (:path, :revision, :inode, :until, :back, :since)"
         " ON CONFLICT DO UPDATE SET until = max(until, :until), back = max(back, :back), since = max(since, :since)",
-        {"path": path, "revision": revision, "inode": inode, "until": until, "back": back, "since": since},
+        {"path": path, "revision": revision, "inode": inode, "until": until, "back": reinstated_at, "since": since},
     )
 
 
-def delete_waiting(db: sqlite3.Connection, inode: int, revision: int) -> bool:
+def clear_pending_deletion(db: sqlite3.Connection, inode: int, revision: int) -> bool:
     """Delete the ``forgotten`` row that marks a version for deletion. Return True if there was one."""
     return db.execute("DELETE FROM forgotten WHERE inode = ? AND revision = ?", (inode, revision)).rowcount > 0
 
 
-_UNREADABLE: Final = (
+_OBSOLETE_SQL: Final = (
     "until <= (SELECT min(oldest, COALESCE((SELECT min(revision) FROM snapshot), oldest)) FROM pruning)"
 )
 
 
-def has_unreadable(db: sqlite3.Connection) -> bool:
+def has_obsolete_forgotten(db: sqlite3.Connection) -> bool:
     """Return True if the table has rows for versions that no retained revision or snapshot includes any more."""
-    return bool(db.execute(f"SELECT EXISTS (SELECT 1 FROM forgotten WHERE {_UNREADABLE})").fetchone()[0])
+    return bool(db.execute(f"SELECT EXISTS (SELECT 1 FROM forgotten WHERE {_OBSOLETE_SQL})").fetchone()[0])
 
 
-def delete_unreadable(db: sqlite3.Connection, limit: int) -> int:
+def delete_obsolete_forgotten(db: sqlite3.Connection, limit: int) -> int:
     """Delete up to ``limit`` rows that ``has_obsolete_forgotten`` would find, and return the number deleted."""
     return db.execute(
         "DELETE FROM forgotten WHERE (path, revision, inode) IN"
-        f" (SELECT path, revision, inode FROM forgotten WHERE {_UNREADABLE} ORDER BY until LIMIT ?)",
+        f" (SELECT path, revision, inode FROM forgotten WHERE {_OBSOLETE_SQL} ORDER BY until LIMIT ?)",
         (limit,),
     ).rowcount

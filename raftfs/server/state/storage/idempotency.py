@@ -13,54 +13,54 @@ import sqlite3
 import msgspec
 
 from raftfs.server.state.commands import Code, Result, decode_result
-from raftfs.server.state.rejections import Refused
-from raftfs.server.state.storage.batch_insert import NewRows
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.rejections import Rejected
+from raftfs.server.state.storage.batch_insert import InsertBuffer
+from raftfs.server.state.storage.schema import StateMeta
 
-_OF_THE_ATTEMPT = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED})
+_RETRYABLE_CODES = frozenset({Code.UPLOAD_NOT_FOUND, Code.OFFSET_MISMATCH, Code.SOURCE_CHANGED, Code.DELEGATED})
 
 
-def load_outcome(db: sqlite3.Connection, key: str) -> tuple[bytes, Result] | None:
+def load_stored_result(db: sqlite3.Connection, key: str) -> tuple[bytes, Result] | None:
     """Return the request fingerprint and the result stored under a key, if any."""
     row = db.execute("SELECT fingerprint, result FROM outcome WHERE key = ?", (key,)).fetchone()
     return (row[0], decode_result(row[1])) if row else None
 
 
-class Sessions:
+class IdempotencyStore:
     """Stores, replays and prunes the results of commands that have an idempotency key."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta, rows: NewRows) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta, rows: InsertBuffer) -> None:
         self._db, self._meta, self._rows = db, meta, rows
-        self.forget_oldest()
+        self.reset_cache()
 
-    def forget_oldest(self) -> None:
+    def reset_cache(self) -> None:
         """Drop the cached oldest result, after a rollback or after the clock was set back."""
         self._oldest: tuple[int, int] | None = None  # (sequence number, time)
 
     def check_key(self, key: str, fingerprint: bytes) -> None:
         size, rules = len(key.encode()), self._meta.rules
         if not 0 < size <= rules.idempotency_key_bytes_max:
-            raise Refused(
+            raise Rejected(
                 Code.INVALID,
                 f"an idempotency key must be 1 to {rules.idempotency_key_bytes_max} bytes long, not {size}",
             )
         if len(fingerprint) > rules.fingerprint_bytes_max:
-            raise Refused(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
+            raise Rejected(Code.INVALID, f"a request fingerprint can have at most {rules.fingerprint_bytes_max} bytes")
 
     def replay(self, key: str, fingerprint: bytes) -> Result | None:
         """Return the result stored under this key, if any. Rejects a key that was used for a different request."""
         if key in self._rows.keys:
-            self._rows.insert()
-        found = load_outcome(self._db, key)
+            self._rows.flush()
+        found = load_stored_result(self._db, key)
         if found is None:
             return None
         if found[0] != fingerprint:
-            raise Refused(Code.KEY_REUSED, f"idempotency key {key!r} was used for a different request")
+            raise Rejected(Code.KEY_REUSED, f"idempotency key {key!r} was used for a different request")
         return msgspec.structs.replace(found[1], replayed=True)
 
-    def remember(self, key: str, fingerprint: bytes, code: Code, encoded: bytes) -> None:
+    def store_result(self, key: str, fingerprint: bytes, code: Code, encoded: bytes) -> None:
         """Store the result of a command, unless its code is in ``_RETRYABLE_CODES``."""
-        if code in _OF_THE_ATTEMPT:
+        if code in _RETRYABLE_CODES:
             return
         self._meta.last_outcome += 1
         self._rows.add("outcome", (self._meta.last_outcome, key, fingerprint, self._meta.clock_ms, encoded))

@@ -26,7 +26,7 @@ _metadata_encoder = msgspec.msgpack.Encoder(order="deterministic")
 _metadata_decoder = msgspec.msgpack.Decoder(dict[str, str] | tuple[int, dict[str, str]])
 
 
-class Version(NamedTuple):
+class VersionRow(NamedTuple):
     """A row of the ``version`` table: the state of an inode from the revision ``rev_from`` on. ``content``: the id of a
     file's content, or None for a directory. ``metadata``: see ``encode_metadata``."""
 
@@ -58,7 +58,7 @@ def decode_metadata(data: bytes | None) -> tuple[dict[str, str], int]:
     return (found, 0) if isinstance(found, dict) else (found[1], found[0])
 
 
-def to_stat(path: str, version: Version) -> Stat:
+def to_stat(path: str, version: VersionRow) -> Stat:
     metadata, contents_rev = decode_metadata(version.metadata)
     return Stat(
         path,
@@ -93,11 +93,11 @@ def lookup_at(db: sqlite3.Connection, parent: int, name: str, revision: int) -> 
     return row[0] if row else None
 
 
-def version(db: sqlite3.Connection, inode: int) -> Version:
-    return Version._make(db.execute(f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = ?", (inode,)).fetchone())
+def current_version(db: sqlite3.Connection, inode: int) -> VersionRow:
+    return VersionRow._make(db.execute(f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = ?", (inode,)).fetchone())
 
 
-def version_at(db: sqlite3.Connection, inode: int, revision: int) -> Version:
+def version_at(db: sqlite3.Connection, inode: int, revision: int) -> VersionRow:
     """Return an inode's version at a ``revision`` at which the inode had a name. Raises Pruned."""
     row = db.execute(
         f"SELECT {VERSION_COLUMNS} FROM version WHERE inode = :inode AND rev_from <= :at UNION ALL"
@@ -106,10 +106,10 @@ def version_at(db: sqlite3.Connection, inode: int, revision: int) -> Version:
     ).fetchone()
     if row is None:
         raise Pruned(f"some of the entries at revision {revision} were pruned from the history")
-    return Version._make(row)
+    return VersionRow._make(row)
 
 
-def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Version | None:
+def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> VersionRow | None:
     """Return the entry at a normalized path at ``revision`` (None: now), or None if there is none. Raises Pruned."""
     inode: int | None = ROOT_INODE
     for name in paths.components(path):
@@ -118,14 +118,14 @@ def find(db: sqlite3.Connection, path: str, revision: int | None = None) -> Vers
         if inode is None:
             return None
     assert inode is not None
-    return version(db, inode) if revision is None else version_at(db, inode, revision)
+    return current_version(db, inode) if revision is None else version_at(db, inode, revision)
 
 
 def add_name(db: sqlite3.Connection, parent: int, name: str, inode: int, revision: int) -> None:
     db.execute("INSERT INTO dirent VALUES (?, ?, ?, ?)", (parent, name, inode, revision))
 
 
-def end_name(db: sqlite3.Connection, parent: int, name: str, revision: int, now_ms: int, *, moved: bool) -> None:
+def retire_name(db: sqlite3.Connection, parent: int, name: str, revision: int, now_ms: int, *, moved: bool) -> None:
     """Move a live name to ``dirent_past``. Unless the inode ``moved`` to another name, this deletes the entry and its
     subtree: from ``revision`` on, they exist only in the history."""
     db.execute(
@@ -136,11 +136,11 @@ def end_name(db: sqlite3.Connection, parent: int, name: str, revision: int, now_
     db.execute("DELETE FROM dirent WHERE parent = ? AND name = ?", (parent, name))
 
 
-def add_version(db: sqlite3.Connection, new: Version) -> None:
+def add_version(db: sqlite3.Connection, new: VersionRow) -> None:
     db.execute("INSERT INTO version VALUES (?, ?, ?, ?, ?, ?, ?, ?)", new)
 
 
-def replace_version(db: sqlite3.Connection, new: Version, now_ms: int) -> None:
+def replace_version(db: sqlite3.Connection, new: VersionRow, now_ms: int) -> None:
     """Store a new version of an inode, and move its current version to ``version_past``."""
     db.execute(
         f"INSERT INTO version_past SELECT {VERSION_COLUMNS}, ?, ? FROM version WHERE inode = ?",
@@ -153,7 +153,7 @@ def is_empty(db: sqlite3.Connection, inode: int) -> bool:
     return db.execute("SELECT 1 FROM dirent WHERE parent = ? LIMIT 1", (inode,)).fetchone() is None
 
 
-def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> list[tuple[str, Version]]:
+def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> list[tuple[str, VersionRow]]:
     """Return up to ``limit`` current entries of a directory, in byte order of their names, starting after ``after``."""
     rows = db.execute(
         "SELECT d.name, v.inode, v.rev_from, v.size, v.created_ms, v.modified_ms, v.content, v.content_type, v.metadata"
@@ -161,12 +161,12 @@ def children(db: sqlite3.Connection, parent: int, after: str, limit: int) -> lis
         " WHERE d.parent = ? AND d.name > ? ORDER BY d.name LIMIT ?",
         (parent, after, limit),
     ).fetchall()
-    return [(row[0], Version._make(row[1:])) for row in rows]
+    return [(row[0], VersionRow._make(row[1:])) for row in rows]
 
 
 def children_at(
     db: sqlite3.Connection, parent: int, after: str, limit: int, revision: int
-) -> list[tuple[str, Version]]:
+) -> list[tuple[str, VersionRow]]:
     """Like ``children``, but for the directory as it was at ``revision``. Raises Pruned."""
     rows = db.execute(
         "SELECT n.name, n.inode, v.rev_from, v.size, v.created_ms, v.modified_ms, v.content, v.content_type, v.metadata"
@@ -176,4 +176,4 @@ def children_at(
         " LEFT JOIN version v ON v.inode = n.inode AND v.rev_from <= :at ORDER BY n.name",
         {"parent": parent, "after": after, "at": revision, "limit": limit},
     ).fetchall()
-    return [(row[0], version_at(db, row[1], revision) if row[2] is None else Version._make(row[1:])) for row in rows]
+    return [(row[0], version_at(db, row[1], revision) if row[2] is None else VersionRow._make(row[1:])) for row in rows]

@@ -14,36 +14,36 @@ import google_crc32c
 
 from raftfs import limits
 from raftfs.disk import fsync
-from raftfs.disk.space import no_room
+from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData, StorageFull
 from raftfs.server.state.storage.packs import (
     PACK_BYTES_LIMIT,
-    PACKS_LIMIT,
+    PACK_NUMBER_LIMIT,
+    PACKED_LENGTH_MAX,
     PACKS_SINCE,
-    PLACE_BYTES_MAX,
-    ContentDamaged,
-    Packs,
-    Place,
+    CorruptContent,
+    PackLocation,
+    PackReader,
     delete_pack,
-    encode_place,
+    encode_location,
+    encode_record,
+    load_pack_rows,
     read_parts,
     record_bytes,
-    to_record,
     truncate_pack,
-    unsynced,
 )
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
 
 class PackSizes(NamedTuple):
     """Contents smaller than ``content_bytes_min`` stay in their rows. A pack holds at most ``pack_bytes_max``."""
 
-    least: int = limits.PACKED_BYTES_MIN
-    most: int = limits.PACK_BYTES_MAX
+    content_bytes_min: int = limits.PACKED_BYTES_MIN
+    pack_bytes_max: int = limits.PACK_BYTES_MAX
 
 
 @dataclass(slots=True)
-class _Pack:
+class _PendingPack:
     """A pack that the current entry appends to. ``size``, ``synced`` and ``crc`` mirror its row in the ``pack`` table.
     ``end`` also counts ``records``, which are not written yet."""
 
@@ -55,112 +55,112 @@ class _Pack:
     records: list[bytes] = field(default_factory=list)  # several parts per record
 
 
-class PackWriter(Packs):
+class PackWriter(PackReader):
     """The state machine's writable view of the packs. Call ``flush`` at the end of an entry, ``discard`` on rollback.
 
     Once part of the WAL has been copied into the database, the WAL can no longer be dropped after a power failure, so
     it must not reference unsynced pack bytes. Until the WAL is emptied, new contents therefore stay in their rows.
     """
 
-    def __init__(self, database: Path, db: sqlite3.Connection, meta: Meta, sizes: PackSizes) -> None:
+    def __init__(self, database: Path, db: sqlite3.Connection, meta: StateMeta, sizes: PackSizes) -> None:
         super().__init__(database)
-        assert sizes.most <= PACK_BYTES_LIMIT
+        assert sizes.pack_bytes_max <= PACK_BYTES_LIMIT
         self._db, self._meta, self.sizes = db, meta, sizes
-        self.may_refer = False
+        self.is_wal_droppable = False
         """Whether the WAL was emptied after the last sync, so that it may reference unsynced pack bytes."""
-        self._waiting: dict[int, bytes] = {}  # location → bytes that are not in the pack file yet
-        self._live = Counter[int]()  # pack number → change in its live bytes
-        self._unsynced = set[Path]()
-        self._has_new_names = True
-        self._is_synced = False  # a sync is not yet recorded in the table
-        self._unused: set[int] | None = None  # files may be longer than the table says; None: all
-        self._output = self._output_number = -1  # the pack that is open for writing
-        self._output_path = self.folder
-        self.stayed: int | None = 0
+        self._unwritten: dict[int, bytes] = {}  # location → bytes that are not in the pack file yet
+        self._live_deltas = Counter[int]()  # pack number → change in its live bytes
+        self._unsynced_paths = set[Path]()
+        self._needs_directory_sync = True
+        self._has_unrecorded_sync = False  # a sync is not yet recorded in the table
+        self._packs_to_shrink: set[int] | None = None  # files may be longer than the table says; None: all
+        self._output_fd = self._output_number = -1  # the pack that is open for writing
+        self._output_path = self.directory
+        self.first_unpacked: int | None = 0
         """The lowest id of a content that may be in its row although it belongs in a pack; None if there is none."""
-        self._has_written_again = False
-        self.damages: dict[int, ContentDamaged] = {}
+        self._has_rewritten_tails = False
+        self.corrupt_contents: dict[int, CorruptContent] = {}
         """The corruption that entries and repacking have found, by content id."""
-        self._load()
+        self._load_newest_pack()
 
-    def _load(self) -> None:
-        known = unsynced(self._db)
+    def _load_newest_pack(self) -> None:
+        known = load_pack_rows(self._db)
         number, size, synced, crc = known[-1] if known else (1, 0, 0, 0)
         is_usable = not self.is_incomplete(number, size)
-        self._packs = [_Pack(number, size, synced, crc, size) if is_usable else _Pack(number + 1)]
+        self._packs = [_PendingPack(number, size, synced, crc, size) if is_usable else _PendingPack(number + 1)]
 
-    def leave_incomplete_pack(self) -> None:
+    def skip_incomplete_pack(self) -> None:
         """Start a new pack if the newest one is missing or truncated. No records may be pending."""
-        if self.is_incomplete(self.newest, self._packs[-1].size):
-            self._load()
+        if self.is_incomplete(self.newest_number, self._packs[-1].size):
+            self._load_newest_pack()
 
-    def note_damage(self, damage: ContentDamaged) -> None:
-        if len(self.damages) < limits.UNREPAIRED_CONTENTS_MAX:
-            self.damages[damage.content] = damage.detached()
+    def on_corruption(self, error: CorruptContent) -> None:
+        if len(self.corrupt_contents) < limits.UNREPAIRED_CONTENTS_MAX:
+            self.corrupt_contents[error.content] = error.without_traceback()
 
     # --- within an entry -----------------------------------------------------------------------------------------
 
     @property
-    def accepts(self) -> bool:
-        return self.may_refer and self._meta.version >= PACKS_SINCE and self._packs[-1].number < PACKS_LIMIT
+    def is_writable(self) -> bool:
+        return self.is_wal_droppable and self._meta.format >= PACKS_SINCE and self._packs[-1].number < PACK_NUMBER_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
         """Append a content to the newest pack if possible. Return the value for its row: its location, or ``data``."""
-        if not self.sizes.least <= (length := len(data)) <= PLACE_BYTES_MAX:
+        if not self.sizes.content_bytes_min <= (length := len(data)) <= PACKED_LENGTH_MAX:
             return data
-        if not self.accepts:
-            self.stayed = content if self.stayed is None else min(self.stayed, content)
+        if not self.is_writable:
+            self.first_unpacked = content if self.first_unpacked is None else min(self.first_unpacked, content)
             return data
         pack, size = self._packs[-1], record_bytes(length)
-        if pack.end + size > self.sizes.most:
-            self.begin_next()
+        if pack.end + size > self.sizes.pack_bytes_max:
+            self.start_new_pack()
             pack = self._packs[-1]
-        place = encode_place(pack.number, pack.end, length)
-        pack.records += to_record(content, data)
+        location = encode_location(pack.number, pack.end, length)
+        pack.records += encode_record(content, data)
         pack.end += size
-        self._waiting[place] = data
-        self._live[pack.number] += size
-        return place
+        self._unwritten[location] = data
+        self._live_deltas[pack.number] += size
+        return location
 
     @property
-    def newest(self) -> int:
+    def newest_number(self) -> int:
         """The number of the pack that new contents are appended to."""
         return self._packs[-1].number
 
-    def begin_next(self) -> int:
+    def start_new_pack(self) -> int:
         """Direct further contents to a new pack, and return its number."""
-        self._packs.append(_Pack(self._packs[-1].number + 1))
+        self._packs.append(_PendingPack(self._packs[-1].number + 1))
         return self._packs[-1].number
 
     def seal(self) -> None:
         """Stop appending to the newest pack, even after a later rollback."""
-        self._db.execute("INSERT INTO pack VALUES (?, 0, 0, 0, 0)", (self.begin_next(),))
+        self._db.execute("INSERT INTO pack VALUES (?, 0, 0, 0, 0)", (self.start_new_pack(),))
 
     def savepoint(self) -> Counter[int]:
         """Return a savepoint for ``roll_back_to``."""
-        return self._live.copy()
+        return self._live_deltas.copy()
 
     def roll_back_to(self, savepoint: Counter[int]) -> None:
         """Count the bytes added since ``savepoint`` as dead, and the bytes released since then as live."""
-        self._live = Counter({**dict.fromkeys(self._live, 0), **savepoint})
+        self._live_deltas = Counter({**dict.fromkeys(self._live_deltas, 0), **savepoint})
 
     def release(self, stored: bytes | int) -> None:
         """Count the bytes at this location as dead, because no row references them any more."""
         if isinstance(stored, int):
-            place = Place.decode(stored)
-            self._live[place.number] -= record_bytes(place.length)
+            location = PackLocation.decode(stored)
+            self._live_deltas[location.number] -= record_bytes(location.length)
 
     def read(self, content: int, stored: bytes | int) -> bytes:
-        waiting = self._waiting.get(stored) if isinstance(stored, int) else None
-        return super().read(content, stored) if waiting is None else waiting
+        unwritten = self._unwritten.get(stored) if isinstance(stored, int) else None
+        return super().read(content, stored) if unwritten is None else unwritten
 
-    def write(self) -> None:
+    def flush(self) -> None:
         """Write the pending records and update the ``pack`` table. Raises StorageFull."""
-        if self._is_synced and self._meta.version >= PACKS_SINCE:
-            self._is_synced = False
+        if self._has_unrecorded_sync and self._meta.format >= PACKS_SINCE:
+            self._has_unrecorded_sync = False
             self._db.execute("UPDATE pack SET synced = size, crc = 0 WHERE synced < size")
             self._packs[0].synced, self._packs[0].crc = self._packs[0].size, 0
-        if not self._live and len(self._packs) == 1:
+        if not self._live_deltas and len(self._packs) == 1:
             return
         for pack in self._packs:
             if pack.records:
@@ -168,49 +168,49 @@ class PackWriter(Packs):
                 self._db.execute(
                     "INSERT INTO pack VALUES (?, ?, ?, ?, ?) ON CONFLICT DO UPDATE SET"
                     " size = excluded.size, synced = excluded.synced, crc = excluded.crc, live = live + excluded.live",
-                    (pack.number, pack.size, pack.synced, pack.crc, self._live.pop(pack.number, 0)),
+                    (pack.number, pack.size, pack.synced, pack.crc, self._live_deltas.pop(pack.number, 0)),
                 )
-        if self._live:
-            changes = [(change, number) for number, change in self._live.items()]
+        if self._live_deltas:
+            changes = [(change, number) for number, change in self._live_deltas.items()]
             self._db.executemany("UPDATE pack SET live = live + ? WHERE number = ?", changes)
         del self._packs[:-1]
-        self._waiting.clear()
-        self._live.clear()
+        self._unwritten.clear()
+        self._live_deltas.clear()
 
-    def _append(self, pack: _Pack, data: bytes) -> None:
-        self._open(pack)
-        self._write_out(self._output_path, self._output, data, pack.size)
+    def _append(self, pack: _PendingPack, data: bytes) -> None:
+        self._open_for_writing(pack)
+        self._write_at(self._output_path, self._output_fd, data, pack.size)
         pack.size += len(data)
         pack.crc = google_crc32c.extend(pack.crc, data)
         pack.records.clear()
 
-    def _write_out(self, path: Path, file: int, data: bytes, offset: int) -> None:
-        self._unsynced.add(path)
+    def _write_at(self, path: Path, file: int, data: bytes, offset: int) -> None:
+        self._unsynced_paths.add(path)
         try:
-            with fsync.writing(path):
+            with fsync.guard_write(path):
                 fsync.write_all(file, data, offset)
         except OSError as error:
-            if no_room(error):
+            if is_out_of_space(error):
                 raise StorageFull(f"no space left for {path}", outcome="unknown") from error
             raise
 
-    def _open(self, pack: _Pack) -> None:
+    def _open_for_writing(self, pack: _PendingPack) -> None:
         """Open a pack's file. A new pack is truncated, because a rolled-back entry may have left data in it."""
         if self._output_number != pack.number or pack.size == 0:
-            self._close_file()
-            if not self.folder.exists():
-                fsync.make_directory(self.folder)
+            self._close_output()
+            if not self.directory.exists():
+                fsync.make_directory(self.directory)
             flags = os.O_RDWR | os.O_CREAT | (0 if pack.size else os.O_TRUNC)
             self._output_path = self.path(pack.number)
-            self._output, self._output_number = os.open(self._output_path, flags, 0o600), pack.number
-            self._has_new_names = True
+            self._output_fd, self._output_number = os.open(self._output_path, flags, 0o600), pack.number
+            self._needs_directory_sync = True
 
     def discard(self) -> None:
         """Discard the pending additions and releases, because the entry was rolled back."""
-        self._waiting.clear()
-        self._live.clear()
-        self.stayed, self._unused = 0, None
-        self._load()
+        self._unwritten.clear()
+        self._live_deltas.clear()
+        self.first_unpacked, self._packs_to_shrink = 0, None
+        self._load_newest_pack()
 
     def drop(self, numbers: set[int]) -> None:
         """Delete unreferenced packs from the table. Their files are deleted once that change is durable."""
@@ -218,7 +218,7 @@ class PackWriter(Packs):
             # Keep the newest number in the table: a dropped number must not be reused before its file is deleted.
             self._db.execute("INSERT OR IGNORE INTO pack VALUES (?, 0, 0, 0, 0)", (self._packs[-1].number,))
             self._db.executemany("DELETE FROM pack WHERE number = ?", [(number,) for number in numbers])
-            self._note_unused(numbers)
+            self._schedule_shrink(numbers)
 
     def truncate(self, number: int, size: int) -> None:
         """Shorten a pack other than the newest, whose bytes from ``size`` on are unreferenced. The table is updated
@@ -229,11 +229,11 @@ class PackWriter(Packs):
             for _, part in read_parts(self.path(number), synced, size):
                 crc = google_crc32c.extend(crc, part)
         self._db.execute("UPDATE pack SET size = ?, synced = ?, crc = ? WHERE number = ?", (size, synced, crc, number))
-        self._note_unused({number})
+        self._schedule_shrink({number})
 
-    def _note_unused(self, numbers: set[int]) -> None:
-        if self._unused is not None:
-            self._unused |= numbers
+    def _schedule_shrink(self, numbers: set[int]) -> None:
+        if self._packs_to_shrink is not None:
+            self._packs_to_shrink |= numbers
 
     # --- between entries -----------------------------------------------------------------------------------------
 
@@ -245,61 +245,65 @@ class PackWriter(Packs):
     @property
     def has_unused_bytes(self) -> bool:
         """Whether pack files may be deleted or truncated when the WAL is next emptied."""
-        return self._unused is None or bool(self._unused)
+        return self._packs_to_shrink is None or bool(self._packs_to_shrink)
 
-    def _write_again(self) -> None:
+    def _rewrite_unsynced_tails(self) -> None:
         """Rewrite the bytes that an earlier process may have left unsynced. If its fsync failed, the kernel has marked
         them clean, and the next fsync would succeed without writing them."""
-        for number, size, synced, _ in unsynced(self._db):
+        for number, size, synced, _ in load_pack_rows(self._db):
             if synced < size:
                 path = self.path(number)
                 with suppress(FileNotFoundError, CorruptData), path.open("r+b") as file:  # reads report corruption
                     for offset, part in read_parts(path, synced, size):
-                        self._write_out(path, file.fileno(), part, offset)
-        self._has_written_again = True
+                        self._write_at(path, file.fileno(), part, offset)
+        self._has_rewritten_tails = True
 
     def sync(self) -> None:
-        self.may_refer = False
-        if not self._has_written_again:
-            self._write_again()
-        for path in sorted(self._unsynced):
+        self.is_wal_droppable = False
+        if not self._has_rewritten_tails:
+            self._rewrite_unsynced_tails()
+        for path in sorted(self._unsynced_paths):
             try:
                 file = os.open(path, os.O_RDONLY)
             except FileNotFoundError:  # deleted while the node is running; its contents will be repaired
-                self.leave_incomplete_pack()
+                self.skip_incomplete_pack()
                 continue
             try:
                 fsync.sync_data(file, path)
             finally:
                 os.close(file)
-        if self._has_new_names and self.folder.exists():
-            fsync.sync_directory(self.folder)
-        self._has_new_names = False
-        self._unsynced.clear()
-        self._is_synced = True
+        if self._needs_directory_sync and self.directory.exists():
+            fsync.sync_directory(self.directory)
+        self._needs_directory_sync = False
+        self._unsynced_paths.clear()
+        self._has_unrecorded_sync = True
 
-    def log_emptied(self) -> None:
-        self.may_refer = True
+    def on_wal_emptied(self) -> None:
+        self.is_wal_droppable = True
         if not self.has_unused_bytes:
             return
-        sizes = {self.path(self.newest): 0} | {self.path(number): size for number, size, _, _ in unsynced(self._db)}
-        for path in self.folder.glob("*.pack") if self._unused is None else map(self.path, self._unused):
+        sizes = {self.path(self.newest_number): 0} | {
+            self.path(number): size for number, size, _, _ in load_pack_rows(self._db)
+        }
+        for path in (
+            self.directory.glob("*.pack") if self._packs_to_shrink is None else map(self.path, self._packs_to_shrink)
+        ):
             try:
                 if path in sizes:
                     truncate_pack(path, sizes[path])
                 else:
                     delete_pack(path)
             except OSError as error:
-                if no_room(error):  # truncation needs space on a copy-on-write file system
+                if is_out_of_space(error):  # truncation needs space on a copy-on-write file system
                     raise StorageFull(f"no space left to truncate {path}", outcome="unknown") from error
                 raise
-        self._unused = set()
+        self._packs_to_shrink = set()
 
     def close(self) -> None:
         super().close()
-        self._close_file()
+        self._close_output()
 
-    def _close_file(self) -> None:
-        if self._output >= 0:
-            os.close(self._output)
-        self._output = self._output_number = -1
+    def _close_output(self) -> None:
+        if self._output_fd >= 0:
+            os.close(self._output_fd)
+        self._output_fd = self._output_number = -1

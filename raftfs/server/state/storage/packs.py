@@ -25,27 +25,27 @@ import google_crc32c
 
 from raftfs.disk import fsync, portability
 from raftfs.errors import CorruptData
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, beside
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
 
 PACKS_SINCE: Final = 4
 """The first data format with the ``pack`` table."""
 
-_SUM: Final = struct.Struct("<I")
-_ID: Final = struct.Struct("<Q")
-_ALIGNED: Final = 8
+_CHECKSUM: Final = struct.Struct("<I")
+_CONTENT_ID: Final = struct.Struct("<Q")
+_ALIGNMENT: Final = 8
 _LENGTH_BITS: Final = 16
 _OFFSET_BITS: Final = 23
 _FILES_OPEN_MAX: Final = 16
 _READ_BYTES: Final = 1024 * 1024
 
-PLACE_BYTES_MAX: Final = 2**_LENGTH_BITS - 1
-PACK_BYTES_LIMIT: Final = _ALIGNED * 2**_OFFSET_BITS
-PACKS_LIMIT: Final = 2 ** (63 - _OFFSET_BITS - _LENGTH_BITS)
+PACKED_LENGTH_MAX: Final = 2**_LENGTH_BITS - 1
+PACK_BYTES_LIMIT: Final = _ALIGNMENT * 2**_OFFSET_BITS
+PACK_NUMBER_LIMIT: Final = 2 ** (63 - _OFFSET_BITS - _LENGTH_BITS)
 NO_PACK: Final = 0
 """The pack number in the location of a content whose bytes this node lacks."""
 
 
-class Place(NamedTuple):
+class PackLocation(NamedTuple):
     """The location of a content of ``length`` bytes, whose record starts at ``offset`` in the pack ``number``."""
 
     number: int
@@ -53,79 +53,79 @@ class Place(NamedTuple):
     length: int
 
     @classmethod
-    def decode(cls, stored: int) -> Place:
+    def decode(cls, stored: int) -> PackLocation:
         at = stored >> _LENGTH_BITS
-        return cls(at >> _OFFSET_BITS, at % 2**_OFFSET_BITS * _ALIGNED, stored % 2**_LENGTH_BITS)
+        return cls(at >> _OFFSET_BITS, at % 2**_OFFSET_BITS * _ALIGNMENT, stored % 2**_LENGTH_BITS)
 
 
-def encode_place(number: int, offset: int, length: int) -> int:
+def encode_location(number: int, offset: int, length: int) -> int:
     """Encode a ``PackLocation`` as the integer that is stored in a ``content`` row."""
-    return (number << _OFFSET_BITS | offset // _ALIGNED) << _LENGTH_BITS | length
+    return (number << _OFFSET_BITS | offset // _ALIGNMENT) << _LENGTH_BITS | length
 
 
-def placeholder(length: int) -> int:
+def placeholder_location(length: int) -> int:
     """Return the location that marks the first ``length`` appended bytes as unknown; see ``corrupt_contents``."""
-    return encode_place(NO_PACK, _ALIGNED, length)
+    return encode_location(NO_PACK, _ALIGNMENT, length)
 
 
 def is_placeholder(stored: int) -> bool:
-    return stored == placeholder(stored & PLACE_BYTES_MAX)
+    return stored == placeholder_location(stored & PACKED_LENGTH_MAX)
 
 
-def without_bytes(stored: int) -> int:
+def missing_location(stored: int) -> int:
     """Return the location that marks a corrupt content as missing in a database copy, which has no packs."""
-    return stored if is_placeholder(stored) else encode_place(NO_PACK, 0, stored & PLACE_BYTES_MAX)
+    return stored if is_placeholder(stored) else encode_location(NO_PACK, 0, stored & PACKED_LENGTH_MAX)
 
 
-class ContentDamaged(CorruptData):
+class CorruptContent(CorruptData):
     """The first ``length`` bytes of ``content`` cannot be read from the pack ``pack``."""
 
     content = length = pack = 0
 
     @classmethod
-    def at(cls, detail: str, content: int, place: Place) -> ContentDamaged:
+    def at_location(cls, detail: str, content: int, location: PackLocation) -> CorruptContent:
         error = cls(detail)
-        error.content, error.length, error.pack = content, place.length, place.number
+        error.content, error.length, error.pack = content, location.length, location.number
         return error
 
-    def detached(self) -> ContentDamaged:
+    def without_traceback(self) -> CorruptContent:
         """Return a copy without the traceback, which would keep buffers alive."""
-        return self.at(self.detail, self.content, Place(self.pack, 0, self.length))
+        return self.at_location(self.detail, self.content, PackLocation(self.pack, 0, self.length))
 
 
-LENGTH: Final = f"CASE typeof(data) WHEN 'integer' THEN data & {PLACE_BYTES_MAX} ELSE length(data) END"
+LENGTH_SQL: Final = f"CASE typeof(data) WHEN 'integer' THEN data & {PACKED_LENGTH_MAX} ELSE length(data) END"
 """An SQL expression for the length of the content in a ``content`` row."""
 
-NUMBER: Final = f"data >> {_OFFSET_BITS + _LENGTH_BITS}"
+PACK_NUMBER_SQL: Final = f"data >> {_OFFSET_BITS + _LENGTH_BITS}"
 """An SQL expression for the pack number of a ``content`` row that holds a location."""
 
 
-def to_record(content: int, data: bytes) -> tuple[bytes, bytes, bytes]:
+def encode_record(content: int, data: bytes) -> tuple[bytes, bytes, bytes]:
     """Return the parts of a content's pack record: checksum, bytes and alignment padding."""
-    return _SUM.pack(_checksum(content, data)), data, bytes(-(len(data) + _SUM.size) % _ALIGNED)
+    return _CHECKSUM.pack(_checksum(content, data)), data, bytes(-(len(data) + _CHECKSUM.size) % _ALIGNMENT)
 
 
 def record_bytes(length: int) -> int:
-    return -(-(length + _SUM.size) // _ALIGNED) * _ALIGNED
+    return -(-(length + _CHECKSUM.size) // _ALIGNMENT) * _ALIGNMENT
 
 
 def _checksum(content: int, data: bytes) -> int:
-    return int(google_crc32c.extend(google_crc32c.value(_ID.pack(content)), data))
+    return int(google_crc32c.extend(google_crc32c.value(_CONTENT_ID.pack(content)), data))
 
 
-class Packs:
+class PackReader:
     """Reads the packs of one database, from one thread. A location stays valid for the read transaction that found it,
     because a pack is deleted or truncated only when no transaction can see a row that references the bytes."""
 
     def __init__(self, database: Path) -> None:
-        self.folder = beside(database, "-packs")
+        self.directory = sidecar_path(database, "-packs")
         self._files: dict[int, tuple[int, Path]] = {}  # pack number → (descriptor, path)
-        self._tolerated: list[ContentDamaged] | None = None
+        self._tolerated_errors: list[CorruptContent] | None = None
         self.substitutes: Mapping[int, bytes] = {}
         """The correct bytes by content id, used when the bytes in the pack are corrupt."""
 
     def path(self, number: int) -> Path:
-        return self.folder / f"{number}.pack"
+        return self.directory / f"{number}.pack"
 
     def read(self, content: int, stored: bytes | int) -> bytes:
         """Return a content's bytes, given the value ``stored`` in its row. Raises CorruptContent."""
@@ -133,59 +133,59 @@ class Packs:
             return stored
         try:
             return self.read_record(content, stored)
-        except ContentDamaged as damage:
-            self.note_damage(damage)
+        except CorruptContent as damage:
+            self.on_corruption(damage)
             if not is_placeholder(stored) and (data := self.substitutes.get(content)) is not None:
                 return data
-            if self._tolerated is None:
+            if self._tolerated_errors is None:
                 raise
-            self._tolerated.append(damage)
+            self._tolerated_errors.append(damage)
             return b"" if is_placeholder(stored) else bytes(damage.length)
 
     def read_record(self, content: int, stored: int) -> bytes:
         """Read a content from its pack file and verify its checksum, ignoring substitutes. Raises CorruptContent."""
-        place = Place.decode(stored)
-        if place.number == NO_PACK:
-            raise self.missing(content, stored)
+        location = PackLocation.decode(stored)
+        if location.number == NO_PACK:
+            raise self.missing_content_error(content, stored)
         try:
             try:
-                return self._read_at(content, place)
+                return self._read_at(content, location)
             except CorruptData:  # the file may have been replaced since it was opened
                 self.close_files()
-                return self._read_at(content, place)
+                return self._read_at(content, location)
         except CorruptData as error:
-            raise ContentDamaged.at(error.detail, content, place) from None
+            raise CorruptContent.at_location(error.detail, content, location) from None
 
-    def _read_at(self, content: int, place: Place) -> bytes:
-        size = _SUM.size + place.length
+    def _read_at(self, content: int, location: PackLocation) -> bytes:
+        size = _CHECKSUM.size + location.length
         try:
-            file, path = self._file(place.number)
+            file, path = self._open_pack(location.number)
         except FileNotFoundError as error:
             raise CorruptData(f"{error.filename} is missing (from offset 0 on)") from None
-        with fsync.reading(path, place.offset):
-            record = os.pread(file, size, place.offset)
-        data = record[_SUM.size :]
-        if len(record) < size or _SUM.unpack_from(record)[0] != _checksum(content, data):
-            raise CorruptData(f"{path} is corrupt at offset {place.offset}")
+        with fsync.guard_read(path, location.offset):
+            record = os.pread(file, size, location.offset)
+        data = record[_CHECKSUM.size :]
+        if len(record) < size or _CHECKSUM.unpack_from(record)[0] != _checksum(content, data):
+            raise CorruptData(f"{path} is corrupt at offset {location.offset}")
         return data
 
-    def missing(self, content: int, stored: int) -> ContentDamaged:
+    def missing_content_error(self, content: int, stored: int) -> CorruptContent:
         """Return the error for a content whose location is ``NO_PACK``."""
-        detail = f"content {content} is missing from {self.folder}, because it was copied from corrupt data"
-        return ContentDamaged.at(detail, content, Place.decode(stored))
+        detail = f"content {content} is missing from {self.directory}, because it was copied from corrupt data"
+        return CorruptContent.at_location(detail, content, PackLocation.decode(stored))
 
-    def note_damage(self, damage: ContentDamaged) -> None:
+    def on_corruption(self, error: CorruptContent) -> None:
         """Hook that ``read`` calls for each corrupt content."""
 
     @contextmanager
-    def tolerating_damage(self) -> Iterator[list[ContentDamaged]]:
+    def tolerating_corruption(self) -> Iterator[list[CorruptContent]]:
         """Make ``read`` return zeros for a corrupt content, and no bytes for a placeholder. Yield the list in which
         their errors are collected."""
-        self._tolerated = found = list[ContentDamaged]()
+        self._tolerated_errors = found = list[CorruptContent]()
         try:
             yield found
         finally:
-            self._tolerated = None
+            self._tolerated_errors = None
 
     def is_incomplete(self, number: int, size: int) -> bool:
         """Return True if a pack is missing, or has fewer than ``size`` bytes."""
@@ -194,18 +194,18 @@ class Packs:
         except FileNotFoundError:
             return size > 0
 
-    def forget_pages(self, stored: Iterable[int]) -> None:
+    def evict_from_page_cache(self, stored: Iterable[int]) -> None:
         """Make the next reads at these locations come from the disk, not from the kernel's page cache."""
         runs: list[list[int]] = []  # [pack number, start, stop]
-        for number, offset, length in map(Place.decode, sorted(stored)):
+        for number, offset, length in map(PackLocation.decode, sorted(stored)):
             if not runs or runs[-1][0] != number or offset > runs[-1][2] + _READ_BYTES:
                 runs.append([number, offset - offset % PAGE_BYTES, 0])
-            runs[-1][2] = -(-(offset + _SUM.size + length) // PAGE_BYTES) * PAGE_BYTES
+            runs[-1][2] = -(-(offset + _CHECKSUM.size + length) // PAGE_BYTES) * PAGE_BYTES
         for number, start, stop in runs:
             with suppress(FileNotFoundError):  # the next read reports it
-                portability.forget_pages(self._file(number)[0], start, stop - start)
+                portability.drop_page_cache(self._open_pack(number)[0], start, stop - start)
 
-    def _file(self, number: int) -> tuple[int, Path]:
+    def _open_pack(self, number: int) -> tuple[int, Path]:
         found = self._files.get(number)
         if found is None:
             if len(self._files) >= _FILES_OPEN_MAX:
@@ -217,7 +217,7 @@ class Packs:
     def sync(self) -> None:
         """Make all packs durable, before the WAL is copied into the database."""
 
-    def log_emptied(self) -> None:
+    def on_wal_emptied(self) -> None:
         """Hook for an emptied WAL: the database file alone holds the state, and every transaction sees that state."""
 
     def close(self) -> None:
@@ -229,20 +229,20 @@ class Packs:
             os.close(self._files.popitem()[1][0])
 
 
-class Database(sqlite3.Connection):
+class StateConnection(sqlite3.Connection):
     """A SQLite connection to a state database, together with the database's packs."""
 
-    packs: Packs
+    packs: PackReader
 
     def close(self) -> None:
         super().close()
         self.packs.close()
 
 
-def find_lost_tails(db: Database) -> dict[int, int]:
+def find_lost_tails(db: StateConnection) -> dict[int, int]:
     """Return {number: size} for the packs whose unsynced bytes do not match their checksum."""
     lost = {}
-    for number, size, synced, crc in unsynced(db):
+    for number, size, synced, crc in load_pack_rows(db):
         value = 0
         try:
             for _, part in read_parts(db.packs.path(number), synced, size):
@@ -254,7 +254,7 @@ def find_lost_tails(db: Database) -> dict[int, int]:
     return lost
 
 
-def unsynced(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:
+def load_pack_rows(db: sqlite3.Connection) -> list[tuple[int, int, int, int]]:
     """Return (number, size, synced bytes, checksum of the unsynced bytes) for each pack."""
     if db.execute("PRAGMA user_version").fetchone()[0] < PACKS_SINCE:
         return []
@@ -268,7 +268,7 @@ def read_parts(path: Path, start: int, stop: int) -> Iterator[tuple[int, bytes]]
     with path.open("rb") as file:
         for offset in range(start, stop, _READ_BYTES):
             file.seek(offset)
-            with fsync.reading(path, offset):
+            with fsync.guard_read(path, offset):
                 yield offset, file.read(min(_READ_BYTES, stop - offset))
 
 

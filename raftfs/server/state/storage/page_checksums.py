@@ -30,32 +30,32 @@ LOCK_PAGE: Final = 2**30 // PAGE_BYTES + 1
 """The page that SQLite reserves for file locks and never writes. It appears in no WAL and has no checksum."""
 _HEADER: Final = struct.Struct("<8sQ8sIII")  # magic, generation, salts, frames, pages, crc of the fields before it
 _MAGIC: Final = b"RFSPAGE1"
-_SLOT_BYTES: Final = 512
-_SUMS_AT: Final = 4096
-_SUM: Final = struct.Struct("<I")
+_HEADER_SLOT_BYTES: Final = 512
+_CHECKSUMS_OFFSET: Final = 4096
+_CHECKSUM: Final = struct.Struct("<I")
 
 # https://www.sqlite.org/walformat.html and https://www.sqlite.org/fileformat2.html#the_write_ahead_log
-_LOG_HEADER_BYTES: Final = 32
-_FRAME: Final = struct.Struct(">II16x")  # page number; database size in pages if this is a commit frame
-_FRAME_BYTES: Final = _FRAME.size + PAGE_BYTES
-_WHOLE_FRAME: Final = struct.Struct(f"{_FRAME.format}{PAGE_BYTES}x")
-_READ_FRAMES: Final = 24  # a larger buffer would need fresh memory for each read
+_WAL_HEADER_BYTES: Final = 32
+_FRAME_HEADER: Final = struct.Struct(">II16x")  # page number; database size in pages if this is a commit frame
+_FRAME_BYTES: Final = _FRAME_HEADER.size + PAGE_BYTES
+_WHOLE_FRAME: Final = struct.Struct(f"{_FRAME_HEADER.format}{PAGE_BYTES}x")
+_FRAMES_PER_READ: Final = 24  # a larger buffer would need fresh memory for each read
 _FRAME_SALTS: Final = slice(8, 16)
-_SALTS: Final = slice(16, 24)
+_WAL_SALTS: Final = slice(16, 24)
 _INDEX_FRAMES: Final = struct.Struct("=I")
-_INDEX_FRAMES_AT: Final = 16
+_INDEX_FRAMES_OFFSET: Final = 16
 _INDEX_SALTS: Final = slice(32, 40)
 _INDEX_HEADER_BYTES: Final = 48
-_READ_PAGES: Final = 256
+_PAGES_PER_READ: Final = 256
 
 
-class PageDamaged(CorruptData):
+class CorruptPage(CorruptData):
     """A page of an open database does not match its checksum."""
 
     page = 0
 
 
-class Log(NamedTuple):
+class WalState(NamedTuple):
     """The WAL as SQLite has opened it: the ``salts`` that identify it, and its number of complete ``frames``."""
 
     salts: bytes
@@ -72,79 +72,79 @@ class _Header(NamedTuple):
     pages: int
 
 
-_NONE: Final = _Header(0, bytes(8), 0, 0)
+_EMPTY_HEADER: Final = _Header(0, bytes(8), 0, 0)
 
 
-def beside(database: Path, suffix: str) -> Path:
+def sidecar_path(database: Path, suffix: str) -> Path:
     """Return the path of one of the database's companion files, with a ``suffix`` such as "-wal", "-shm" or "-sums"."""
     return database.with_name(database.name + suffix)
 
 
-def read_log(database: Path) -> Log:
+def read_wal_state(database: Path) -> WalState:
     """Return how much of the WAL SQLite accepted on opening it. Some connection must be in a read transaction."""
-    log = beside(database, "-wal")
-    if not log.exists() or log.stat().st_size == 0:
-        return Log(b"", 0)
-    index = beside(database, "-shm").read_bytes()[:_INDEX_HEADER_BYTES]
+    wal = sidecar_path(database, "-wal")
+    if not wal.exists() or wal.stat().st_size == 0:
+        return WalState(b"", 0)
+    index = sidecar_path(database, "-shm").read_bytes()[:_INDEX_HEADER_BYTES]
     if len(index) < _INDEX_HEADER_BYTES:
-        raise RuntimeError(f"{log} has no index")
-    return Log(index[_INDEX_SALTS], _INDEX_FRAMES.unpack_from(index, _INDEX_FRAMES_AT)[0])
+        raise RuntimeError(f"{wal} has no index")
+    return WalState(index[_INDEX_SALTS], _INDEX_FRAMES.unpack_from(index, _INDEX_FRAMES_OFFSET)[0])
 
 
-class PageSums:
+class PageChecksums:
     """The checksum file of one database. All methods block, and only one thread may write."""
 
     def __init__(self, database: Path) -> None:
         self._database = database
-        self.path = beside(database, "-sums")
+        self.path = sidecar_path(database, "-sums")
 
     def is_empty(self) -> bool:
         """Return True if no page was checkpointed yet, so the database file may not be valid. Raises CorruptData."""
         with self.path.open("rb") as file:
-            return self._header(file.read(_SUMS_AT)).pages == 0
+            return self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages == 0
 
-    def check(self, log: Log) -> bool:
+    def verify_offline(self, wal: WalState) -> bool:
         """Verify all pages of the database, to which this process must have no open connection. Return False if the WAL
         is truncated and must be deleted; the database has all its pages. Raises CorruptData with file and offset."""
         with self.path.open("rb") as file:
-            header = self._header(file.read(_SUMS_AT))
-            sums = _read_sums(file, 1, header.pages)
-        lost = log.salts == header.salts and log.frames < header.frames
-        newer = set() if lost else self._scan_log(log.frames)[0].keys()
-        for page, data in self._pages(header.pages):
+            header = self._newest_header(file.read(_CHECKSUMS_OFFSET))
+            sums = _read_checksums(file, 1, header.pages)
+        lost = wal.salts == header.salts and wal.frames < header.frames
+        newer = set() if lost else self._scan_wal(wal.frames)[0].keys()
+        for page, data in self._read_pages(header.pages):
             if page not in newer and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
                 raise CorruptData(
                     f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt: it does not "
-                    f"match the checksum at offset {_SUMS_AT + (page - 1) * _SUM.size} of {self.path.name}"
+                    f"match the checksum at offset {_CHECKSUMS_OFFSET + (page - 1) * _CHECKSUM.size} of {self.path.name}"
                 )
         return not lost
 
-    def verify(self, fd: int, first: int, count: int) -> int:
+    def verify_online(self, fd: int, first: int, count: int) -> int:
         """Verify up to ``count`` pages of an open database, starting at page ``first``, and return the number verified.
 
         The reads bypass the page cache. No checkpoint may run meanwhile. ``fd``: an open descriptor of the database,
         because opening and closing one here would drop SQLite's locks. Raises CorruptData with file and offset.
         """
         with self.path.open("rb") as file:
-            count = min(count, self._header(file.read(_SUMS_AT)).pages - first + 1)
+            count = min(count, self._newest_header(file.read(_CHECKSUMS_OFFSET)).pages - first + 1)
             if count <= 0:
                 return 0
-            sums = _read_sums(file, first, count)
-        block = _read_disk(self._database, fd, (first - 1) * PAGE_BYTES, count * PAGE_BYTES)
-        odd = [
+            sums = _read_checksums(file, first, count)
+        block = _read_uncached(self._database, fd, (first - 1) * PAGE_BYTES, count * PAGE_BYTES)
+        mismatched = [
             first + at
             for at in range(count)
             if page_checksum(first + at, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]) != sums[at]
         ]
         # After a checkpoint that a reader cut short, some pages are newer than their checksums, but still in the WAL.
-        if damaged := set(odd) - {LOCK_PAGE} - (self._logged() if odd else set()):
-            page = min(damaged)
-            error = PageDamaged(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt")
+        if corrupt := set(mismatched) - {LOCK_PAGE} - (self._pages_in_wal() if mismatched else set()):
+            page = min(corrupt)
+            error = CorruptPage(f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt")
             error.page = page
             raise error
         return count
 
-    def correct(self, fd: int) -> list[int]:
+    def correct_bit_flips(self, fd: int) -> list[int]:
         """Durably correct every page that has a single flipped bit, and return their numbers. Raises CorruptData at the
         first page with other corruption. ``fd``: as for ``verify_online``, but writable.
 
@@ -154,26 +154,26 @@ class PageSums:
         corrected, first = list[int](), 1
         while True:
             try:
-                if not self.verify(fd, first, _READ_PAGES):
+                if not self.verify_online(fd, first, _PAGES_PER_READ):
                     return corrected
-                first += _READ_PAGES
-            except PageDamaged as damage:
+                first += _PAGES_PER_READ
+            except CorruptPage as damage:
                 if damage.page in corrected or not self._correct_page(fd, damage.page):
                     raise
                 corrected.append(damage.page)
 
     def _correct_page(self, fd: int, page: int) -> bool:
         with self.path.open("rb") as file:
-            header, (stored,) = self._header(file.read(_SUMS_AT)), _read_sums(file, page, 1)
+            header, (stored,) = self._newest_header(file.read(_CHECKSUMS_OFFSET)), _read_checksums(file, page, 1)
         offset = (page - 1) * PAGE_BYTES
-        data = bytearray(_read_disk(self._database, fd, offset, PAGE_BYTES))
+        data = bytearray(_read_uncached(self._database, fd, offset, PAGE_BYTES))
         if ((found := page_checksum(page, bytes(data))) ^ stored).bit_count() == 1:  # the bit is in the checksum
             self._write(header, {page: found})
             return True
         for at, bit in product(range(len(data)), range(8)):
             data[at] ^= 1 << bit
             if page_checksum(page, bytes(data)) == stored:
-                with fsync.writing(self._database):
+                with fsync.guard_write(self._database):
                     os.pwrite(fd, data[at : at + 1], offset + at)
                 fsync.sync_data(fd, self._database)
                 return True
@@ -183,58 +183,61 @@ class PageSums:
     def read(self, first: int, count: int) -> tuple[int, ...]:
         """Return the stored checksums of ``count`` pages, from page ``first`` on."""
         with self.path.open("rb") as file:
-            return _read_sums(file, first, count)
+            return _read_checksums(file, first, count)
 
-    def _logged(self) -> set[int]:
+    def _pages_in_wal(self) -> set[int]:
         pages = set()
-        with suppress(FileNotFoundError), beside(self._database, "-wal").open("rb") as file:
-            salts = file.read(_LOG_HEADER_BYTES)[_SALTS]
-            while len(frame := file.read(_FRAME.size)) == _FRAME.size and frame[_FRAME_SALTS] == salts:
-                pages.add(_FRAME.unpack(frame)[0])
+        with suppress(FileNotFoundError), sidecar_path(self._database, "-wal").open("rb") as file:
+            salts = file.read(_WAL_HEADER_BYTES)[_WAL_SALTS]
+            while len(frame := file.read(_FRAME_HEADER.size)) == _FRAME_HEADER.size and frame[_FRAME_SALTS] == salts:
+                pages.add(_FRAME_HEADER.unpack(frame)[0])
                 file.seek(PAGE_BYTES, os.SEEK_CUR)
         return pages
 
-    def begin(self) -> None:
+    def create(self) -> None:
         """Create the checksum file for the database in its current state; the database need not exist yet. The WAL must
         be empty, and this process must have no open connection."""
         pages = self._database.stat().st_size // PAGE_BYTES if self._database.exists() else 0
-        sums = b"".join(_SUM.pack(page_checksum(page, data)) for page, data in self._pages(pages))
-        head = b"".join(_encode(_NONE._replace(generation=n, pages=pages)).ljust(_SLOT_BYTES, b"\0") for n in (0, 1))
-        fsync.write_durably(self.path, head.ljust(_SUMS_AT, b"\0") + sums)
+        sums = b"".join(_CHECKSUM.pack(page_checksum(page, data)) for page, data in self._read_pages(pages))
+        head = b"".join(
+            _encode_header(_EMPTY_HEADER._replace(generation=n, pages=pages)).ljust(_HEADER_SLOT_BYTES, b"\0")
+            for n in (0, 1)
+        )
+        fsync.write_durably(self.path, head.ljust(_CHECKSUMS_OFFSET, b"\0") + sums)
 
     def reserve(self, pages: int) -> None:
         """Extend the file to hold ``pages`` checksums. Raises OSError, changing nothing, if the disk is full."""
         fd = os.open(self.path, os.O_RDWR)
         try:
-            size, needed = os.fstat(fd).st_size, _SUMS_AT + pages * _SUM.size
+            size, needed = os.fstat(fd).st_size, _CHECKSUMS_OFFSET + pages * _CHECKSUM.size
             if size < needed:
-                with fsync.writing(self.path):
+                with fsync.guard_write(self.path):
                     os.pwrite(fd, bytes(needed - size), size)
         finally:
             os.close(fd)
 
-    def record(self, frames: int) -> None:
+    def record_checkpoint(self, frames: int) -> None:
         """Durably store the checksums of the pages in the first ``frames`` of the WAL, which were all just
         checkpointed. The WAL must not be reused until this returns. Pages from earlier checkpoints of the same WAL are
         included again, because a crash may have preserved the earlier header but not its checksums."""
-        with beside(self._database, "-wal").open("rb") as file:
-            salts = file.read(_LOG_HEADER_BYTES)[_SALTS]
+        with sidecar_path(self._database, "-wal").open("rb") as file:
+            salts = file.read(_WAL_HEADER_BYTES)[_WAL_SALTS]
         with self.path.open("rb") as file:
-            old = self._header(file.read(_SUMS_AT))
-        newest, pages = self._scan_log(frames)
-        with beside(self._database, "-wal").open("rb", buffering=0) as file:
+            old = self._newest_header(file.read(_CHECKSUMS_OFFSET))
+        newest, pages = self._scan_wal(frames)
+        with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
             sums = {page: page_checksum(page, os.pread(file.fileno(), PAGE_BYTES, at)) for page, at in newest.items()}
         self._write(_Header(old.generation + 1, salts, frames, pages or old.pages), sums)
 
-    def _header(self, raw: bytes) -> _Header:
+    def _newest_header(self, raw: bytes) -> _Header:
         """Return the newer of the two headers. Both must be valid, because a crash never tears a single sector."""
-        return max(self._slot(raw, at) for at in (0, _SLOT_BYTES))
+        return max(self._decode_header(raw, at) for at in (0, _HEADER_SLOT_BYTES))
 
-    def _slot(self, raw: bytes, at: int) -> _Header:
+    def _decode_header(self, raw: bytes, at: int) -> _Header:
         part = raw[at : at + _HEADER.size]
         if len(part) == _HEADER.size:
             header = _Header(*_HEADER.unpack(part)[1:-1])
-            if _encode(header) == part:
+            if _encode_header(header) == part:
                 return header
         raise CorruptData(f"{self.path} is corrupt at offset {at}")
 
@@ -242,44 +245,44 @@ class PageSums:
         fd = os.open(self.path, os.O_RDWR)
         try:
             # A crash may persist only part of this write. The WAL still has every affected page.
-            with fsync.writing(self.path):
-                for first, run in _runs(sums):
-                    os.pwrite(fd, run, _SUMS_AT + (first - 1) * _SUM.size)
-                os.pwrite(fd, _encode(header), header.generation % 2 * _SLOT_BYTES)
+            with fsync.guard_write(self.path):
+                for first, run in _adjacent_runs(sums):
+                    os.pwrite(fd, run, _CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
+                os.pwrite(fd, _encode_header(header), header.generation % 2 * _HEADER_SLOT_BYTES)
             fsync.sync_data(fd, self.path)
         finally:
             os.close(fd)
 
-    def _scan_log(self, frames: int) -> tuple[dict[int, int], int]:
+    def _scan_wal(self, frames: int) -> tuple[dict[int, int], int]:
         """Return {page: offset of its newest copy} for the first ``frames`` of the WAL, and the database's size in
         pages after them (0 if they contain no commit)."""
         newest, pages = dict[int, int](), 0
         if not frames:
             return newest, pages
-        with beside(self._database, "-wal").open("rb", buffering=0) as file:
-            at = _LOG_HEADER_BYTES
-            for first in range(0, frames, _READ_FRAMES):
-                block = os.pread(file.fileno(), min(_READ_FRAMES, frames - first) * _FRAME_BYTES, at)
+        with sidecar_path(self._database, "-wal").open("rb", buffering=0) as file:
+            at = _WAL_HEADER_BYTES
+            for first in range(0, frames, _FRAMES_PER_READ):
+                block = os.pread(file.fileno(), min(_FRAMES_PER_READ, frames - first) * _FRAME_BYTES, at)
                 for page, size in _WHOLE_FRAME.iter_unpack(block):
-                    newest[page] = at + _FRAME.size
+                    newest[page] = at + _FRAME_HEADER.size
                     pages = size or pages
                     at += _FRAME_BYTES
         return newest, pages
 
-    def _pages(self, pages: int) -> Iterator[tuple[int, bytes]]:
+    def _read_pages(self, pages: int) -> Iterator[tuple[int, bytes]]:
         """Yield (number, bytes) for the first ``pages`` pages of the database. Pages past its end are empty."""
         if not pages:
             return
         with self._database.open("rb") as file:
-            for first in range(0, pages, _READ_PAGES):
-                block = file.read(min(_READ_PAGES, pages - first) * PAGE_BYTES)
-                for at in range(min(_READ_PAGES, pages - first)):
+            for first in range(0, pages, _PAGES_PER_READ):
+                block = file.read(min(_PAGES_PER_READ, pages - first) * PAGE_BYTES)
+                for at in range(min(_PAGES_PER_READ, pages - first)):
                     yield first + at + 1, block[at * PAGE_BYTES : (at + 1) * PAGE_BYTES]
 
 
-def _encode(header: _Header) -> bytes:
-    head = _HEADER.pack(_MAGIC, *header, 0)[: -_SUM.size]
-    return head + _SUM.pack(google_crc32c.value(head))
+def _encode_header(header: _Header) -> bytes:
+    head = _HEADER.pack(_MAGIC, *header, 0)[: -_CHECKSUM.size]
+    return head + _CHECKSUM.pack(google_crc32c.value(head))
 
 
 def page_checksum(page: int, data: bytes) -> int:
@@ -287,21 +290,21 @@ def page_checksum(page: int, data: bytes) -> int:
     return int(google_crc32c.value(data)) ^ page
 
 
-def _read_sums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:
+def _read_checksums(file: BinaryIO, first: int, count: int) -> tuple[int, ...]:
     """Return the checksums of ``count`` pages from ``first`` on. Those past the end of the file read as 0: a crash may
     have preserved the header but not the file's new length, and the WAL still has these pages."""
-    file.seek(_SUMS_AT + (first - 1) * _SUM.size)
-    return struct.unpack(f"<{count}I", file.read(count * _SUM.size).ljust(count * _SUM.size, b"\0"))
+    file.seek(_CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
+    return struct.unpack(f"<{count}I", file.read(count * _CHECKSUM.size).ljust(count * _CHECKSUM.size, b"\0"))
 
 
-def _read_disk(path: Path, fd: int, offset: int, size: int) -> bytes:
-    portability.forget_pages(fd, offset, size)
-    with fsync.reading(path, offset):
+def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:
+    portability.drop_page_cache(fd, offset, size)
+    with fsync.guard_read(path, offset):
         return os.pread(fd, size, offset)
 
 
-def _runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
+def _adjacent_runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
     """Yield (first page, encoded checksums) for each run of adjacent pages."""
     for _, group in groupby(enumerate(sorted(sums)), key=lambda place: place[1] - place[0]):
         pages = [page for _, page in group]
-        yield pages[0], b"".join(_SUM.pack(sums[page]) for page in pages)
+        yield pages[0], b"".join(_CHECKSUM.pack(sums[page]) for page in pages)

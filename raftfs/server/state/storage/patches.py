@@ -16,22 +16,22 @@ from typing import Final, NamedTuple
 from raftfs.server.state.commands import ChunkRef, Patch, PatchFile
 from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rules import RULES
-from raftfs.server.state.storage.packs import Database
+from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.pieces import Piece, content_size, read_pieces, whole_chunks
 
 PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
 """The first data format with the tables for patches."""
 
-ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
+PATCH_ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
 """A longer patch is split into several rows, which bounds how far back a search for overlapping patches must look."""
 
-_WITHIN: Final = (
-    f"FROM patch WHERE series = :series AND offset > :start - {ROW_BYTES_MAX} AND offset < :stop"
+_OVERLAPPING_SQL: Final = (
+    f"FROM patch WHERE series = :series AND offset > :start - {PATCH_ROW_BYTES_MAX} AND offset < :stop"
     " AND offset + length > :start AND content <= :last"
 )
 
 
-class Patched(NamedTuple):
+class PatchedContent(NamedTuple):
     """A patched content and its series. ``newest``: the only content of the series that may get more patches, if any.
     ``patches``, ``bytes``, ``chunks``: the series' number of patches, their total length, and the number of chunks that
     they touch."""
@@ -46,37 +46,37 @@ class Patched(NamedTuple):
     bytes: int
     chunks: int
 
-    def goes_on(self, size: int) -> bool:
+    def accepts_patches(self, size: int) -> bool:
         """Return True if a version with this content and size is the newest of its series and has no appended bytes."""
         return self.newest == self.content and size == self.size
 
 
-def has_patches(db: sqlite3.Connection) -> bool:
+def supports_patches(db: sqlite3.Connection) -> bool:
     return int(db.execute("PRAGMA user_version").fetchone()[0]) >= PATCHES_SINCE
 
 
-def find_patched(db: sqlite3.Connection, content: int) -> Patched | None:
+def find_patched(db: sqlite3.Connection, content: int) -> PatchedContent | None:
     """Return the patch state of a content, or None if it has no patches."""
-    if not has_patches(db):
+    if not supports_patches(db):
         return None
     row = db.execute(
         "SELECT content, last, size, series.* FROM patched JOIN series ON id = series WHERE content = ?", (content,)
     ).fetchone()
-    return None if row is None else Patched(*row)
+    return None if row is None else PatchedContent(*row)
 
 
-def open_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[int, int]]:
+def list_open_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[int, int]]:
     """Return (id, newest content) of the series after the id ``after`` that can still get patches, oldest first."""
-    if not has_patches(db):
+    if not supports_patches(db):
         return []
     query = "SELECT id, newest FROM series WHERE id > ? AND newest IS NOT NULL ORDER BY id LIMIT ?"
     return db.execute(query, (after, limit)).fetchall()
 
 
-def is_patched(db: sqlite3.Connection, series: int, last: int, start: int, stop: int) -> bool:
+def is_range_patched(db: sqlite3.Connection, series: int, last: int, start: int, stop: int) -> bool:
     """Return True if a patch of the series, up to the patch ``last``, overlaps the bytes [start, stop)."""
-    asked = {"series": series, "last": last, "start": start, "stop": stop}
-    return db.execute(f"SELECT 1 {_WITHIN} LIMIT 1", asked).fetchone() is not None
+    parameters = {"series": series, "last": last, "start": start, "stop": stop}
+    return db.execute(f"SELECT 1 {_OVERLAPPING_SQL} LIMIT 1", parameters).fetchone() is not None
 
 
 def unpatched_chunks(
@@ -93,29 +93,29 @@ def unpatched_chunks(
     reached = found[-1][0] + found[-1][1].length if len(found) == limit else stop
     return [
         (content, offset, chunk) for offset, chunk in found
-        if patched is None or not is_patched(db, patched.series, patched.last, offset, offset + chunk.length)
+        if patched is None or not is_range_patched(db, patched.series, patched.last, offset, offset + chunk.length)
     ], reached  # fmt: skip
 
 
-def read_content(db: Database, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
+def read_content(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
     """Like ``read_pieces``, but also for patched contents. Chunks are returned with their overlapping patches attached;
     inline bytes are returned with the patches already applied."""
     patched = find_patched(db, content)
     if patched is None or start >= patched.size:
         return read_pieces(db, content, start, stop, limit)
     end = min(stop, patched.size)
-    below = read_pieces(db, patched.base, start, end, limit)
-    reached = below[-1].end if below else start
+    base_pieces = read_pieces(db, patched.base, start, end, limit)
+    reached = base_pieces[-1].end if base_pieces else start
     if reached < min(end, content_size(db, patched.base)):
         stop = end = reached  # the limit is reached
-    pieces = [_cut(piece, start, end, patched.size) for piece in below]
+    pieces = [_clip_piece(piece, start, end, patched.size) for piece in base_pieces]
     if reached < end:  # patches have extended the content beyond its base
         pieces.append(Piece(reached, end - reached, None, bytes(end - reached)))
     appended = read_pieces(db, content, end, stop, limit) if end < stop else []
-    return _with_patches(pieces, _read_patches(db, patched, start, end)) + appended
+    return _attach_patches(pieces, _read_patches(db, patched, start, end)) + appended
 
 
-def overwritten(data: bytes | memoryview, offset: int, patches: Iterable[Patch]) -> bytes:
+def apply_patches(data: bytes | memoryview, offset: int, patches: Iterable[Patch]) -> bytes:
     """Return ``data``, which starts at file offset ``offset``, with the patches applied in order."""
     result = bytearray(data)
     for patch in patches:
@@ -125,7 +125,7 @@ def overwritten(data: bytes | memoryview, offset: int, patches: Iterable[Patch])
     return bytes(result)
 
 
-def _cut(piece: Piece, start: int, stop: int, size: int) -> Piece:
+def _clip_piece(piece: Piece, start: int, stop: int, size: int) -> Piece:
     """Clip a piece of a base to ``size``. Clip inline bytes to [start, stop), the range whose patches are read."""
     if piece.data is None:
         return piece._replace(length=min(piece.length, size - piece.offset))
@@ -134,18 +134,18 @@ def _cut(piece: Piece, start: int, stop: int, size: int) -> Piece:
     return Piece(first, len(data), None, data)
 
 
-def _read_patches(db: Database, patched: Patched, start: int, stop: int) -> list[Patch]:
+def _read_patches(db: StateConnection, patched: PatchedContent, start: int, stop: int) -> list[Patch]:
     """Return the patches that overlap [start, stop), oldest first. Of several patches to exactly the same range, such
     as the first page of a database file, only the newest is read."""
     rows = db.execute(
-        f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_WITHIN} GROUP BY offset, length)"
+        f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_OVERLAPPING_SQL} GROUP BY offset, length)"
         " JOIN content ON id = newest ORDER BY id",
         {"series": patched.series, "last": patched.last, "start": start, "stop": stop},
     ).fetchall()  # as in ``read_pieces``
     return [Patch(offset, db.packs.read(content, stored)) for offset, content, stored in rows]
 
 
-def _with_patches(pieces: list[Piece], patches: list[Patch]) -> list[Piece]:
+def _attach_patches(pieces: list[Piece], patches: list[Patch]) -> list[Piece]:
     """Return the pieces, each with its overlapping patches attached (chunks) or applied (inline bytes)."""
     ends, over = [piece.end for piece in pieces], [list[Patch]() for _ in pieces]
     for patch in patches:
@@ -154,7 +154,7 @@ def _with_patches(pieces: list[Piece], patches: list[Patch]) -> list[Piece]:
             over[number].append(patch)
             number += 1
     return [
-        piece._replace(patches=tuple(its)) if piece.data is None
-        else piece._replace(data=overwritten(piece.data, piece.offset, its))
-        for piece, its in zip(pieces, over, strict=True)
+        piece._replace(patches=tuple(overlapping)) if piece.data is None
+        else piece._replace(data=apply_patches(piece.data, piece.offset, overlapping))
+        for piece, overlapping in zip(pieces, over, strict=True)
     ]  # fmt: skip

@@ -16,22 +16,22 @@ from typing import Final, NamedTuple
 
 from raftfs.limits import CHUNK_BYTES
 from raftfs.server.state.commands import ChunkRef, Patch
-from raftfs.server.state.storage.packs import LENGTH, Database
+from raftfs.server.state.storage.packs import LENGTH_SQL, StateConnection
 
-_PIECES: Final = (
+_PIECES_SQL: Final = (
     "SELECT offset, length, digest, NULL FROM content_chunk WHERE content = :id AND offset < :stop AND offset >="
     " COALESCE((SELECT max(offset) FROM content_chunk WHERE content = :id AND offset <= :start), 0) UNION ALL"
     " SELECT offset, length(data), NULL, data FROM content_appended WHERE content = :id AND offset < :stop AND"
     " offset >= COALESCE((SELECT max(offset) FROM content_appended WHERE content = :id AND offset <= :start), 0)"
-    f" UNION ALL SELECT 0, {LENGTH}, NULL, data FROM content WHERE id = :id AND {LENGTH} > :start"
+    f" UNION ALL SELECT 0, {LENGTH_SQL}, NULL, data FROM content WHERE id = :id AND {LENGTH_SQL} > :start"
     " ORDER BY 1 LIMIT :rows"
 )
 
-_SIZE: Final = (
+_SIZE_SQL: Final = (
     "SELECT max("
     "COALESCE((SELECT offset + length FROM content_chunk WHERE content = :id ORDER BY offset DESC LIMIT 1), 0),"
     "COALESCE((SELECT offset + length(data) FROM content_appended WHERE content = :id ORDER BY offset DESC LIMIT 1),"
-    f" 0), COALESCE((SELECT {LENGTH} FROM content WHERE id = :id), 0))"
+    f" 0), COALESCE((SELECT {LENGTH_SQL} FROM content WHERE id = :id), 0))"
 )
 
 
@@ -63,11 +63,13 @@ class InlineRun(NamedTuple):
     data: bytes
 
 
-def read_pieces(db: Database, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
+def read_pieces(db: StateConnection, content: int, start: int, stop: int, limit: int = -1) -> list[Piece]:
     """Return the pieces that cover the bytes [start, stop) of a content, reading about ``limit`` rows (-1: all). Pieces
     are not clipped to the range, and adjacent inline pieces are merged."""
     # Each of the two tables may return a first row that ends before ``start``.
-    rows = db.execute(_PIECES, {"id": content, "start": start, "stop": stop, "rows": limit + 2 if limit > 0 else -1})
+    rows = db.execute(
+        _PIECES_SQL, {"id": content, "start": start, "stop": stop, "rows": limit + 2 if limit > 0 else -1}
+    )
     # Fetch all rows first: after an error, an unfinished query would pin the connection to this state.
     found = [
         Piece(offset, length, digest, None if data is None else db.packs.read(content, data))
@@ -101,7 +103,7 @@ def whole_chunks(
 
 def content_size(db: sqlite3.Connection, content: int) -> int:
     """Return the size of a content in bytes. A version that references it may be shorter."""
-    row = db.execute(_SIZE, {"id": content}).fetchone()
+    row = db.execute(_SIZE_SQL, {"id": content}).fetchone()
     return int(row[0])
 
 
@@ -115,20 +117,20 @@ def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes
     db.execute("REPLACE INTO content_appended VALUES (?, ?, ?)", (content, offset, data))
 
 
-def find_inline_run(db: Database, content: int, begin: int, stop: int) -> InlineRun | None:
+def find_inline_run(db: StateConnection, content: int, own_start: int, stop: int) -> InlineRun | None:
     """Return up to CHUNK_BYTES of the inline bytes that follow the last chunk before ``stop``, or None if there are
     none. ``own_start``: the offset of the content's first own piece."""
     before = db.execute(
         "SELECT offset + length FROM content_chunk WHERE content = ? AND offset < ? ORDER BY offset DESC LIMIT 1",
         (content, stop),
     ).fetchone()
-    start = begin if before is None else before[0]
+    start = own_start if before is None else before[0]
     if start >= stop:
         return None
     stop = min(stop, start + CHUNK_BYTES)
     pieces = read_pieces(db, content, start, stop)
     data = pieces[0].data if pieces else None
-    first = db.execute(f"SELECT {LENGTH} FROM content WHERE id = ?", (content,)).fetchone()
+    first = db.execute(f"SELECT {LENGTH_SQL} FROM content WHERE id = ?", (content,)).fetchone()
     if not data or (first is not None and stop < first[0]):  # ``stop`` belongs to an earlier content of the file
         return None
     return InlineRun(content, start, data[: stop - start])

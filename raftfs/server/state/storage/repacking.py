@@ -18,20 +18,20 @@ from typing import Final, NamedTuple
 from raftfs import limits
 from raftfs.errors import CorruptData
 from raftfs.server.state.storage.pack_writer import PackWriter
-from raftfs.server.state.storage.packs import NUMBER, PLACE_BYTES_MAX, Place, record_bytes
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.packs import PACK_NUMBER_SQL, PACKED_LENGTH_MAX, PackLocation, record_bytes
+from raftfs.server.state.storage.schema import StateMeta
 
-_IN_PACKS: Final = (
-    f"SELECT id, data, {NUMBER} FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
-    f" AND {NUMBER} IN (SELECT value FROM json_each(?)) ORDER BY id LIMIT ?"
+_IN_PACKS_SQL: Final = (
+    f"SELECT id, data, {PACK_NUMBER_SQL} FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'integer'"
+    f" AND {PACK_NUMBER_SQL} IN (SELECT value FROM json_each(?)) ORDER BY id LIMIT ?"
 )
-_IN_ROWS: Final = (
+_IN_ROWS_SQL: Final = (
     "SELECT id, data FROM content WHERE id > ? AND id <= ? AND typeof(data) = 'blob'"
-    f" AND length(data) BETWEEN ? AND {PLACE_BYTES_MAX} ORDER BY id LIMIT ?"
+    f" AND length(data) BETWEEN ? AND {PACKED_LENGTH_MAX} ORDER BY id LIMIT ?"
 )
 
 
-class Pressure(Enum):
+class DiskPressure(Enum):
     """How short of free space the disk is."""
 
     NONE = auto()
@@ -39,157 +39,164 @@ class Pressure(Enum):
     FULL = auto()
 
 
-_DEAD_PERCENTS: Final = {
-    Pressure.LOW: limits.REPACK_LOW_DEAD_PERCENTS,
-    Pressure.FULL: limits.REPACK_FULL_DEAD_PERCENTS,
+_DEAD_PERCENTS_MIN: Final = {
+    DiskPressure.LOW: limits.REPACK_LOW_DEAD_PERCENTS,
+    DiskPressure.FULL: limits.REPACK_FULL_DEAD_PERCENTS,
 }
 
 
-class Budget(NamedTuple):
+class StepBudget(NamedTuple):
     """The limits of one reclamation step: the bytes that it may copy, and the rows or pages that it may change."""
 
     size: int
     rows: int
 
 
-class _Records:
+class _PackRecords:
     """The locations and ids of the contents that the scan found in one pack."""
 
     def __init__(self) -> None:
-        self.places, self.contents = array("q"), array("q")
+        self.locations, self.contents = array("q"), array("q")
 
     def sort(self) -> None:
-        order = sorted(range(len(self.places)), key=self.places.__getitem__)
-        self.places = array("q", map(self.places.__getitem__, order))
+        order = sorted(range(len(self.locations)), key=self.locations.__getitem__)
+        self.locations = array("q", map(self.locations.__getitem__, order))
         self.contents = array("q", map(self.contents.__getitem__, order))
 
 
-class Repacking:
+class Repacker:
     """Runs rounds of repacking between entries. ``transaction``: see ``StateMachine.local_transaction``. A step that
     raises has changed nothing and can be retried."""
 
     def __init__(
-        self, db: sqlite3.Connection, meta: Meta, packs: PackWriter,
+        self, db: sqlite3.Connection, meta: StateMeta, packs: PackWriter,
         transaction: Callable[[], AbstractContextManager[object]],
     ) -> None:  # fmt: skip
         self._db, self._meta, self._packs, self._transaction = db, meta, packs, transaction
-        self._planned: dict[int, _Records] = {}  # the packs of this round, emptiest first
+        self._planned_packs: dict[int, _PackRecords] = {}  # the packs of this round, emptiest first
         self._scanned = self._scan_stop = 0  # the last content id scanned, and the last one to scan
-        self._current: int | None = None  # the pack being evacuated; its records are sorted
-        self._damaged: dict[int, int] = {}  # pack number → rounds for which it is still skipped
+        self._current_pack: int | None = None  # the pack being evacuated; its records are sorted
+        self._corrupt_packs: dict[int, int] = {}  # pack number → rounds for which it is still skipped
 
-    def step(self, budget: Budget, pressure: Pressure) -> bool:
+    def step(self, budget: StepBudget, pressure: DiskPressure) -> bool:
         """Run one step. Return False if there is nothing to do. Under pressure, a pack is worth copying with fewer dead
         bytes, and moves that free no space are skipped."""
-        if not self._packs.accepts:
+        if not self._packs.is_writable:
             return False
-        if not self._planned and not self._plan(pressure):
-            return pressure is Pressure.NONE and self._move_from_rows(budget)
+        if not self._planned_packs and not self._plan_round(pressure):
+            return pressure is DiskPressure.NONE and self._move_from_rows(budget)
         if self._scanned < self._scan_stop:
-            self._scan()
+            self._scan_contents()
         else:
             self._evacuate(budget, pressure)
         return True
 
-    def _is_wasteful(self, size: int, live: int, pressure: Pressure) -> bool:
+    def _is_worth_repacking(self, size: int, live: int, pressure: DiskPressure) -> bool:
         dead = size - live
-        if pressure is not Pressure.NONE and dead >= self._packs.sizes.most // limits.REPACK_URGENT_PACK_PARTS:
-            return dead * 100 >= size * _DEAD_PERCENTS[pressure]
+        if (
+            pressure is not DiskPressure.NONE
+            and dead >= self._packs.sizes.pack_bytes_max // limits.REPACK_URGENT_PACK_PARTS
+        ):
+            return dead * 100 >= size * _DEAD_PERCENTS_MIN[pressure]
         return dead * 2 > size
 
-    def _by_emptiness(self) -> list[tuple[int, int, int]]:
+    def _packs_emptiest_first(self) -> list[tuple[int, int, int]]:
         """Return (number, size, live bytes) for each pack."""
         return self._db.execute("SELECT number, size, live FROM pack ORDER BY 1.0 * live / size, number").fetchall()
 
-    def _plan(self, pressure: Pressure) -> bool:
+    def _plan_round(self, pressure: DiskPressure) -> bool:
         """Choose the packs for a new round. Return False if none is worth repacking."""
-        self._damaged = {number: rounds - 1 for number, rounds in self._damaged.items() if rounds}
-        newest, most = self._packs.newest, self._packs.sizes.most
-        newest_min = most // (4 if pressure is Pressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
+        self._corrupt_packs = {number: rounds - 1 for number, rounds in self._corrupt_packs.items() if rounds}
+        newest, size_max = self._packs.newest_number, self._packs.sizes.pack_bytes_max
+        newest_min = size_max // (4 if pressure is DiskPressure.NONE else limits.REPACK_URGENT_PACK_PARTS)
         chosen = [
             number
-            for number, size, live in self._by_emptiness()
-            if self._is_wasteful(size, live, pressure) or (size == 0 and number != newest)
-            if number not in self._damaged and (number != newest or size >= newest_min)
+            for number, size, live in self._packs_emptiest_first()
+            if self._is_worth_repacking(size, live, pressure) or (size == 0 and number != newest)
+            if number not in self._corrupt_packs and (number != newest or size >= newest_min)
         ]
         if newest in chosen:
             with self._transaction():
                 self._packs.seal()
-        self._planned = {number: _Records() for number in chosen}
-        self._scanned, self._scan_stop, self._current = 0, self._meta.last_content, None
+        self._planned_packs = {number: _PackRecords() for number in chosen}
+        self._scanned, self._scan_stop, self._current_pack = 0, self._meta.last_content, None
         return bool(chosen)
 
-    def _next_stop(self, after: int) -> int:
+    def _next_scan_stop(self, after: int) -> int:
         """Return the last content id that one step scans. Ids have gaps, so this counts rows."""
         query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
         found = self._db.execute(query, (after, limits.REPACK_SCANNED_ROWS_MAX)).fetchone()
         return self._meta.last_content if found is None else int(found[0])
 
-    def _scan(self) -> None:
-        stop, most = self._next_stop(self._scanned), limits.REPACK_FOUND_ROWS_MAX
-        rows = self._db.execute(_IN_PACKS, (self._scanned, stop, json.dumps([*self._planned]), most)).fetchall()
-        for content, place, number in rows:
-            records = self._planned[number]
-            records.places.append(place)
+    def _scan_contents(self) -> None:
+        stop, limit = self._next_scan_stop(self._scanned), limits.REPACK_FOUND_ROWS_MAX
+        rows = self._db.execute(
+            _IN_PACKS_SQL, (self._scanned, stop, json.dumps([*self._planned_packs]), limit)
+        ).fetchall()
+        for content, location, number in rows:
+            records = self._planned_packs[number]
+            records.locations.append(location)
             records.contents.append(content)
-        self._scanned = rows[-1][0] if len(rows) == most else stop
-        count = sum(len(records.places) for records in self._planned.values())
-        while count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned) > 1:  # defer the fullest to the next round
-            count -= len(self._planned.popitem()[1].places)
+        self._scanned = rows[-1][0] if len(rows) == limit else stop
+        count = sum(len(records.locations) for records in self._planned_packs.values())
+        while (
+            count > limits.REPACK_PLANNED_ROWS_MAX and len(self._planned_packs) > 1
+        ):  # defer the fullest to the next round
+            count -= len(self._planned_packs.popitem()[1].locations)
 
-    def _evacuate(self, budget: Budget, pressure: Pressure) -> None:
+    def _evacuate(self, budget: StepBudget, pressure: DiskPressure) -> None:
         """Move the last contents of the emptiest pack, then truncate or drop the pack."""
-        if self._current is None:
-            known = [number for number, _, _ in self._by_emptiness() if number in self._planned]
-            self._planned = {number: self._planned[number] for number in known}
+        if self._current_pack is None:
+            known = [number for number, _, _ in self._packs_emptiest_first() if number in self._planned_packs]
+            self._planned_packs = {number: self._planned_packs[number] for number in known}
             if not known:
                 return
-            self._current = known[0]
-            self._planned[self._current].sort()
-        number, records = self._current, self._planned[self._current]
+            self._current_pack = known[0]
+            self._planned_packs[self._current_pack].sort()
+        number, records = self._current_pack, self._planned_packs[self._current_pack]
         with self._transaction():
             left = self._move_tail(number, records, budget, pressure)
         if left:
-            del records.places[left:], records.contents[left:]
+            del records.locations[left:], records.contents[left:]
         else:
-            del self._planned[number]
-            self._current = None
+            del self._planned_packs[number]
+            self._current_pack = None
 
-    def _move_tail(self, number: int, records: _Records, budget: Budget, pressure: Pressure) -> int:
+    def _move_tail(self, number: int, records: _PackRecords, budget: StepBudget, pressure: DiskPressure) -> int:
         """Move contents from the end of a pack, and return the number of records left for later steps."""
         size, live = self._db.execute("SELECT size, live FROM pack WHERE number = ?", (number,)).fetchone() or (0, 0)
         # Stop once the dead bytes are gone. A small remainder is moved anyway, so that small packs do not accumulate.
-        if size >= self._packs.sizes.most // 4 and not self._is_wasteful(size, live, pressure):
+        if size >= self._packs.sizes.pack_bytes_max // 4 and not self._is_worth_repacking(size, live, pressure):
             return 0
-        left, moved, rows = len(records.places), 0, 0
+        left, moved, rows = len(records.locations), 0, 0
         for _ in range(min(left, limits.REPACK_FOUND_ROWS_MAX)):
-            content, place = records.contents[left - 1], records.places[left - 1]
-            if self._db.execute("SELECT 1 FROM content WHERE id = ? AND data = ?", (content, place)).fetchone():
+            content, location = records.contents[left - 1], records.locations[left - 1]
+            if self._db.execute("SELECT 1 FROM content WHERE id = ? AND data = ?", (content, location)).fetchone():
                 if moved >= budget.size or rows >= budget.rows:
                     break
                 try:
-                    data = self._packs.read(content, place)
+                    data = self._packs.read(content, location)
                 except CorruptData:  # the scrub reports it
-                    self._damaged[number] = limits.REPACK_DAMAGED_ROUNDS
+                    self._corrupt_packs[number] = limits.REPACK_DAMAGED_ROUNDS
                     break
                 self._db.execute("UPDATE content SET data = ? WHERE id = ?", (self._packs.add(content, data), content))
-                self._packs.release(place)
+                self._packs.release(location)
                 moved, rows = moved + len(data), rows + 1
             left -= 1
         if left:
-            last = Place.decode(records.places[left - 1])
+            last = PackLocation.decode(records.locations[left - 1])
             self._packs.truncate(number, last.offset + record_bytes(last.length))
         else:
             self._packs.drop({number})
-        return 0 if number in self._damaged else left
+        return 0 if number in self._corrupt_packs else left
 
-    def _move_from_rows(self, budget: Budget) -> bool:
+    def _move_from_rows(self, budget: StepBudget) -> bool:
         """Pack the contents that were stored in rows while no pack was writable. Return False if there are none."""
-        if self._packs.stayed is None:
+        if self._packs.first_unpacked is None:
             return False
-        after = max(self._packs.stayed - 1, 0)
-        stop, found, size = self._next_stop(after), [], 0
-        rows = self._db.execute(_IN_ROWS, (after, stop, self._packs.sizes.least, budget.rows))
+        after = max(self._packs.first_unpacked - 1, 0)
+        stop, found, size = self._next_scan_stop(after), [], 0
+        rows = self._db.execute(_IN_ROWS_SQL, (after, stop, self._packs.sizes.content_bytes_min, budget.rows))
         for content, data in rows:
             found.append((content, data))
             size += len(data)
@@ -202,5 +209,5 @@ class Repacking:
                 for content, data in found:
                     place = self._packs.add(content, data)
                     self._db.execute("UPDATE content SET data = ? WHERE id = ?", (place, content))
-        self._packs.stayed = stop + 1 if stop < self._meta.last_content else None
+        self._packs.first_unpacked = stop + 1 if stop < self._meta.last_content else None
         return True

@@ -17,17 +17,17 @@ def add_revision_span(db: sqlite3.Connection, first: int, last: int) -> None:
 
 def visible_revision(db: sqlite3.Connection, revision: int) -> int:
     """Return the revision whose tree a read at ``revision`` sees. A pruned revision is returned unchanged."""
-    around = _span_around(db, revision)
-    return revision if around is None or revision < _oldest(db) else around[1]
+    around = _enclosing_span(db, revision)
+    return revision if around is None or revision < _oldest_revision(db) else around[1]
 
 
-def last_shown_before(db: sqlite3.Connection, revision: int) -> int:
+def last_visible_before(db: sqlite3.Connection, revision: int) -> int:
     """Return the last revision at which a read does not yet see the change made at ``revision``."""
-    around = _span_around(db, revision - 1)
+    around = _enclosing_span(db, revision - 1)
     return revision - 1 if around is None else around[0] - 1
 
 
-def first_with(db: sqlite3.Connection, revision: int) -> int:
+def span_start(db: sqlite3.Connection, revision: int) -> int:
     """Return the first revision of the command that used ``revision``."""
     row = db.execute(
         "SELECT first, last FROM jump WHERE first <= ? ORDER BY first DESC LIMIT 1", (revision,)
@@ -35,16 +35,16 @@ def first_with(db: sqlite3.Connection, revision: int) -> int:
     return row[0] if row is not None and revision <= row[1] else revision
 
 
-def forget_revision_spans(db: sqlite3.Connection, limit: int) -> int:
+def prune_revision_spans(db: sqlite3.Connection, limit: int) -> int:
     """Delete up to ``limit`` spans whose revisions are no longer readable, and return the number deleted."""
     return db.execute(
         "DELETE FROM jump WHERE first IN"
         " (SELECT first FROM jump WHERE first <= :oldest AND last <= :oldest ORDER BY first LIMIT :limit)",
-        {"oldest": _oldest(db), "limit": limit},
+        {"oldest": _oldest_revision(db), "limit": limit},
     ).rowcount
 
 
-def _span_around(db: sqlite3.Connection, revision: int) -> tuple[int, int] | None:
+def _enclosing_span(db: sqlite3.Connection, revision: int) -> tuple[int, int] | None:
     """Return the first and last revision of the command that used ``revision``, or None if ``revision`` is its last."""
     row: tuple[int, int] | None = db.execute(
         "SELECT first, last FROM jump WHERE first <= ? ORDER BY first DESC LIMIT 1", (revision,)
@@ -52,5 +52,5 @@ def _span_around(db: sqlite3.Connection, revision: int) -> tuple[int, int] | Non
     return row if row is not None and revision < row[1] else None
 
 
-def _oldest(db: sqlite3.Connection) -> int:
+def _oldest_revision(db: sqlite3.Connection) -> int:
     return int(db.execute("SELECT oldest FROM pruning").fetchone()[0])

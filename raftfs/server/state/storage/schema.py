@@ -18,8 +18,8 @@ from typing import Final, NamedTuple, TypeVar
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.disk import fsync
-from raftfs.disk.private_files import close_to_others, open_private
-from raftfs.disk.space import no_room
+from raftfs.disk.private_files import open_private, remove_world_access
+from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData, DataTooNew, DataTooOld, RaftfsError, StorageFull
 from raftfs.limits import (
     STATE_READER_CACHE_BYTES,
@@ -27,10 +27,10 @@ from raftfs.limits import (
     STATE_WAL_BYTES,
     STATE_WRITER_CACHE_BYTES,
 )
-from raftfs.server.state.formats import LAYOUT_CHANGES
+from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
-from raftfs.server.state.storage.packs import Database, Packs, find_lost_tails, unsynced
-from raftfs.server.state.storage.page_checksums import PAGE_BYTES, Log, PageSums, beside, read_log
+from raftfs.server.state.storage.packs import PackReader, StateConnection, find_lost_tails, load_pack_rows
+from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
 
 log = logging.getLogger(__name__)
 T = TypeVar("T")
@@ -43,12 +43,12 @@ SQLITE_ERRORS: Final = (sqlite3.DatabaseError, UnicodeDecodeError)
 """The exceptions that opening a database can raise. The message about a corrupt schema may quote undecodable bytes."""
 
 _APPLICATION_ID: Final = 0x52465331  # "RFS1"
-_BUSY_S: Final = 1.0  # only a checkpoint waits for readers; on timeout, the WAL is fsynced instead
-_STATEMENTS_CACHED: Final = 256
+_BUSY_TIMEOUT_S: Final = 1.0  # only a checkpoint waits for readers; on timeout, the WAL is fsynced instead
+_STATEMENT_CACHE_SIZE: Final = 256
 
 # The schema of FORMAT_VERSION_MIN, which SCHEMA_MIGRATIONS upgrade to later formats. The format number is stored as
 # SQLite's user_version, which every release can read.
-_TABLES: Final = (
+_BASE_SCHEMA: Final = (
     """CREATE TABLE meta (
         id INTEGER PRIMARY KEY CHECK (id = 1), applied_index INTEGER NOT NULL, applied_term INTEGER NOT NULL,
         revision INTEGER NOT NULL, clock_ms INTEGER NOT NULL, last_inode INTEGER NOT NULL,
@@ -132,7 +132,7 @@ _TABLES: Final = (
 )
 
 
-class Applied(NamedTuple):
+class AppliedPosition(NamedTuple):
     """The ``index`` and ``term`` of the last applied entry, with the tree's ``revision``, the ``state_hash`` (32 bytes,
     equal on all nodes at the same index) and the active data ``format`` after it."""
 
@@ -140,11 +140,11 @@ class Applied(NamedTuple):
     term: int
     revision: int
     state_hash: bytes
-    version: int
+    format: int
 
 
 @dataclass(slots=True)
-class Meta:
+class StateMeta:
     """The counters in the ``meta`` table, and the active data ``format``. The ``last_...`` fields are the highest ids
     assigned so far. ``clock_ms``: the state's time. ``formats``: the rules by format. ``rules``: the active rules."""
 
@@ -158,16 +158,16 @@ class Meta:
     last_chunk: int
     last_outcome: int
     state_hash: bytes
-    version: int
+    format: int
     token: int = 0
     """The id of the token of the command being applied (``Envelope.token``). Not persisted."""
     rules: Rules = field(init=False)
 
     def __post_init__(self) -> None:
-        self.rules = self.formats[self.version]
+        self.rules = self.formats[self.format]
 
-    def switch(self, version: int) -> None:
-        self.version, self.rules = version, self.formats[version]
+    def switch_format(self, version: int) -> None:
+        self.format, self.rules = version, self.formats[version]
 
     def next_inode(self) -> int:
         self.last_inode += 1
@@ -181,23 +181,23 @@ class Meta:
         self.revision += 1
         return self.revision
 
-    def become(self, other: Meta) -> None:
+    def copy_from(self, other: StateMeta) -> None:
         """Update this object in place, because all parts of the state machine share it."""
-        for each in fields(Meta):
+        for each in fields(StateMeta):
             setattr(self, each.name, getattr(other, each.name))
 
-    def applied(self) -> Applied:
-        return Applied(self.applied_index, self.applied_term, self.revision, self.state_hash, self.version)
+    def applied_position(self) -> AppliedPosition:
+        return AppliedPosition(self.applied_index, self.applied_term, self.revision, self.state_hash, self.format)
 
 
-def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> Meta:
+def load_meta(db: sqlite3.Connection, formats: Mapping[int, Rules] = RULES) -> StateMeta:
     row = db.execute(
         "SELECT applied_index, applied_term, revision, clock_ms, last_inode, last_content, last_chunk, last_outcome,"
         " state_hash, user_version FROM meta, pragma_user_version"
     ).fetchone()
     if row is None:
         raise sqlite3.DatabaseError("the row of counters is missing from the table meta of the state database")
-    return Meta(formats, *row)
+    return StateMeta(formats, *row)
 
 
 def load_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
@@ -206,7 +206,7 @@ def load_configuration(db: sqlite3.Connection) -> tuple[int, bytes] | None:
     return None if row is None else (row[0], row[1])
 
 
-def store_meta(db: sqlite3.Connection, meta: Meta) -> None:
+def store_meta(db: sqlite3.Connection, meta: StateMeta) -> None:
     db.execute(
         "UPDATE meta SET applied_index = ?, applied_term = ?, revision = ?, clock_ms = ?, last_inode = ?,"
         " last_content = ?, last_chunk = ?, last_outcome = ?, state_hash = ?",
@@ -224,45 +224,45 @@ def store_meta(db: sqlite3.Connection, meta: Meta) -> None:
     )
 
 
-def set_version(db: sqlite3.Connection, present: int, version: int) -> None:
+def migrate_schema(db: sqlite3.Connection, current: int, version: int) -> None:
     """Migrate the schema from the format ``current`` to ``version``, within the caller's transaction."""
-    for step in range(max(present, FORMAT_VERSION_MIN) + 1, version + 1):
-        for statement in LAYOUT_CHANGES.get(step, ()):
+    for step in range(max(current, FORMAT_VERSION_MIN) + 1, version + 1):
+        for statement in SCHEMA_MIGRATIONS.get(step, ()):
             db.execute(statement)
     db.execute(f"PRAGMA user_version = {version}")
 
 
-def open_writer(path: Path, version: int = UNDECIDED) -> Database:
+def open_writer(path: Path, version: int = UNDECIDED) -> StateConnection:
     """Open the database for its only writer and verify all pages, or create it with the format ``version``.
 
     The caller must checkpoint only with ``checkpoint_wal``, and close the connection with ``close_writer``. Raises
     DataTooNew, DataTooOld, CorruptData, StorageFull.
     """
-    sums = PageSums(path)
+    sums = PageChecksums(path)
     if not path.exists():
         # The WAL of an earlier database must not be applied to the new one.
-        _delete_log(path)
-        sums.begin()
+        _delete_wal(path)
+        sums.create()
         with suppress(OSError):  # SQLite reports errors better, and gives its WAL files the same permissions
             open_private(path, "xb").close()
     else:
         if sums.path.exists():
-            _check_pages(path, sums)
+            _verify_pages(path, sums)
         else:
-            _create_sums(path, sums)
-        if refers_to_lost(path):
+            _create_checksums(path, sums)
+        if wal_references_lost_bytes(path):
             log.warning(
                 "the write-ahead log of %s refers to data that was lost in a power failure; deleted the write-ahead "
                 "log",
                 path,
             )
-            _delete_log(path)
+            _delete_wal(path)
     for suffix in ("", "-wal", "-shm"):
-        close_to_others(beside(path, suffix))
+        remove_world_access(sidecar_path(path, suffix))
     return _open(path, "rwc", writer=True, version=version)
 
 
-def _check_pages(path: Path, sums: PageSums) -> None:
+def _verify_pages(path: Path, sums: PageChecksums) -> None:
     """Verify all pages against their checksums, and delete a truncated WAL. Raises CorruptData."""
     if sums.is_empty():
         return
@@ -270,72 +270,72 @@ def _check_pages(path: Path, sums: PageSums) -> None:
     try:
         db.execute("BEGIN")
         load_meta(db)
-        seen = read_log(path)
+        wal = read_wal_state(path)
     except SQLITE_ERRORS as error:
-        raise translate(path, error) from error
+        raise translate_error(path, error) from error
     finally:
         db.close()
-    if not sums.check(seen):
+    if not sums.verify_offline(wal):
         log.warning(
             "the write-ahead log of %s is truncated, and the database already contains its changes; deleted the "
             "write-ahead log",
             path,
         )
-        _delete_log(path)
+        _delete_wal(path)
 
 
-def refers_to_lost(path: Path) -> bool:
+def wal_references_lost_bytes(path: Path) -> bool:
     """Return True if the WAL references pack bytes that a power failure lost before they were synced. No part of such a
     WAL was checkpointed, so it can be deleted. Other corruption in packs affects individual contents, which the running
     node repairs."""
-    sums = PageSums(path)
-    if not sums.path.exists() or sums.is_empty() or not beside(path, "-wal").exists():
+    sums = PageChecksums(path)
+    if not sums.path.exists() or sums.is_empty() or not sidecar_path(path, "-wal").exists():
         return False  # packs are used only after the first checkpoint
     if not (lost := _query_packs(path, "mode=ro", find_lost_tails)):
         return False
     try:
-        sums.check(Log(b"", 0))
-        packs = _query_packs(path, "mode=ro&immutable=1", unsynced)  # makes SQLite ignore the WAL
+        sums.verify_offline(WalState(b"", 0))
+        packs = _query_packs(path, "mode=ro&immutable=1", load_pack_rows)  # makes SQLite ignore the WAL
     except CorruptData:  # part of the WAL was checkpointed, and the packs were synced before that
         return False
     durable = {number: size for number, size, _, _ in packs}
     return any(size > durable.get(number, 0) for number, size in lost.items())
 
 
-def _query_packs(path: Path, how: str, query: Callable[[Database], T]) -> T:
-    db = _connect(path, how)
+def _query_packs(path: Path, uri_params: str, query: Callable[[StateConnection], T]) -> T:
+    db = _connect(path, uri_params)
     try:
         return query(db)
     except SQLITE_ERRORS as error:
-        raise translate(path, error) from error
+        raise translate_error(path, error) from error
     finally:
         db.close()
 
 
-def _delete_log(path: Path) -> None:
+def _delete_wal(path: Path) -> None:
     """Durably delete the WAL and its index, so that they are never applied to another database."""
     for suffix in ("-wal", "-shm"):
-        beside(path, suffix).unlink(missing_ok=True)
+        sidecar_path(path, suffix).unlink(missing_ok=True)
     fsync.sync_directory(path.parent)
 
 
-def _create_sums(path: Path, sums: PageSums) -> None:
+def _create_checksums(path: Path, sums: PageChecksums) -> None:
     """Verify a database that has no page checksums, such as a copy of another one, and create them."""
     log.warning("%s has no page checksums: checking the database and creating them", path)
     db = _open(path, "rw", writer=True)
     try:
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
-        found = find_damage(db)
+        found = find_corruption(db)
     except SQLITE_ERRORS as error:
-        raise translate(path, error) from error
+        raise translate_error(path, error) from error
     finally:
         db.close()
     if found is not None:
         raise CorruptData(f"{path}: {found}")
-    sums.begin()
+    sums.create()
 
 
-def find_damage(db: sqlite3.Connection, check: str = "quick_check") -> str | None:
+def find_corruption(db: sqlite3.Connection, check: str = "quick_check") -> str | None:
     """Return the first problem that the SQLite pragma named by ``check`` reports, if any.
 
     SQLite 3.40 (Debian 12) falsely reports a NULL in every row of a WITHOUT ROWID table whose key is not its first
@@ -353,44 +353,44 @@ def find_damage(db: sqlite3.Connection, check: str = "quick_check") -> str | Non
     return None
 
 
-def copy_log(db: Database, path: Path, *, wait: bool) -> bool:
+def checkpoint_wal(db: StateConnection, path: Path, *, wait: bool) -> bool:
     """Copy the WAL into the database, store the checksums of the changed pages, and empty the WAL unless readers still
     need it (``wait``: wait up to a second for them). Return False if readers prevented a complete copy. Raises
     CorruptData, or StorageFull, in which case nothing is lost and a later call may succeed."""
-    sums = PageSums(path)
+    sums = PageChecksums(path)
     db.packs.sync()
     try:
-        _reserve(sums, path, _pragma(db, "page_count"))
+        _reserve_checksum_space(sums, path, _read_pragma(db, "page_count"))
         busy, frames, copied = db.execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
         if busy or frames != copied:
             return False
         if frames > 0:
-            sums.record(frames)
-        db.execute(f"PRAGMA busy_timeout = {round(_BUSY_S * 1000) if wait else 0}")
+            sums.record_checkpoint(frames)
+        db.execute(f"PRAGMA busy_timeout = {round(_BUSY_TIMEOUT_S * 1000) if wait else 0}")
         if not db.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchone()[0]:
-            db.packs.log_emptied()
+            db.packs.on_wal_emptied()
     except SQLITE_ERRORS as error:
-        raise translate(path, error) from error
+        raise translate_error(path, error) from error
     return True
 
 
-def _reserve(sums: PageSums, path: Path, pages: int) -> None:
+def _reserve_checksum_space(sums: PageChecksums, path: Path, pages: int) -> None:
     try:
         sums.reserve(pages)
     except OSError as error:
-        if no_room(error):
+        if is_out_of_space(error):
             raise StorageFull(f"no space left for {sums.path}", outcome="unknown") from error
         raise
 
 
-def close_writer(db: Database, path: Path) -> None:
+def close_writer(db: StateConnection, path: Path) -> None:
     """Close the writer's connection, leaving any part of the WAL that cannot be checkpointed.
 
     SQLite would checkpoint that part when the last connection closes, without updating the checksums. So a read-only
     connection, which never checkpoints, is opened first and closed last.
     """
     with suppress(StorageFull, CorruptData, *SQLITE_ERRORS):
-        copy_log(db, path, wait=False)
+        checkpoint_wal(db, path, wait=False)
     try:
         last = open_reader(path)
     except (RaftfsError, *SQLITE_ERRORS):
@@ -400,29 +400,29 @@ def close_writer(db: Database, path: Path) -> None:
     last.close()
 
 
-def open_reader(path: Path) -> Database:
+def open_reader(path: Path) -> StateConnection:
     """Open an existing database read-only; it never checkpoints. Raises DataTooNew, DataTooOld, CorruptData."""
     return _open(path, "ro", writer=False)
 
 
-def _connect(path: Path, how: str) -> Database:
+def _connect(path: Path, uri_params: str) -> StateConnection:
     try:
         db = sqlite3.connect(
-            f"{path.absolute().as_uri()}?{how}",
+            f"{path.absolute().as_uri()}?{uri_params}",
             uri=True,
             isolation_level=None,
-            timeout=_BUSY_S,
+            timeout=_BUSY_TIMEOUT_S,
             check_same_thread=False,
-            cached_statements=_STATEMENTS_CACHED,
-            factory=Database,
+            cached_statements=_STATEMENT_CACHE_SIZE,
+            factory=StateConnection,
         )
     except SQLITE_ERRORS as error:
-        raise translate(path, error) from error
-    db.packs = Packs(path)
+        raise translate_error(path, error) from error
+    db.packs = PackReader(path)
     return db
 
 
-def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> Database:
+def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> StateConnection:
     db = _connect(path, f"mode={mode}")
     try:
         if writer:
@@ -433,7 +433,7 @@ def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> D
         load_meta(db)
     except SQLITE_ERRORS as error:
         db.close()
-        raise translate(path, error) from error
+        raise translate_error(path, error) from error
     except BaseException:
         db.close()
         raise
@@ -441,7 +441,7 @@ def _open(path: Path, mode: str, *, writer: bool, version: int = UNDECIDED) -> D
 
 
 def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
-    if not _pragma(db, "auto_vacuum"):  # only for a new database; otherwise SQLite would rewrite the same value
+    if not _read_pragma(db, "auto_vacuum"):  # only for a new database; otherwise SQLite would rewrite the same value
         db.execute("PRAGMA auto_vacuum = INCREMENTAL")  # see shrink_file
     db.execute("PRAGMA journal_mode = WAL")
     db.execute("PRAGMA synchronous = NORMAL")
@@ -451,16 +451,16 @@ def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
     db.execute("PRAGMA cell_size_check = ON")
     db.execute("PRAGMA secure_delete = ON")  # the default depends on how SQLite was built
     db.execute("PRAGMA temp_store = MEMORY")  # so that a rollback needs no free space on another disk
-    if db.execute("SELECT count(*) FROM sqlite_master").fetchone()[0] or _pragma(db, "application_id"):
+    if db.execute("SELECT count(*) FROM sqlite_master").fetchone()[0] or _read_pragma(db, "application_id"):
         return
     db.execute("BEGIN IMMEDIATE")
-    for statement in _TABLES:
+    for statement in _BASE_SCHEMA:
         db.execute(statement)
-    set_version(db, UNDECIDED, version)
+    migrate_schema(db, UNDECIDED, version)
     db.execute("COMMIT")
 
 
-def refuse_newer(path: Path, version: int) -> None:
+def reject_newer_format(path: Path, version: int) -> None:
     """Raise DataTooNew if ``version``, the format of the database at ``path``, is too new for this release."""
     if version > FORMAT_VERSION:
         raise DataTooNew(
@@ -470,10 +470,10 @@ def refuse_newer(path: Path, version: int) -> None:
 
 
 def _check_format(db: sqlite3.Connection, path: Path) -> None:
-    if _pragma(db, "application_id") != _APPLICATION_ID:
+    if _read_pragma(db, "application_id") != _APPLICATION_ID:
         raise CorruptData(f"{path} is not a raftfs state database")
-    found = _pragma(db, "user_version")
-    refuse_newer(path, found)
+    found = _read_pragma(db, "user_version")
+    reject_newer_format(path, found)
     if UNDECIDED < found < FORMAT_VERSION_MIN:
         raise DataTooOld(
             f"{path} has data format {found}, but this release supports formats {FORMAT_VERSION_MIN} to "
@@ -485,20 +485,20 @@ def _check_format(db: sqlite3.Connection, path: Path) -> None:
 def shrink_file(db: sqlite3.Connection, pages_max: int, *, keeps_spare: bool) -> bool:
     """Shrink the file by moving up to ``pages_max`` pages from its end into free pages. Return False if there is
     nothing to do. ``keeps_spare``: keep some free pages for upcoming writes."""
-    if _pragma(db, "auto_vacuum") == 0:
+    if _read_pragma(db, "auto_vacuum") == 0:
         return False
-    kept = max(STATE_SPARE_BYTES // PAGE_BYTES, _pragma(db, "page_count") // 8) if keeps_spare else 0
-    pages = min(_pragma(db, "freelist_count") - kept, pages_max)
+    spare = max(STATE_SPARE_BYTES // PAGE_BYTES, _read_pragma(db, "page_count") // 8) if keeps_spare else 0
+    pages = min(_read_pragma(db, "freelist_count") - spare, pages_max)
     if pages > 0:
         db.executescript(f"PRAGMA incremental_vacuum({pages})")  # execute() would move only one page
     return pages > 0
 
 
-def _pragma(db: sqlite3.Connection, name: str) -> int:
+def _read_pragma(db: sqlite3.Connection, name: str) -> int:
     return int(db.execute(f"PRAGMA {name}").fetchone()[0])
 
 
-def translate(path: Path, error: Exception) -> Exception:
+def translate_error(path: Path, error: Exception) -> Exception:
     """Return the exception to raise for a SQLite error: CorruptData, StorageFull, or the error itself if it is a bug.
 
     Terminate the process if a write or fsync failed. SQLite would retry, and the kernel might then report success for
@@ -508,9 +508,9 @@ def translate(path: Path, error: Exception) -> Exception:
         return CorruptData(f"{path} is corrupt: its schema is not valid text")
     code = getattr(error, "sqlite_errorcode", None)
     if code in (sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC):
-        fsync.failed(path, error)
+        fsync.exit_on_failure(path, error)
     if code == sqlite3.SQLITE_IOERR_WRITE:
-        return _refused_write(path, error)
+        return _diagnose_write_error(path, error)
     primary = None if code is None else code & 0xFF
     # SQLite reports a lack of space for the WAL index as an I/O error.
     if primary == sqlite3.SQLITE_FULL or code == sqlite3.SQLITE_IOERR_SHMSIZE:
@@ -521,15 +521,15 @@ def translate(path: Path, error: Exception) -> Exception:
     return error
 
 
-def _refused_write(path: Path, error: Exception) -> StorageFull:
+def _diagnose_write_error(path: Path, error: Exception) -> StorageFull:
     """Write a probe file to find out why a write failed, because SQLite reports an exceeded disk quota as an I/O error.
     Return StorageFull if the probe fails for lack of space; otherwise terminate the process."""
-    probe = beside(path, "-probe")
+    probe = sidecar_path(path, "-probe")
     try:
-        with fsync.writing(path):
+        with fsync.guard_write(path):
             probe.write_bytes(bytes(PAGE_BYTES))
     except OSError as reason:
         return StorageFull(f"no space left for {path}: {reason.strerror}", outcome="unknown")
     finally:
         probe.unlink(missing_ok=True)
-    fsync.failed(path, error, "writing")
+    fsync.exit_on_failure(path, error, "writing")

@@ -21,17 +21,21 @@ MINUTES_SINCE: Final = COMMANDS_SINCE[SetClock]
 _MINUTE_MS: Final = 60_000
 
 
-def note_minute(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
+def record_minute(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
     """Record the revision at the start of the current minute, unless already recorded. Return the minute's end time."""
-    db.execute("INSERT OR IGNORE INTO minute VALUES (?, ?)", (_start(clock_ms), revision))
-    return _start(clock_ms) + _MINUTE_MS
+    db.execute("INSERT OR IGNORE INTO minute VALUES (?, ?)", (_minute_start_ms(clock_ms), revision))
+    return _minute_start_ms(clock_ms) + _MINUTE_MS
 
 
-def forget_minutes(db: sqlite3.Connection, oldest: int) -> None:
+def prune_minutes(db: sqlite3.Connection, oldest: int) -> None:
     """Delete the minutes before the revision ``oldest``, except the last one, after which ``oldest`` was current."""
-    kept = db.execute("SELECT start_ms FROM minute WHERE revision > ? ORDER BY start_ms LIMIT 1", (oldest,)).fetchone()
-    if kept:
-        db.execute("DELETE FROM minute WHERE start_ms < (SELECT max(start_ms) FROM minute WHERE start_ms < ?)", kept)
+    retained = db.execute(
+        "SELECT start_ms FROM minute WHERE revision > ? ORDER BY start_ms LIMIT 1", (oldest,)
+    ).fetchone()
+    if retained:
+        db.execute(
+            "DELETE FROM minute WHERE start_ms < (SELECT max(start_ms) FROM minute WHERE start_ms < ?)", retained
+        )
 
 
 def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
@@ -43,24 +47,24 @@ def find_revision(db: sqlite3.Connection, time_ms: int, rules: Rules) -> int:
     oldest = db.execute("SELECT since FROM event ORDER BY revision LIMIT 1").fetchone()
     first = int(current if oldest is None else oldest[0])  # the event that produced this revision is pruned
 
-    def made_ms(revision: int) -> int:
+    def event_time_ms(revision: int) -> int:
         query = "SELECT time_ms FROM event WHERE revision >= ? ORDER BY revision LIMIT 1"
         return int(db.execute(query, (revision,)).fetchone()[0])
 
-    later = bisect_right(range(first + 1, current + 1), time_ms, key=made_ms)
+    later = bisect_right(range(first + 1, current + 1), time_ms, key=event_time_ms)
     if later or not first:
         return first + later
-    if version >= MINUTES_SINCE and (found := _at_minute(db, time_ms, current)) is not None:
+    if version >= MINUTES_SINCE and (found := _revision_at_minute(db, time_ms, current)) is not None:
         return found
     if time_ms < clock_ms - rules.event_age_ms_max or current - first >= rules.events_max:
         raise Pruned("the revision at that time is no longer known; look up a revision in the file's history instead")
     return first
 
 
-def _at_minute(db: sqlite3.Connection, time_ms: int, current: int) -> int | None:
+def _revision_at_minute(db: sqlite3.Connection, time_ms: int, current: int) -> int | None:
     """Return the revision at the start of the minute of ``time_ms``, or None if that precedes all known minutes."""
     first = db.execute("SELECT start_ms, revision FROM minute ORDER BY start_ms LIMIT 1").fetchone()
-    start = _start(time_ms)
+    start = _minute_start_ms(time_ms)
     if first is None or (start < first[0] and first[1]):
         return None
     next_one = db.execute(
@@ -69,5 +73,5 @@ def _at_minute(db: sqlite3.Connection, time_ms: int, current: int) -> int | None
     return current if next_one is None else int(next_one[0])
 
 
-def _start(time_ms: int) -> int:
+def _minute_start_ms(time_ms: int) -> int:
     return time_ms - time_ms % _MINUTE_MS

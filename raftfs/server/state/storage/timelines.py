@@ -14,13 +14,13 @@ from __future__ import annotations
 import sqlite3
 from typing import Final
 
-from raftfs.server.state.storage.schema import Meta
+from raftfs.server.state.storage.schema import StateMeta
 
 TIMELINES_SINCE: Final = 5
 """The first data format with the table ``timeline``."""
 
 _ID_BYTES: Final = 16
-_ENDED: Final = -1  # stored in place of a term: the next change starts a new timeline
+_ENDED_TERM: Final = -1  # stored in place of a term: the next change starts a new timeline
 
 
 def find_timeline(db: sqlite3.Connection, revision: int) -> str | None:
@@ -39,39 +39,39 @@ def load_identity(db: sqlite3.Connection) -> str | None:
 class Timelines:
     """Starts, ends and prunes the timelines in the ``timeline`` table."""
 
-    def __init__(self, db: sqlite3.Connection, meta: Meta) -> None:
+    def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
-        self._term: int | None = None  # cached so that a write needs no query
+        self._current_term: int | None = None  # cached so that a write needs no query
 
-    def discard(self) -> None:
+    def reset_cache(self) -> None:
         """Drop the cached term, because an entry was rolled back."""
-        self._term = None
+        self._current_term = None
 
-    def end(self) -> None:
+    def end_current(self) -> None:
         """Make the next change start a new timeline."""
-        if self._meta.version >= TIMELINES_SINCE:
+        if self._meta.format >= TIMELINES_SINCE:
             self._db.execute(
                 "UPDATE timeline SET term = ? WHERE first_revision = (SELECT max(first_revision) FROM timeline)",
-                (_ENDED,),
+                (_ENDED_TERM,),
             )
-            self._term = None
+            self._current_term = None
 
-    def note_entry(self, revision_before: int) -> None:
+    def on_entry_applied(self, revision_before: int) -> None:
         """Start a timeline if the entry just applied needs one. ``StateMeta`` must already have its term and hash."""
         meta = self._meta
-        if meta.version < TIMELINES_SINCE:
+        if meta.format < TIMELINES_SINCE:
             return
-        if self._term is None:
+        if self._current_term is None:
             row = self._db.execute("SELECT term FROM timeline ORDER BY first_revision DESC LIMIT 1").fetchone()
             if row is None:
                 self._db.execute("INSERT INTO cluster_identity VALUES (1, ?)", (meta.state_hash[:_ID_BYTES],))
-                self._start(0, _ENDED)
+                self._start_timeline(0, _ENDED_TERM)
                 return
-            self._term = row[0]
-        if meta.revision != revision_before and meta.applied_term != self._term:
-            self._start(revision_before + 1, meta.applied_term)
+            self._current_term = row[0]
+        if meta.revision != revision_before and meta.applied_term != self._current_term:
+            self._start_timeline(revision_before + 1, meta.applied_term)
 
-    def _start(self, first_revision: int, term: int) -> None:
+    def _start_timeline(self, first_revision: int, term: int) -> None:
         self._db.execute(
             "INSERT INTO timeline VALUES (?, ?, ?)", (first_revision, term, self._meta.state_hash[:_ID_BYTES])
         )
@@ -80,4 +80,4 @@ class Timelines:
             " (SELECT first_revision FROM timeline ORDER BY first_revision DESC LIMIT 1 OFFSET ?)",
             (self._meta.rules.timelines_max,),
         )
-        self._term = term
+        self._current_term = term

@@ -12,13 +12,13 @@ from tests.cli.conftest import Raftfs
 
 
 @pytest.mark.parametrize(("size", "processes"), [(100, 1), (100_000, 2)])
-def test_it_measures_and_leaves_nothing(raftfs: Raftfs, size: int, processes: int) -> None:
+def test_bench_reports_consistent_results_and_deletes_its_files(raftfs: Raftfs, size: int, processes: int) -> None:
     words = ("--size", str(size), "--clients", "4", "--processes", str(processes), "--seconds", "0.5")
     done = raftfs("bench", *words, "--json")
     assert (done.code, done.err) == (0, "")
-    said = json.loads(done.out)
-    assert [one["what"] for one in said["results"]] == ["put", "get"]
-    for one in said["results"]:
+    report = json.loads(done.out)
+    assert [one["what"] for one in report["results"]] == ["put", "get"]
+    for one in report["results"]:
         assert one["count"] > 0
         assert (one["errors"], one["error"]) == (0, None)
         assert one["bytes_per_s"] == pytest.approx(one["rate_per_s"] * size, rel=0.05)
@@ -27,13 +27,13 @@ def test_it_measures_and_leaves_nothing(raftfs: Raftfs, size: int, processes: in
     assert "bench-" not in raftfs("ls").out
 
 
-def test_nobody_answers(raftfs: Raftfs) -> None:
+def test_bench_exits_as_unavailable_if_no_server_responds(raftfs: Raftfs) -> None:
     done = raftfs("bench", "--endpoint", "http://127.0.0.1:9", "--timeout", "1")
     assert (done.code, done.out) == (exit_codes.UNAVAILABLE, "")
     assert "RAFTFS_ENDPOINTS" in done.err
 
 
-def test_no_two_chunks_of_what_it_sends_are_equal() -> None:
+def test_bench_content_has_no_duplicate_chunks() -> None:
     """Duplicate chunks would be deduplicated, which would inflate the measured throughput."""
     block = bytes(1000)
     sent = _unique_content("1-0 1", block, 2500) + _unique_content("1-0 2", block, 2500)[:2000]

@@ -15,19 +15,19 @@ from typing import Any
 import pytest
 
 from raftfs import limits
-from raftfs.client.doctor import Finding, View, examine
+from raftfs.client.doctor import Finding, MemberProbe, find_problems
 from raftfs.fault_injection.nemesis import clock
-from raftfs.fault_injection.nemesis.machine import CannotRun, faketime
+from raftfs.fault_injection.nemesis.machine import CannotRun, find_libfaketime
 from raftfs.models import ClusterStatus
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
-from tests.support.clusters import level, running, wait_until
-from tests.support.host_resources import not_shown
+from tests.support.clusters import run_cluster, wait_caught_up, wait_until
+from tests.support.host_resources import skip_unsupported
 from tests.support.http_requests import status_of
 
 
-def doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
+def run_doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
     """Run ``raftfs doctor`` through the frontend, and return its exit code and JSON report."""
     ca = [] if cluster.ca is None else ["--ca", str(cluster.ca)]
     done = subprocess.run(
@@ -38,62 +38,64 @@ def doctor(cluster: LocalCluster, *options: str) -> tuple[int, dict[str, Any]]:
     return done.returncode, json.loads(done.stdout)
 
 
-OF_THE_MACHINE = ("disk", "fsync")
+HOST_DEPENDENT_FINDINGS = ("disk", "fsync")
 """Findings that can be correct on any test machine, whose disk may be nearly full or busy."""
 
 
-def nothing_wrong(cluster: LocalCluster) -> dict[str, Any]:
+def wait_until_healthy(cluster: LocalCluster) -> dict[str, Any]:
     """Return the first report that has only host-dependent findings, or none."""
     seen: list[dict[str, Any]] = []
 
-    def good() -> dict[str, Any] | None:
-        code, answer = doctor(cluster)
-        assert (code == exit_codes.OK) == answer["ok"]
-        seen[:] = [finding for finding in answer["findings"] if finding["about"] not in OF_THE_MACHINE]
-        return None if seen else answer
+    def healthy_report() -> dict[str, Any] | None:
+        code, report = run_doctor(cluster)
+        assert (code == exit_codes.OK) == report["ok"]
+        seen[:] = [finding for finding in report["findings"] if finding["about"] not in HOST_DEPENDENT_FINDINGS]
+        return None if seen else report
 
     try:
-        return wait_until("nothing to be wrong", good)
+        return wait_until("nothing to be wrong", healthy_report)
     except AssertionError as error:
         raise AssertionError(f"found until the end: {seen}") from error
 
 
-def found(answer: dict[str, Any], about: str) -> list[dict[str, Any]]:
-    assert all(finding["what"] and finding["do"] for finding in answer["findings"])
-    return [finding for finding in answer["findings"] if finding["about"] == about]
+def findings_about(report: dict[str, Any], about: str) -> list[dict[str, Any]]:
+    assert all(finding["what"] and finding["do"] for finding in report["findings"])
+    return [finding for finding in report["findings"] if finding["about"] == about]
 
 
-def follower(cluster: LocalCluster) -> str:
+def any_follower(cluster: LocalCluster) -> str:
     return next(node for node in cluster.nodes if node != cluster.leader())
 
 
-def wait_for(cluster: LocalCluster, about: str, where: list[str]) -> dict[str, Any]:
+def wait_for_findings(cluster: LocalCluster, about: str, where: list[str]) -> dict[str, Any]:
     """Return the first report whose findings on ``about`` are exactly at ``where``. A busy machine may be slow."""
 
-    def good() -> dict[str, Any] | None:
-        code, answer = doctor(cluster)
-        assert code == (exit_codes.OK if answer["ok"] else exit_codes.FAILURE)
-        return answer if sorted(finding["where"] for finding in found(answer, about)) == sorted(where) else None
+    def matching_report() -> dict[str, Any] | None:
+        code, report = run_doctor(cluster)
+        assert code == (exit_codes.OK if report["ok"] else exit_codes.FAILURE)
+        return (
+            report if sorted(finding["where"] for finding in findings_about(report, about)) == sorted(where) else None
+        )
 
-    return wait_until(f"findings about {about} at {where}", good, timeout_s=180)
+    return wait_until(f"findings about {about} at {where}", matching_report, timeout_s=180)
 
 
 @pytest.mark.cluster
-def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
-    with running() as cluster:
-        answer = nothing_wrong(cluster)
-        assert [member["id"] for member in answer["members"]] == ["n1", "n2", "n3"]
-        assert all(member["answers"] and member["node"]["total_bytes"] > 0 for member in answer["members"])
-        assert all(member["node"]["fsync_ms"] > 0 and member["peer_error"] is None for member in answer["members"])
+def test_doctor_reports_frozen_and_dead_nodes_and_quorum_loss() -> None:
+    with run_cluster() as cluster:
+        report = wait_until_healthy(cluster)
+        assert [member["id"] for member in report["members"]] == ["n1", "n2", "n3"]
+        assert all(member["answers"] and member["node"]["total_bytes"] > 0 for member in report["members"])
+        assert all(member["node"]["fsync_ms"] > 0 and member["peer_error"] is None for member in report["members"])
 
-        frozen = follower(cluster)
+        frozen = any_follower(cluster)
         cluster.kill(frozen, SIGSTOP)
-        answer = wait_for(cluster, "member", [frozen])
-        [finding] = found(answer, "member")
+        report = wait_for_findings(cluster, "member", [frozen])
+        [finding] = findings_about(report, "member")
         assert finding["severity"] == "warning"
         assert "its peer port accepts connections; the cluster cannot tolerate another failure" in finding["what"]
         cluster.kill(frozen, SIGCONT)
-        nothing_wrong(cluster)
+        wait_until_healthy(cluster)
 
         # Kill the leader last. Otherwise the other two could elect the survivor, which would briefly remain leader.
         leader = cluster.leader()
@@ -102,11 +104,13 @@ def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
         for node in dead:
             cluster.kill(node)
         wait_until("the third to be without a leader", lambda: not status_of(cluster.node_urls[left])["quorum"])
-        answer = wait_for(cluster, "member", dead)
-        assert answer["findings"][0]["severity"] == "critical"
-        assert "1 of 3 voting members" in found(answer, "quorum")[0]["what"]
-        assert all("its peer port is also unreachable: " in finding["what"] for finding in found(answer, "member"))
-        assert found(answer, "leader")
+        report = wait_for_findings(cluster, "member", dead)
+        assert report["findings"][0]["severity"] == "critical"
+        assert "1 of 3 voting members" in findings_about(report, "quorum")[0]["what"]
+        assert all(
+            "its peer port is also unreachable: " in finding["what"] for finding in findings_about(report, "member")
+        )
+        assert findings_about(report, "leader")
 
         cluster.kill(left)
         done = subprocess.run(
@@ -117,15 +121,15 @@ def test_nothing_is_wrong_until_nodes_freeze_and_die() -> None:
 
 
 @pytest.mark.cluster
-def test_nothing_is_wrong_while_files_are_written() -> None:
-    with running() as cluster:
-        nothing_wrong(cluster)
+def test_doctor_reports_no_problems_during_writes() -> None:
+    with run_cluster() as cluster:
+        wait_until_healthy(cluster)
         stop = threading.Event()
         with ThreadPoolExecutor() as pool:
             writer = pool.submit(write_files, cluster, stop)
             try:
-                wait_until("chunks that lack somewhere", lambda: lacking(cluster))
-                nothing_wrong(cluster)
+                wait_until("chunks that lack somewhere", lambda: has_missing_chunks(cluster))
+                wait_until_healthy(cluster)
             finally:
                 stop.set()
             assert writer.result() > 0
@@ -141,51 +145,51 @@ def write_files(cluster: LocalCluster, stop: threading.Event) -> int:
     return count
 
 
-def lacking(cluster: LocalCluster) -> bool:
+def has_missing_chunks(cluster: LocalCluster) -> bool:
     with cluster.client() as client:
         return any(member.missing_chunks for member in client.cluster_status().members)
 
 
 @pytest.mark.cluster
-def test_members_that_speak_tls_are_asked_too_and_a_configuration_is_looked_at(tmp_path: Path) -> None:
-    with running(tls=True) as cluster:
-        answer = nothing_wrong(cluster)
+def test_doctor_checks_tls_members_and_a_configuration_file(tmp_path: Path) -> None:
+    with run_cluster(tls=True) as cluster:
+        report = wait_until_healthy(cluster)
         good = cluster.dir / "n1" / "raftfs.toml"
-        assert not found(doctor(cluster, "--config", str(good))[1], "config")
+        assert not findings_about(run_doctor(cluster, "--config", str(good))[1], "config")
         bad = tmp_path / "raftfs.toml"
-        bad.write_text(good.read_text().replace(answer["cluster_id"], "another"))
-        code, judged = doctor(cluster, "--config", str(bad))
-        [finding] = found(judged, "config")
+        bad.write_text(good.read_text().replace(report["cluster_id"], "another"))
+        code, bad_report = run_doctor(cluster, "--config", str(bad))
+        [finding] = findings_about(bad_report, "config")
         assert (code, finding["severity"], finding["where"]) == (exit_codes.FAILURE, "critical", str(bad))
         assert "belongs to member 'n1' of cluster" in finding["what"]
-        for member in answer["members"]:
+        for member in report["members"]:
             assert {certificate["name"] for certificate in member["node"]["certificates"]} == {"client", "peer"}
-            assert all(certificate["expires_ms"] > SOON_MS for certificate in member["node"]["certificates"])
+            assert all(certificate["expires_ms"] > TOMORROW_MS for certificate in member["node"]["certificates"])
 
 
-def own_clock(offset: Path) -> list[str]:
+def clock_offset_prefix(offset: Path) -> list[str]:
     """Return a command prefix that shifts the command's clock by the offset in the file."""
     try:
-        words = ["unshare", "--mount", *clock.before(faketime(), offset)]
+        words = ["unshare", "--mount", *clock.faketime_prefix(find_libfaketime(), offset)]
     except CannotRun as error:
-        not_shown(f"clocks that are apart; {error}")
+        skip_unsupported(f"clocks that are apart; {error}")
     done = subprocess.run([*words, "true"], capture_output=True, text=True, check=False)
     if done.returncode:
-        not_shown(f"clocks that are apart; this user may not: {done.stderr.strip()}")
+        skip_unsupported(f"clocks that are apart; this user may not: {done.stderr.strip()}")
     return words
 
 
 @pytest.mark.cluster
-def test_a_clock_that_is_wrong_is_found(tmp_path: Path) -> None:
+def test_doctor_reports_clock_skew(tmp_path: Path) -> None:
     offset = tmp_path / "offset"
     offset.write_text("-90")
-    program = own_clock(offset)
-    with running() as cluster:
-        level(cluster)
-        late = follower(cluster)
+    program = clock_offset_prefix(offset)
+    with run_cluster() as cluster:
+        wait_caught_up(cluster)
+        late = any_follower(cluster)
         cluster.stop(late)
         cluster.start(late, program=[*program, *raftfs_command()])
-        [finding] = found(wait_for(cluster, "clock", [late]), "clock")
+        [finding] = findings_about(wait_for_findings(cluster, "clock", [late]), "clock")
         assert "behind" in finding["what"]
 
         offset.write_text("+5184000")  # 60 days ahead; this node is then made the leader
@@ -201,7 +205,7 @@ def test_a_clock_that_is_wrong_is_found(tmp_path: Path) -> None:
 # --- checks on synthetic status responses ---
 
 
-def status(me: str, **changes: Any) -> ClusterStatus:
+def fake_status(me: str, **changes: Any) -> ClusterStatus:
     members = [
         {"id": f"n{i}", "url": f"http://n{i}", "peer": f"n{i}:1", "role": "leader" if i == 1 else "follower",
          "reachable": True, "applied_index": 7, "lag": 0, "missing_chunks": 0, "formats": {"min": 1, "max": 1}}
@@ -225,22 +229,22 @@ def status(me: str, **changes: Any) -> ClusterStatus:
     return ClusterStatus.model_validate(values)
 
 
-SOON_MS = int(time.time() * 1000) + 86_400_000
+TOMORROW_MS = int(time.time() * 1000) + 86_400_000
 
 
-def judge(n1: dict[str, Any] | None = None, n2: dict[str, Any] | None = None) -> list[Finding]:
+def findings_for(n1: dict[str, Any] | None = None, n2: dict[str, Any] | None = None) -> list[Finding]:
     """Return the findings for three responding members, with changes to the status of the first two."""
     views = [
-        View(name, f"http://{name}", status(name, **changes or {}), "", 999_990.0, 1_000_010.0)
+        MemberProbe(name, f"http://{name}", fake_status(name, **changes or {}), "", 999_990.0, 1_000_010.0)
         for name, changes in (("n1", n1), ("n2", n2), ("n3", {}))
     ]
     first = views[0].status
     assert first is not None
-    return examine(first, views)
+    return find_problems(first, views)
 
 
-def test_equal_members_have_no_findings() -> None:
-    assert judge() == []
+def test_healthy_members_have_no_findings() -> None:
+    assert findings_for() == []
 
 
 @pytest.mark.parametrize(
@@ -265,7 +269,7 @@ def test_equal_members_have_no_findings() -> None:
         ({}, {"node__fsync_ms": 120.0}, "fsync", "n2", "warning"),
         ({}, {"n3__reachable": False}, "peer", "n3", "warning"),
         ({}, {"node__certificates": [{"name": "client", "expires_ms": 1000}]}, "certificate", "n2", "critical"),
-        ({}, {"node__certificates": [{"name": "client", "expires_ms": SOON_MS}]}, "certificate", "n2", "warning"),
+        ({}, {"node__certificates": [{"name": "client", "expires_ms": TOMORROW_MS}]}, "certificate", "n2", "warning"),
         ({}, {"node__checks": [{"name": "quorum", "ok": False, "text": "x"}]}, "ready", "n2", "warning"),
         ({}, {"state_hash": "bb"}, "states", "n1,n2,n3", "critical"),
         ({"n2__differs": True}, {}, "states", "n1,n2", "critical"),
@@ -277,10 +281,10 @@ def test_equal_members_have_no_findings() -> None:
         ({}, {"node__id": "n3"}, "member", "n2", "critical"),
     ],
 )
-def test_each_thing_that_is_wrong_is_found(
+def test_each_problem_produces_a_finding(
     n1: dict[str, Any], n2: dict[str, Any], about: str, where: str, severity: str
 ) -> None:
-    findings = judge(n1, n2)
+    findings = findings_for(n1, n2)
     assert (about, where, severity) in [(finding.about, finding.where, finding.severity) for finding in findings]
     assert all(finding.what and finding.do for finding in findings)
 
@@ -295,25 +299,29 @@ def test_each_thing_that_is_wrong_is_found(
         (None, 9, 7, True),  # a member on an older release
     ],
 )
-def test_chunks_that_came_later_are_not_waited_for(complete: int | None, applied: int, goal: int, lacks: bool) -> None:
+def test_chunks_written_after_the_first_check_are_not_reported_missing(
+    complete: int | None, applied: int, goal: int, lacks: bool
+) -> None:
     changes = {"n2__missing_chunks": 2, "n2__complete_index": complete, "n2__applied_index": applied}
-    view = View("n2", "http://n2", status("n2", **changes), "", 999_990.0, 1_000_010.0)
+    view = MemberProbe("n2", "http://n2", fake_status("n2", **changes), "", 999_990.0, 1_000_010.0)
     assert view.status is not None
-    assert ("chunks" in [finding.about for finding in examine(view.status, [view], goal)]) is lacks
+    assert ("chunks" in [finding.about for finding in find_problems(view.status, [view], goal)]) is lacks
 
 
-def test_what_the_way_of_an_answer_explains_is_no_wrong_clock() -> None:
-    slow = View("n2", "http://n2", status("n2", node__time_ms=1_003_000), "", 999_000.0, 1_007_000.0)
-    quick = [View(name, f"http://{name}", status(name), "", 999_990.0, 1_000_010.0) for name in ("n1", "n3")]
-    assert examine(status("n1"), [quick[0], slow, quick[1]]) == []
+def test_request_latency_is_not_reported_as_clock_skew() -> None:
+    slow = MemberProbe("n2", "http://n2", fake_status("n2", node__time_ms=1_003_000), "", 999_000.0, 1_007_000.0)
+    quick = [
+        MemberProbe(name, f"http://{name}", fake_status(name), "", 999_990.0, 1_000_010.0) for name in ("n1", "n3")
+    ]
+    assert find_problems(fake_status("n1"), [quick[0], slow, quick[1]]) == []
 
 
 @pytest.mark.parametrize(
     ("times", "wrong"), [((1_000_000,), []), ((6_000_000,), ["n1"]), ((6_000_000, 1_000_000), ["n1"])]
 )
-def test_of_few_members_the_clock_of_this_machine_says_which_is_wrong(times: tuple[int, ...], wrong: list[str]) -> None:
+def test_local_clock_identifies_the_skewed_member_in_a_small_cluster(times: tuple[int, ...], wrong: list[str]) -> None:
     views = [
-        View(f"n{i}", f"http://n{i}", status(f"n{i}", node__time_ms=time_ms), "", 999_990.0, 1_000_010.0)
+        MemberProbe(f"n{i}", f"http://n{i}", fake_status(f"n{i}", node__time_ms=time_ms), "", 999_990.0, 1_000_010.0)
         for i, time_ms in enumerate(times, 1)
     ]
-    assert [finding.where for finding in examine(status("n1"), views) if finding.about == "clock"] == wrong
+    assert [finding.where for finding in find_problems(fake_status("n1"), views) if finding.about == "clock"] == wrong

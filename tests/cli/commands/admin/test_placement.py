@@ -10,10 +10,10 @@ from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 
 
-def test_large_files_are_placed_on_two_of_three_members_and_back(raftfs: Raftfs) -> None:
-    said = raftfs("cluster", "capacity").out
-    assert said.startswith("large files are stored on every member: ")
-    assert "with one more member: capacity " in said
+def test_place_changes_the_replication_factor_and_drains_members(raftfs: Raftfs) -> None:
+    shown = raftfs("cluster", "capacity").out
+    assert shown.startswith("large files are stored on every member: ")
+    assert "with one more member: capacity " in shown
     planned = raftfs("cluster", "place", "--copies", "2", "--dry-run")
     assert (planned.code, "with replication factor 2: " in planned.out) == (0, True)
     assert json.loads(raftfs("cluster", "capacity", "--json").out)["copies"] == 0
@@ -29,7 +29,7 @@ def test_large_files_are_placed_on_two_of_three_members_and_back(raftfs: Raftfs)
     assert raftfs("cluster", "capacity").out.startswith("large files are stored on every member: ")
 
 
-def test_mistakes_are_named(raftfs: Raftfs) -> None:
+def test_invalid_place_options_are_explained(raftfs: Raftfs) -> None:
     for words, reason in (
         (("--copies", "two"), '--copies takes a number or "all"'),
         (("--copies", "4"), "factor of 4 requires 4 members"),
@@ -41,7 +41,7 @@ def test_mistakes_are_named(raftfs: Raftfs) -> None:
         assert (done.code != exit_codes.OK, reason in done.err) == (True, True), done
 
 
-def test_the_progress_of_a_member_that_has_not_counted_its_chunks() -> None:
+def test_progress_text_says_when_missing_chunks_are_not_counted_yet() -> None:
     member = Member(
         id="n4", url="u", peer="p", role="learner", reachable=True, applied_index=0, lag=7, missing_chunks=None
     )

@@ -12,12 +12,12 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
-from tests.cli.conftest import CALM, Raftfs
+from tests.cli.conftest import NO_ELECTIONS, Raftfs
 
 
 @pytest.fixture(scope="module")
 def cluster() -> Iterator[LocalCluster]:
-    with LocalCluster(nodes=1, auth=True, **CALM) as cluster:
+    with LocalCluster(nodes=1, auth=True, **NO_ELECTIONS) as cluster:
         yield cluster
 
 
@@ -33,25 +33,25 @@ def _share_count(raftfs: Raftfs) -> int:
     return len(json.loads(raftfs("share", "--list", "--json").out)["shares"])
 
 
-def test_the_flag_revokes_the_shares(raftfs: Raftfs) -> None:
+def test_shares_option_also_revokes_the_shares_of_the_token(raftfs: Raftfs) -> None:
     assert raftfs("token", "revoke", "--shares", "stolen").out == "stolen: revoked, with 1 share\n"
     assert _share_count(raftfs) == 0
 
 
-def test_without_a_terminal_a_hint_names_a_command_that_works(raftfs: Raftfs) -> None:
+def test_revoke_without_a_terminal_suggests_a_working_command(raftfs: Raftfs) -> None:
     done = raftfs("token", "revoke", "stolen")
     assert (done.code, done.out, _share_count(raftfs)) == (0, "stolen: revoked\n", 1)
     assert raftfs(*done.err.partition("run: raftfs ")[2].split()).code == 0
     assert _share_count(raftfs) == 0
 
 
-def test_shares_are_kept_on_request(raftfs: Raftfs) -> None:
+def test_keep_shares_option_keeps_the_shares(raftfs: Raftfs) -> None:
     done = raftfs("token", "revoke", "--keep-shares", "--json", "stolen")
     assert (len(json.loads(done.out)["kept_shares"]), done.err, _share_count(raftfs)) == (1, "", 1)
 
 
 @pytest.mark.parametrize(("typed", "left"), [(b"y\n", 0), (b"n\n", 1)])
-def test_a_terminal_is_asked(raftfs: Raftfs, typed: bytes, left: int) -> None:
+def test_revoke_prompts_about_shares_on_a_terminal(raftfs: Raftfs, typed: bytes, left: int) -> None:
     ours, theirs = pty.openpty()
     try:
         os.write(ours, typed)

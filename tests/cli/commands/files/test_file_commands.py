@@ -16,7 +16,7 @@ import pytest
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
-from tests.cli.conftest import Done, Raftfs
+from tests.cli.conftest import CliResult, Raftfs
 
 
 @pytest.fixture
@@ -25,16 +25,16 @@ def top(request: pytest.FixtureRequest) -> str:
     return f"/{request.node.name}"
 
 
-def test_a_file_goes_there_and_comes_back(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_put_and_get_round_trip_a_file(raftfs: Raftfs, home: Path, top: str) -> None:
     data = os.urandom(200_000)
     (home / "a.bin").write_bytes(data)
-    assert raftfs("put", "a.bin", f"{top}/deep/b.bin") == Done(0, f"sent {top}/deep/b.bin\n", "")
+    assert raftfs("put", "a.bin", f"{top}/deep/b.bin") == CliResult(0, f"sent {top}/deep/b.bin\n", "")
     done = raftfs("get", f"{top}/deep/b.bin", "new/c.bin")
-    assert done == Done(0, f"fetched {top}/deep/b.bin\n", "")
+    assert done == CliResult(0, f"fetched {top}/deep/b.bin\n", "")
     assert (home / "new" / "c.bin").read_bytes() == data
 
 
-def test_words_decide_where_things_go(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_put_and_get_resolve_targets_as_cp_does(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("a")
     (home / "b.txt").write_text("b")
     assert raftfs("put", "a.txt", f"{top}/new/").out == f"sent {top}/new/a.txt\n"
@@ -50,17 +50,17 @@ def test_words_decide_where_things_go(raftfs: Raftfs, home: Path, top: str) -> N
     assert (home / "b.txt").read_text() == "b"
 
 
-def test_two_local_files_are_a_source_and_a_target(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_put_warns_if_the_target_also_names_a_local_file(raftfs: Raftfs, home: Path, top: str) -> None:
     name = top[1:]
     (home / "a").write_text("a")
     (home / name).write_text("b")
     done = raftfs("put", "a", name)
     assert (done.code, done.out) == (0, f"sent {top}\n")
     assert f"{name} is treated as the destination in the store; the local {name} is not uploaded" in done.err
-    assert raftfs("put", "-q", "a", name) == Done(0, "", "")
+    assert raftfs("put", "-q", "a", name) == CliResult(0, "", "")
 
 
-def _make_tree(top: Path) -> None:
+def _create_tree(top: Path) -> None:
     (top / "sub" / "deeper").mkdir(parents=True)
     (top / "empty").mkdir()
     (top / "nothing.txt").touch()
@@ -69,32 +69,34 @@ def _make_tree(top: Path) -> None:
     (top / "sub" / "deeper" / "größe.bin").write_bytes(os.urandom(50_000))
 
 
-def _same(left: Path, right: Path) -> bool:
+def _trees_equal(left: Path, right: Path) -> bool:
     compared = filecmp.dircmp(left, right, ignore=[])
     names = not (compared.left_only or compared.right_only or compared.funny_files)
     _, differing, errors = filecmp.cmpfiles(left, right, compared.common_files, shallow=False)
-    return names and not differing and not errors and all(_same(left / d, right / d) for d in compared.common_dirs)
+    return (
+        names and not differing and not errors and all(_trees_equal(left / d, right / d) for d in compared.common_dirs)
+    )
 
 
-def test_trees_go_there_and_come_back(raftfs: Raftfs, home: Path, cluster: LocalCluster, top: str) -> None:
-    _make_tree(home / "tree")
+def test_put_and_get_round_trip_a_directory_tree(raftfs: Raftfs, home: Path, cluster: LocalCluster, top: str) -> None:
+    _create_tree(home / "tree")
     done = raftfs("put", "-r", "tree", top)
     assert done.code == 0, done.err
     assert len(done.out.splitlines()) == 23
     assert done.out.splitlines()[-1].startswith("22 files, ")
     for node, url in cluster.node_urls.items():
         assert raftfs("--endpoint", url, "get", "-r", top, node).code == 0
-        assert _same(home / "tree", home / node)
+        assert _trees_equal(home / "tree", home / node)
     assert raftfs("put", "-r", "tree", top).out.startswith(f"sent {top}/tree/")
     assert raftfs("put", "-r", "tree/.", f"{top}/flat").code == 0
     (home / "here").mkdir()
     assert raftfs("get", "-r", f"{top}/flat/.", "here").code == 0
     assert sorted(path.name for path in (home / "here").iterdir()) == sorted(p.name for p in (home / "tree").iterdir())
     assert raftfs("get", "-r", f"{top}/flat", "out/").code == 0
-    assert _same(home / "tree", home / "out" / "flat")
+    assert _trees_equal(home / "tree", home / "out" / "flat")
 
 
-def test_what_cannot_be_sent_is_named_and_the_rest_is_sent(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_recursive_put_reports_unreadable_files_and_uploads_the_rest(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "tree").mkdir()
     (home / "tree" / "a").write_text("a")
     (home / "tree" / "link").symlink_to("gone")
@@ -113,35 +115,35 @@ def test_what_cannot_be_sent_is_named_and_the_rest_is_sent(raftfs: Raftfs, home:
     assert raftfs("ls", f"{top}/more").code == exit_codes.NOT_FOUND
 
 
-def test_a_directory_needs_the_option(raftfs: Raftfs, home: Path, top: str) -> None:
-    _make_tree(home / "tree")
+def test_put_get_and_rm_of_a_directory_require_recursive(raftfs: Raftfs, home: Path, top: str) -> None:
+    _create_tree(home / "tree")
     done = raftfs("put", "tree", top)
-    assert done == Done(exit_codes.CONFLICT, "", "raftfs: tree is a directory (use -r to copy directories)\n")
+    assert done == CliResult(exit_codes.CONFLICT, "", "raftfs: tree is a directory (use -r to copy directories)\n")
     raftfs("mkdir", top)
     done = raftfs("get", top, "out")
-    assert done == Done(exit_codes.CONFLICT, "", f"raftfs: {top} is a directory (use -r to copy directories)\n")
+    assert done == CliResult(exit_codes.CONFLICT, "", f"raftfs: {top} is a directory (use -r to copy directories)\n")
     done = raftfs("rm", top)
     assert (done.code, done.out) == (exit_codes.CONFLICT, "")
     assert "use -r to delete it and its contents" in done.err
 
 
-def test_listing(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_ls_and_tree_list_files_and_directories(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("12345")
     raftfs("put", "a.txt", f"{top}/sub/a.txt")
     raftfs("put", "a.txt", f"{top}/b.csv")
     raftfs("mkdir", f"{top}/void")
-    assert raftfs("ls", top) == Done(0, "b.csv\nsub/\nvoid/\n", "")
+    assert raftfs("ls", top) == CliResult(0, "b.csv\nsub/\nvoid/\n", "")
     assert sorted(raftfs("ls", "-r", top).out.split()) == ["b.csv", "sub/", "sub/a.txt", "void/"]
     assert raftfs("ls", "--glob", "*.csv", top).out == "b.csv\n"
     assert raftfs("ls", f"{top}/b.csv").out == "b.csv\n"
-    assert raftfs("ls", f"{top}/void") == Done(0, "", "")
+    assert raftfs("ls", f"{top}/void") == CliResult(0, "", "")
     line = raftfs("ls", "-l", f"{top}/b.csv").out.split()
     assert (line[0], line[1], line[-1]) == ("-", "5", "b.csv")
     assert raftfs("tree", top).out == f"{top}\n├── b.csv\n├── sub/\n│   └── a.txt\n└── void/\n"
     assert raftfs("ls", f"{top}/gone").code == exit_codes.NOT_FOUND
 
 
-def test_a_name_takes_one_line_whatever_is_in_it(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_newline_in_a_name_is_escaped_in_listings(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a\nb").write_text("x")
     assert raftfs("put", "a\nb", f"{top}/").code == 0
     assert raftfs("ls", top).out == "a\\nb\n"
@@ -149,7 +151,7 @@ def test_a_name_takes_one_line_whatever_is_in_it(raftfs: Raftfs, home: Path, top
     assert raftfs("tree", top).out.splitlines() == [top, "└── a\\nb"]
 
 
-def test_names_that_are_listed_are_there(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_ls_prints_unicode_names_unchanged(raftfs: Raftfs, home: Path, top: str) -> None:
     names = ["2.06\u202fPM.png", "全角\u3000名", "\U0001f468\u200d\U0001f469"]
     for name in names:
         (home / name).write_text("x")
@@ -158,17 +160,17 @@ def test_names_that_are_listed_are_there(raftfs: Raftfs, home: Path, top: str) -
     assert raftfs("ls", "--glob", "*", top).out.splitlines() == sorted(names), "by the whole program, too"
 
 
-def test_names_end_with_nul_when_asked(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_ls_null_option_terminates_names_with_nul(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a\nb").write_text("x")
     raftfs("put", "a\nb", f"{top}/sub/a\nb")
     assert raftfs("ls", "-0", "-r", top).out == "sub/\0sub/a\nb\0"
     assert raftfs("ls", "-0", "-l", top).code == exit_codes.USAGE
 
 
-def test_moves_do_not_replace_what_they_have_just_moved(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_mv_cp_and_get_reject_sources_with_the_same_target(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a").write_text("x")
-    for folder in ("one", "two"):
-        raftfs("put", "a", f"{top}/{folder}/a")
+    for directory in ("one", "two"):
+        raftfs("put", "a", f"{top}/{directory}/a")
     for command in (["mv"], ["cp"], ["get"]):
         target = "." if command == ["get"] else f"{top}/"
         done = raftfs(*command, f"{top}/one/a", f"{top}/two/a", target)
@@ -176,7 +178,7 @@ def test_moves_do_not_replace_what_they_have_just_moved(raftfs: Raftfs, home: Pa
     assert raftfs("ls", "-r", top).out.split() == ["one/", "one/a", "two/", "two/a"]
 
 
-def test_the_longest_names_come_back(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_get_downloads_a_file_with_a_name_of_maximum_length(raftfs: Raftfs, home: Path, top: str) -> None:
     name = "語" * 85
     (home / name).write_text("x")
     raftfs("put", name, f"{top}/")
@@ -185,7 +187,7 @@ def test_the_longest_names_come_back(raftfs: Raftfs, home: Path, top: str) -> No
     assert (home / name).read_text() == "x"
 
 
-def test_json_has_the_shapes_of_the_api(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_json_output_matches_the_http_api(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("12345")
     sent = json.loads(raftfs("put", "--json", "--content-type", "text/plain", "a.txt", f"{top}/a.txt").out)
     assert (sent["files"], sent["size"]) == (1, 5)
@@ -201,14 +203,14 @@ def test_json_has_the_shapes_of_the_api(raftfs: Raftfs, home: Path, top: str) ->
     fetched = json.loads(raftfs("get", "--json", f"{top}/a.txt", "out.txt").out)
     assert fetched["entries"] == [{"path": f"{top}/a.txt", "local": "out.txt", "type": "file", "size": 5}]
     assert json.loads(raftfs("rm", "--json", f"{top}/a.txt").out) == {"removed": [f"{top}/a.txt"]}
-    made = json.loads(raftfs("mkdir", "--json", f"{top}/d").out)
-    assert made["entries"][0]["type"] == "directory"
+    created = json.loads(raftfs("mkdir", "--json", f"{top}/d").out)
+    assert created["entries"][0]["type"] == "directory"
     status = json.loads(raftfs("cluster", "status", "--json").out)
     assert [member["id"] for member in status["members"]] == ["n1", "n2", "n3"]
     assert status["quorum"] is True
 
 
-def test_errors_as_json_are_problems(raftfs: Raftfs, top: str) -> None:
+def test_json_errors_are_problem_documents(raftfs: Raftfs, top: str) -> None:
     done = raftfs("stat", "--json", top)
     problem = json.loads(done.err)
     assert (done.code, problem["code"], problem["status"]) == (exit_codes.NOT_FOUND, "not_found", 404)
@@ -216,7 +218,7 @@ def test_errors_as_json_are_problems(raftfs: Raftfs, top: str) -> None:
     assert (done.code, json.loads(done.err)["code"]) == (exit_codes.USAGE, "usage")
 
 
-def test_a_local_file_is_no_source_and_no_target_of_moves(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_mv_and_cp_reject_local_paths(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("here")
     raftfs("put", "a.txt", f"{top}/a.txt")
     for command in ("mv", "cp"):
@@ -227,30 +229,30 @@ def test_a_local_file_is_no_source_and_no_target_of_moves(raftfs: Raftfs, home: 
     assert raftfs("cp", f"{top}/a.txt"[1:], f"{top}/b.txt"[1:]).out == f"created {top}/b.txt\n"
 
 
-def test_compose(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_compose_concatenates_files_and_byte_ranges(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "digits").write_text("0123456789")
     for name in ("a", "b@5"):
         raftfs("put", "digits", f"{top}/{name}")
     parts = [f"{top}/a@2+3", f"{top}/b@5@0", f"{top}/b@5@8", f"{top}/a"]
-    assert raftfs("compose", f"{top}/made", *parts) == Done(0, f"created {top}/made\n", "")
+    assert raftfs("compose", f"{top}/made", *parts) == CliResult(0, f"created {top}/made\n", "")
     assert raftfs("cat", f"{top}/made").out == "234" + "0123456789" + "89" + "0123456789"
     assert raftfs("compose", f"{top}/made", f"{top}/a@11").code == exit_codes.USAGE
     assert raftfs("compose", f"{top}/made", f"{top}/b@5").code == exit_codes.NOT_FOUND
 
 
-def test_what_is_in_a_directory_is_copied_without_it(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_cp_with_a_trailing_dot_copies_the_directory_contents(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a").write_text("new")
     raftfs("put", "a", f"{top}/site/css/a")
     raftfs("put", "a", f"{top}/site/b")
     assert raftfs("cp", f"{top}/site/.", f"{top}/copy").code == exit_codes.CONFLICT
-    assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy") == Done(0, f"created {top}/copy\n", "")
+    assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy") == CliResult(0, f"created {top}/copy\n", "")
     raftfs("mv", f"{top}/copy/css/a", f"{top}/copy/css/old")
     assert raftfs("cp", "-r", f"{top}/site/.", f"{top}/copy").code == 0
     assert raftfs("ls", "-r", f"{top}/copy").out.split() == ["b", "css/", "css/a", "css/old"]
     assert raftfs("cp", "-r", f"{top}/site/b/.", f"{top}/c").code == exit_codes.CONFLICT
 
 
-def test_rearranging(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_mv_cp_and_rm_handle_files_and_directories(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("a")
     (home / "b.txt").write_text("b")
     raftfs("put", "a.txt", "b.txt", top)
@@ -267,37 +269,39 @@ def test_rearranging(raftfs: Raftfs, home: Path, top: str) -> None:
     assert raftfs("rm", f"{top}/b.txt", f"{top}/dir2/a.txt").out == f"removed {top}/b.txt\nremoved {top}/dir2/a.txt\n"
     assert raftfs("rm", "-r", top).code == 0
     assert raftfs("rm", top).code == exit_codes.NOT_FOUND
-    assert raftfs("rm", "-f", top) == Done(0, "", "")
+    assert raftfs("rm", "-f", top) == CliResult(0, "", "")
 
 
-def test_appending(raftfs: Raftfs, process: Callable[..., Done], home: Path, top: str) -> None:
+def test_append_creates_and_extends_a_file_and_checks_the_offset(
+    raftfs: Raftfs, process: Callable[..., CliResult], home: Path, top: str
+) -> None:
     (home / "a.txt").write_text("one")
-    assert raftfs("append", "a.txt", f"{top}/new/log") == Done(0, f"appended to {top}/new/log, now 3 bytes\n", "")
+    assert raftfs("append", "a.txt", f"{top}/new/log") == CliResult(0, f"appended to {top}/new/log, now 3 bytes\n", "")
     assert process("append", "--offset", "3", "-", f"{top}/new/log", stdin="two").code == 0
     assert raftfs("append", "--offset", "3", "a.txt", f"{top}/new/log").code == exit_codes.CONFLICT
     assert raftfs("cat", f"{top}/new/log").out == "onetwo"
     assert json.loads(raftfs("append", "--json", "a.txt", f"{top}/new/log").out)["size"] == 9
 
 
-def test_what_was_done_before_an_error_is_printed(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_changes_completed_before_an_error_are_printed(raftfs: Raftfs, home: Path, top: str) -> None:
     raftfs("mkdir", "-p", f"{top}/d")
     (home / "d").write_text("a file")
-    refused = f"raftfs: {top}/d is a directory (a file cannot replace a directory: specify a path inside it)\n"
-    assert raftfs("put", "d", f"{top}/") == Done(exit_codes.CONFLICT, "", refused)
+    message = f"raftfs: {top}/d is a directory (a file cannot replace a directory: specify a path inside it)\n"
+    assert raftfs("put", "d", f"{top}/") == CliResult(exit_codes.CONFLICT, "", message)
     done = raftfs("mkdir", f"{top}/new", f"{top}/d")
     assert (done.code, done.out) == (exit_codes.CONFLICT, f"created {top}/new\n")
     done = raftfs("--json", "rm", "-r", f"{top}/new", f"{top}/none", f"{top}/d")
     assert (done.code, json.loads(done.out)) == (exit_codes.NOT_FOUND, {"removed": [f"{top}/new"]})
 
 
-def test_directories_are_made(raftfs: Raftfs, top: str) -> None:
+def test_mkdir_needs_parents_option_for_missing_parents_or_existing_paths(raftfs: Raftfs, top: str) -> None:
     assert raftfs("mkdir", f"{top}/a/b").code == exit_codes.NOT_FOUND
-    assert raftfs("mkdir", "-p", f"{top}/a/b") == Done(0, f"created {top}/a/b\n", "")
+    assert raftfs("mkdir", "-p", f"{top}/a/b") == CliResult(0, f"created {top}/a/b\n", "")
     assert raftfs("mkdir", f"{top}/a/b").code == exit_codes.CONFLICT
     assert raftfs("mkdir", "-p", f"{top}/a/b").code == 0
 
 
-def test_preconditions(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_failed_preconditions_exit_as_conflict(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("a")
     assert raftfs("put", "--if-absent", "a.txt", f"{top}/a").code == 0
     assert raftfs("put", "--if-absent", "a.txt", f"{top}/a").code == exit_codes.CONFLICT
@@ -307,7 +311,7 @@ def test_preconditions(raftfs: Raftfs, home: Path, top: str) -> None:
     assert raftfs("rm", "--if-match", str(revision), f"{top}/a").code == exit_codes.CONFLICT
 
 
-def test_older_revisions_and_other_consistencies(raftfs: Raftfs, home: Path, top: str) -> None:
+def test_cat_accepts_revision_and_consistency_options(raftfs: Raftfs, home: Path, top: str) -> None:
     (home / "a.txt").write_text("old")
     raftfs("put", "a.txt", f"{top}/a")
     revision = str(json.loads(raftfs("stat", "--json", f"{top}/a").out)["revision"])
@@ -319,7 +323,7 @@ def test_older_revisions_and_other_consistencies(raftfs: Raftfs, home: Path, top
     assert raftfs("cat", "--consistency", "fresh", f"{top}/a").code == exit_codes.USAGE
 
 
-def test_bytes_through_pipes(home: Path, top: str) -> None:
+def test_binary_data_round_trips_through_stdin_and_stdout(home: Path, top: str) -> None:
     data = os.urandom(3_000_000)
     sent = subprocess.run([*raftfs_command(), "put", "-", f"{top}/a"], input=data, capture_output=True, check=True)
     assert sent.stdout == f"sent {top}/a\n".encode()
@@ -329,7 +333,7 @@ def test_bytes_through_pipes(home: Path, top: str) -> None:
         assert done.stderr == b""
 
 
-def test_a_reader_that_leaves_ends_the_command_quietly(home: Path, top: str) -> None:
+def test_cat_exits_quietly_on_a_broken_pipe(home: Path, top: str) -> None:
     (home / "a.bin").write_bytes(bytes(5_000_000))
     subprocess.run([*raftfs_command(), "put", "-q", "a.bin", f"{top}/a"], check=True)
     with subprocess.Popen(
@@ -343,7 +347,7 @@ def test_a_reader_that_leaves_ends_the_command_quietly(home: Path, top: str) -> 
         assert child.stderr.read() == b""
 
 
-def test_progress_shows_on_a_terminal_and_only_there(home: Path, top: str) -> None:
+def test_progress_bar_is_shown_only_on_the_terminal(home: Path, top: str) -> None:
     """The bar goes to standard error, which is a terminal, and the result line to standard output, a pipe."""
     (home / "a.bin").write_bytes(os.urandom(8_000_000))
     ours, theirs = pty.openpty()
@@ -375,7 +379,7 @@ def _read_terminal(fd: int) -> str:
         shown += block
 
 
-def test_the_shell_reads_a_pipe(process: Callable[..., Done], home: Path, top: str) -> None:
+def test_shell_runs_commands_from_a_pipe(process: Callable[..., CliResult], home: Path, top: str) -> None:
     name = top.removeprefix("/")
     (home / f"{name}.txt").write_text("hello")
     script = f"CONN\nUPLD\n{name}.txt\nUPLD+ {name}.txt /{name}2.txt\nLIST\nls -l {top}.txt\ncat {top}.txt\nQUIT\n"
@@ -392,7 +396,7 @@ def test_the_shell_reads_a_pipe(process: Callable[..., Done], home: Path, top: s
     assert f"{name}2.txt" in done.out
 
 
-def test_the_shell_prompts_on_a_terminal(home: Path) -> None:
+def test_shell_prompts_on_a_terminal(home: Path) -> None:
     ours, theirs = pty.openpty()
     with subprocess.Popen(
         [*raftfs_command(), "shell"], env=os.environ | {"TERM": "dumb"}, stdin=theirs, stdout=theirs, stderr=theirs
@@ -405,7 +409,7 @@ def test_the_shell_prompts_on_a_terminal(home: Path) -> None:
     assert child.returncode == exit_codes.USAGE
 
 
-def test_nobody_answers(raftfs: Raftfs) -> None:
+def test_ls_exits_as_unavailable_if_no_server_responds(raftfs: Raftfs) -> None:
     done = raftfs("ls", "--endpoint", "http://127.0.0.1:9", "--timeout", "3")
     assert (done.code, done.out) == (exit_codes.UNAVAILABLE, "")
     assert done.err.count("\n") == 1
@@ -427,24 +431,24 @@ def test_nobody_answers(raftfs: Raftfs) -> None:
         ["node", "run", "--config", "no-such-file.toml"],
     ],
 )
-def test_wrong_words_are_a_usage_error_in_one_line(raftfs: Raftfs, words: list[str]) -> None:
+def test_invalid_arguments_print_a_one_line_usage_error(raftfs: Raftfs, words: list[str]) -> None:
     done = raftfs(*words)
     assert (done.code, done.out) == (exit_codes.USAGE, "")
     assert done.err.startswith("raftfs: ")
     assert done.err.count("\n") == 1
 
 
-def test_a_missing_local_file_is_named(raftfs: Raftfs, top: str) -> None:
+def test_put_reports_a_missing_local_file(raftfs: Raftfs, top: str) -> None:
     done = raftfs("put", "gone.txt", top)
-    assert done == Done(exit_codes.NOT_FOUND, "", "raftfs: gone.txt: No such file or directory\n")
+    assert done == CliResult(exit_codes.NOT_FOUND, "", "raftfs: gone.txt: No such file or directory\n")
 
 
-def test_the_package_alone_loads_no_client(home: Path) -> None:
+def test_importing_raftfs_does_not_import_client_dependencies(home: Path) -> None:
     code = "import sys, raftfs; assert not {'aiohttp', 'pydantic'} & sys.modules.keys(); raftfs.connect; raftfs.Client"
     subprocess.run([sys.executable, "-c", code], check=True)
 
 
-def test_a_client_command_does_not_load_the_server(home: Path) -> None:
+def test_client_command_does_not_import_the_server(home: Path) -> None:
     """For a fast start, the Raft engine, the state machine and the HTTP server must not be imported."""
     code = (
         "import sys; from raftfs_cli.main import run; run(['stat', '/']);"

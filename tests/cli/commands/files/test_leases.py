@@ -17,18 +17,18 @@ from raftfs.testing.processes import Process, raftfs_command, raftfs_environment
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 
-ME = shlex.join(raftfs_command())
+RAFTFS_COMMAND = shlex.join(raftfs_command())
 
 
-def test_a_command_runs_while_nobody_else_has_the_lease(raftfs: Raftfs, cluster: LocalCluster) -> None:
-    second = f"{ME} lease run --wait 0 nightly -- echo never"
-    script = f"echo $RAFTFS_LEASE; {second}; echo $?; {ME} lease list --json; exit 7"
+def test_lease_run_holds_the_lease_exclusively_while_the_command_runs(raftfs: Raftfs, cluster: LocalCluster) -> None:
+    second = f"{RAFTFS_COMMAND} lease run --wait 0 nightly -- echo never"
+    script = f"echo $RAFTFS_LEASE; {second}; echo $?; {RAFTFS_COMMAND} lease list --json; exit 7"
     done = raftfs("lease", "run", "nightly", "--", "sh", "-c", script)
     assert done.code == 7
-    claim, refused, listed = done.out.splitlines()
+    claim, second_code, listed = done.out.splitlines()
     (lease,) = json.loads(listed)["leases"]
     assert claim == f"/nightly={lease['token']}"
-    assert refused == str(exit_codes.CONFLICT)
+    assert second_code == str(exit_codes.CONFLICT)
     assert "holds the lease /nightly" in done.err
     assert raftfs("lease", "list").out == ""
     with cluster.client() as fs:
@@ -36,7 +36,7 @@ def test_a_command_runs_while_nobody_else_has_the_lease(raftfs: Raftfs, cluster:
     assert raftfs("lease", "release", "nightly").out == "released nightly\n"
 
 
-FAMILY = """
+PROCESS_TREE_SCRIPT = """
 {trap}
 setsid sleep 1000 &
 echo $!
@@ -48,13 +48,13 @@ while :; do sleep 0.1; done
 """Prints the pids of a job in its own session, an orphaned job, and the shell itself."""
 
 
-def start(command: list[str]) -> subprocess.Popen[str]:
+def start_process(command: list[str]) -> subprocess.Popen[str]:
     environment = raftfs_environment() | {"RAFTFS_ENDPOINTS": os.environ["RAFTFS_ENDPOINTS"]}
     pipe = subprocess.PIPE
     return subprocess.Popen(command, env=environment, text=True, stdin=pipe, stdout=pipe, stderr=pipe)
 
 
-def until_ready(out: IO[str] | None) -> list[str]:
+def read_until_ready(out: IO[str] | None) -> list[str]:
     assert out is not None
     before: list[str] = []
     for line in out:
@@ -64,11 +64,11 @@ def until_ready(out: IO[str] | None) -> list[str]:
     raise AssertionError(f"it ended before it was ready, after {before}")
 
 
-def test_a_lost_lease_ends_the_command_and_all_that_it_has_started(home: Path, cluster: LocalCluster) -> None:
+def test_losing_the_lease_terminates_the_command_and_its_descendants(home: Path, cluster: LocalCluster) -> None:
     """This includes processes that survive SIGTERM."""
-    script = FAMILY.format(trap="trap 'echo asked' TERM")
-    with start([*raftfs_command(), "lease", "run", "lost", "--", "sh", "-c", script]) as running:
-        family = [Process.find(int(line)) for line in until_ready(running.stdout)]
+    script = PROCESS_TREE_SCRIPT.format(trap="trap 'echo asked' TERM")
+    with start_process([*raftfs_command(), "lease", "run", "lost", "--", "sh", "-c", script]) as running:
+        family = [Process.find(int(line)) for line in read_until_ready(running.stdout)]
         with cluster.client() as fs:
             fs.lease_release("lost")
         out, err = running.communicate(timeout=60)
@@ -80,10 +80,10 @@ def test_a_lost_lease_ends_the_command_and_all_that_it_has_started(home: Path, c
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT])
-def test_who_is_stopped_stops_all_that_the_command_has_started(home: Path, number: signal.Signals) -> None:
-    script = FAMILY.format(trap="")
-    with start([*raftfs_command(), "lease", "run", "stopped", "--", "sh", "-c", script]) as running:
-        family = [Process.find(int(line)) for line in until_ready(running.stdout)]
+def test_signal_to_lease_run_terminates_all_descendants(home: Path, number: signal.Signals) -> None:
+    script = PROCESS_TREE_SCRIPT.format(trap="")
+    with start_process([*raftfs_command(), "lease", "run", "stopped", "--", "sh", "-c", script]) as running:
+        family = [Process.find(int(line)) for line in read_until_ready(running.stdout)]
         running.send_signal(number)
         running.communicate(timeout=60)
     assert running.returncode == 128 + number
@@ -91,11 +91,11 @@ def test_who_is_stopped_stops_all_that_the_command_has_started(home: Path, numbe
     assert not any(process is None or process.alive for process in family)
 
 
-def test_ctrl_c_is_for_the_command(home: Path) -> None:
+def test_ctrl_c_is_handled_by_the_command(home: Path) -> None:
     script = "trap 'echo caught; exit 5' INT; stty -onlcr; echo; echo ready; while :; do sleep 0.1; done"
     line = "exec " + shlex.join([*raftfs_command(), "lease", "run", "typed", "--", "sh", "-c", script])
-    with start(["script", "--quiet", "--return", "--command", line, "/dev/null"]) as terminal:
-        until_ready(terminal.stdout)
+    with start_process(["script", "--quiet", "--return", "--command", line, "/dev/null"]) as terminal:
+        read_until_ready(terminal.stdout)
         out, _ = terminal.communicate("\x03", timeout=60)
     assert "caught" in out
     assert terminal.returncode == 5

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.cli.conftest import Done, Raftfs
+from tests.cli.conftest import CliResult, Raftfs
 
 
 @pytest.fixture(autouse=True)
@@ -18,21 +18,21 @@ def file(home: Path, raftfs: Raftfs) -> None:
     assert raftfs("put", "a.txt", "/photos/a.txt").code == 0
 
 
-def test_a_link_is_printed_alone_and_listed_until_it_is_revoked(raftfs: Raftfs) -> None:
-    made = raftfs("share", "/photos/a.txt", "--for", "12h")
-    assert made.code == 0
-    assert "/s/" in made.out
-    assert made.out.count("\n") == 1
-    assert "works only on this host" in made.err
+def test_share_link_is_printed_once_and_listed_until_revoked(raftfs: Raftfs) -> None:
+    created = raftfs("share", "/photos/a.txt", "--for", "12h")
+    assert created.code == 0
+    assert "/s/" in created.out
+    assert created.out.count("\n") == 1
+    assert "works only on this host" in created.err
     listed = raftfs("share", "--list").out
-    assert made.out.strip().rpartition("/")[2] not in listed
+    assert created.out.strip().rpartition("/")[2] not in listed
     assert listed.splitlines()[1].split()[1] == "link"
-    assert raftfs("share", "--revoke", made.out.strip()).code == 0
+    assert raftfs("share", "--revoke", created.out.strip()).code == 0
     assert raftfs("share", "--list").out == ""
     assert raftfs("share", "--revoke", "/photos/a.txt").code != 0
 
 
-def test_a_password_comes_from_standard_input(process: Callable[..., Done], raftfs: Raftfs) -> None:
+def test_share_password_is_read_from_stdin(process: Callable[..., CliResult], raftfs: Raftfs) -> None:
     assert process("share", "/photos", "--password", stdin="").code != 0
     done = process("share", "/photos", "--password", "--json", stdin="open sesame\n")
     assert done.code == 0, done.err
@@ -42,7 +42,7 @@ def test_a_password_comes_from_standard_input(process: Callable[..., Done], raft
     assert raftfs("share", "--revoke", entry["name"]).code == 0
 
 
-def test_a_path_for_everybody(raftfs: Raftfs) -> None:
+def test_public_share_is_created_listed_and_revoked(raftfs: Raftfs) -> None:
     assert raftfs("share", "/photos", "--public").out.endswith("/v1/files/photos\n")
     assert " public " in raftfs("share", "--list").out
     assert raftfs("share", "--revoke", "/photos").code == 0
@@ -55,6 +55,6 @@ def test_a_path_for_everybody(raftfs: Raftfs) -> None:
         ("/photos", "--for", "soon"), ("/photos", "--public", "--password"), ("/no",),
     ],
 )  # fmt: skip
-def test_mistakes_make_no_share(raftfs: Raftfs, words: tuple[str, ...]) -> None:
+def test_invalid_arguments_create_no_share(raftfs: Raftfs, words: tuple[str, ...]) -> None:
     assert raftfs("share", *words).code != 0
     assert raftfs("share", "--list").out == ""

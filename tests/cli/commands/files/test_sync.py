@@ -13,10 +13,10 @@ import pytest
 
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command
-from raftfs_cli.commands.files.sync import Place, read_place
+from raftfs_cli.commands.files.sync import SyncSide, parse_side
 from raftfs_cli.terminal import exit_codes
-from tests.cli.conftest import Done, Raftfs
-from tests.support.clusters import CALM
+from tests.cli.conftest import CliResult, Raftfs
+from tests.support.clusters import NO_ELECTIONS
 
 
 @pytest.fixture
@@ -27,13 +27,13 @@ def photos(home: Path) -> Path:
     return home / "photos"
 
 
-def test_a_directory_goes_there_and_comes_back(raftfs: Raftfs, photos: Path, home: Path) -> None:
+def test_sync_round_trips_a_directory_and_diff_shows_changes(raftfs: Raftfs, photos: Path, home: Path) -> None:
     done = raftfs("sync", "--dry-run", "photos", "raftfs:/there")
     assert (done.code, done.out) == (0, "would send a/one.jpg\nwould send two *.jpg\n")
     assert raftfs("ls", "/there").code == exit_codes.NOT_FOUND
     done = raftfs("sync", "photos", "raftfs:/there")
     assert sorted(done.out.splitlines()[:2]) == ["sent /there/a/one.jpg", "sent /there/two *.jpg"]
-    assert raftfs("diff", "photos", "raftfs:/there") == Done(0, "", "")
+    assert raftfs("diff", "photos", "raftfs:/there") == CliResult(0, "", "")
 
     (photos / "a" / "one.jpg").write_text("ONE")
     (photos / "two *.jpg").unlink()
@@ -47,7 +47,7 @@ def test_a_directory_goes_there_and_comes_back(raftfs: Raftfs, photos: Path, hom
     assert (home / "back" / "a" / "one.jpg").read_text() == "ONE"
 
 
-def test_the_first_pattern_that_fits_decides(raftfs: Raftfs, photos: Path) -> None:
+def test_first_matching_filter_pattern_wins(raftfs: Raftfs, photos: Path) -> None:
     def sent(*patterns: str) -> list[str]:
         return raftfs("sync", "--dry-run", *patterns, "photos", "raftfs:/patterns").out.splitlines()
 
@@ -62,7 +62,9 @@ def test_the_first_pattern_that_fits_decides(raftfs: Raftfs, photos: Path) -> No
     assert (done.code, done.err) == (exit_codes.USAGE, "raftfs: the pattern '/' cannot match any name\n")
 
 
-def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_two_way_sync_propagates_changes_in_both_directions(
+    raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "state"))
     assert raftfs("sync", "--both", "photos", "raftfs:/both", "--dry-run").out == (
         "would send a/one.jpg\nwould send two *.jpg\n"
@@ -78,7 +80,7 @@ def test_both_ways(raftfs: Raftfs, photos: Path, home: Path, monkeypatch: pytest
     assert raftfs("sync", "--both", "raftfs:/both", "raftfs:/x").code == exit_codes.USAGE
 
 
-def test_nothing_is_removed_if_something_could_not_be_read(raftfs: Raftfs, photos: Path) -> None:
+def test_delete_is_skipped_if_a_source_file_is_unreadable(raftfs: Raftfs, photos: Path) -> None:
     raftfs("sync", "photos", "raftfs:/kept")
     (photos / "a" / "one.jpg").unlink()
     (photos / "link").symlink_to("gone")
@@ -91,19 +93,19 @@ def test_nothing_is_removed_if_something_could_not_be_read(raftfs: Raftfs, photo
     assert raftfs("cat", "/kept/a/one.jpg").out == "one"
 
 
-def test_diff_fails_if_something_cannot_be_compared(raftfs: Raftfs, photos: Path) -> None:
+def test_diff_fails_if_a_local_file_cannot_be_compared(raftfs: Raftfs, photos: Path) -> None:
     raftfs("sync", "photos", "raftfs:/compared")
     (photos / "link").symlink_to("gone")
-    said = "raftfs: not compared: photos/link: No such file or directory\n"
-    assert raftfs("diff", "raftfs:/compared", "photos") == Done(1, "", said)
-    assert raftfs("diff", "photos", "raftfs:/compared") == Done(1, "", said)
+    message = "raftfs: not compared: photos/link: No such file or directory\n"
+    assert raftfs("diff", "raftfs:/compared", "photos") == CliResult(1, "", message)
+    assert raftfs("diff", "photos", "raftfs:/compared") == CliResult(1, "", message)
     done = raftfs("diff", "--json", "raftfs:/compared", "photos")
     assert (done.code, json.loads(done.out)["skipped"]) == (
         1, [{"local": "photos/link", "detail": "photos/link: No such file or directory"}],
     )  # fmt: skip
 
 
-def test_one_that_was_killed_goes_on(raftfs: Raftfs, home: Path) -> None:
+def test_killed_sync_resumes_when_run_again(raftfs: Raftfs, home: Path) -> None:
     (home / "many").mkdir()
     for number in range(400):
         (home / "many" / f"{number}").write_bytes(os.urandom(40_000))
@@ -119,10 +121,10 @@ def test_one_that_was_killed_goes_on(raftfs: Raftfs, home: Path) -> None:
     assert len(found["added"]) == 400 - found["unchanged"]
 
 
-def test_to_another_store_which_is_not_told_the_token_of_this_one(
+def test_sync_between_stores_does_not_send_the_token_to_the_other_store(
     raftfs: Raftfs, photos: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    with LocalCluster(nodes=1, auth=True, **CALM) as other:
+    with LocalCluster(nodes=1, auth=True, **NO_ELECTIONS) as other:
         assert other.token is not None
         there = f"{other.url}:/from/here"
         raftfs("sync", "photos", "raftfs:/photos")
@@ -135,7 +137,7 @@ def test_to_another_store_which_is_not_told_the_token_of_this_one(
     assert (photos.parent / "back" / "two *.jpg").read_text() == "two"
 
 
-def test_one_side_is_in_a_store(raftfs: Raftfs, photos: Path) -> None:
+def test_sync_rejects_two_local_directories(raftfs: Raftfs, photos: Path) -> None:
     done = raftfs("sync", "photos", "/photos")
     assert done.code == exit_codes.USAGE
     assert "raftfs:/PATH" in done.err
@@ -144,20 +146,22 @@ def test_one_side_is_in_a_store(raftfs: Raftfs, photos: Path) -> None:
 @pytest.mark.parametrize(
     ("word", "place"),
     [
-        ("a b", Place(Path("a b"))),
-        ("/a", Place(Path("/a"))),
-        ("raftfs:/a", Place(path="/a")),
-        ("raftfs:///a", Place(path="/a")),
-        ("https://h:7400:/a", Place(path="/a", url="https://h:7400")),
-        ("http://h/store:/a:/b", Place(path="/a:/b", url="http://h/store")),
+        ("a b", SyncSide(Path("a b"))),
+        ("/a", SyncSide(Path("/a"))),
+        ("raftfs:/a", SyncSide(path="/a")),
+        ("raftfs:///a", SyncSide(path="/a")),
+        ("https://h:7400:/a", SyncSide(path="/a", url="https://h:7400")),
+        ("http://h/store:/a:/b", SyncSide(path="/a:/b", url="http://h/store")),
     ],
 )
-def test_what_a_word_names(word: str, place: Place) -> None:
-    assert read_place(word) == place
+def test_sync_argument_is_parsed_into_a_location(word: str, place: SyncSide) -> None:
+    assert parse_side(word) == place
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-le"])
-def test_patterns_from_a_file(raftfs: Raftfs, photos: Path, home: Path, encoding: str) -> None:
+def test_exclude_from_reads_pattern_files_in_several_encodings(
+    raftfs: Raftfs, photos: Path, home: Path, encoding: str
+) -> None:
     for name in ("größe.txt", "#1", "keep.txt"):
         (photos / name).touch()
     (home / "patterns").write_bytes("a/ \r\n\r\n# two*\r\n; two*\r\n+ keep.*\r\n*.txt\r\n- #1".encode(encoding))
@@ -165,7 +169,7 @@ def test_patterns_from_a_file(raftfs: Raftfs, photos: Path, home: Path, encoding
     assert done.out == "would send größe.txt\nwould send keep.txt\nwould send two *.jpg\n"
 
 
-def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path) -> None:
+def test_invalid_sync_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path) -> None:
     (home / "gitignore").write_text("*.log\n!keep.log\n")
     (home / "ansi").write_bytes("größe".encode("cp1252"))
     for words, reason in (
@@ -178,12 +182,12 @@ def test_wrong_arguments_change_nothing(raftfs: Raftfs, photos: Path, home: Path
     ):
         done = raftfs("sync", *words, "photos", "raftfs:/wrong")
         assert (done.code != 0, reason in done.err) == (True, True), done.err
-    for places in (["raftfs:/wrong", ""], ["photos", "raftfs:/wrong//"]):
-        assert "shell variable" in raftfs("sync", "--delete", *places).err
+    for sides in (["raftfs:/wrong", ""], ["photos", "raftfs:/wrong//"]):
+        assert "shell variable" in raftfs("sync", "--delete", *sides).err
     assert raftfs("ls", "/wrong").code == exit_codes.NOT_FOUND
 
 
-def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
+def test_max_delete_aborts_and_resync_or_trash_preserves_the_files(raftfs: Raftfs, photos: Path) -> None:
     both = ("sync", "--both", "photos", "raftfs:/mass")
     raftfs(*both)
     raftfs("rm", "-r", "/mass/a")
@@ -194,7 +198,7 @@ def test_a_mass_deletion_and_the_ways_out(raftfs: Raftfs, photos: Path) -> None:
     assert Path(trash.strip(), "a", "one.jpg").read_text() == "one"
 
 
-def test_two_way_sync_writes_nothing_through_a_link(raftfs: Raftfs, photos: Path, home: Path) -> None:
+def test_two_way_sync_does_not_write_through_a_symlink(raftfs: Raftfs, photos: Path, home: Path) -> None:
     (photos / "a").rename(home / "outside")
     (photos / "a").symlink_to(home / "outside")
     raftfs("sync", "--both", "photos", "raftfs:/linked")

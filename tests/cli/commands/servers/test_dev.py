@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from raftfs.testing import LocalCluster
-from raftfs.testing.layout import Layout
+from raftfs.testing.layout import ClusterLayout
 from raftfs.testing.ports import free_block
 from raftfs.testing.processes import raftfs_command
 from raftfs_cli.terminal import exit_codes
@@ -36,7 +36,7 @@ def _raftfs(*words: str, code: int = 0) -> str:
     return done.stdout
 
 
-def test_a_script_runs_a_cluster(alone: Path) -> None:
+def test_detached_cluster_is_controlled_with_dev_commands(alone: Path) -> None:
     port = free_block()
     options = ["--nodes", "3", "--dir", "d", "--port", str(port), "--set", "chunk_grace_s=7"]
     try:
@@ -62,7 +62,7 @@ def test_a_script_runs_a_cluster(alone: Path) -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_the_foreground_cluster_ends_with_a_signal(alone: Path, number: signal.Signals) -> None:
+def test_foreground_cluster_stops_on_a_signal(alone: Path, number: signal.Signals) -> None:
     port = free_block()
     words = ["dev", "up", "--nodes", "1", "--port", str(port)]
     with subprocess.Popen(
@@ -87,35 +87,35 @@ def test_the_foreground_cluster_ends_with_a_signal(alone: Path, number: signal.S
     assert cluster.process("frontend") is None
 
 
-def test_a_taken_port_is_explained_and_the_advice_works(alone: Path) -> None:
+def test_port_conflict_is_explained_with_a_working_fix(alone: Path) -> None:
     port = str(free_block())
     words = [*raftfs_command(), "dev", "up", "--nodes", "1", "--no-s3", "--detach", "--port"]
     subprocess.run([*words, port, "--dir", "the first"], check=True, capture_output=True)
     try:
-        refused = subprocess.run([*words, port, "--dir", "second"], capture_output=True, text=True, check=False)
-        assert refused.returncode == exit_codes.USAGE
-        assert f"in use by the cluster in {alone}/the first" in refused.stderr
+        rejected = subprocess.run([*words, port, "--dir", "second"], capture_output=True, text=True, check=False)
+        assert rejected.returncode == exit_codes.USAGE
+        assert f"in use by the cluster in {alone}/the first" in rejected.stderr
         subprocess.run([*words, str(free_block()), "--dir", "second"], check=True, capture_output=True)
         _raftfs("dev", "down", "--dir", "second")
-        advice = refused.stderr.split("`")[1]
+        advice = rejected.stderr.split("`")[1]
         assert shlex.split(advice)[:3] == ["raftfs", "dev", "down"]
         _raftfs(*shlex.split(advice)[1:])
         assert LocalCluster.open("the first").process("n1") is None
     finally:
         _raftfs("dev", "down", "--dir", "the first")
     with socket.create_server(("127.0.0.1", int(port))):
-        refused = subprocess.run([*words, port, "--dir", "third"], capture_output=True, text=True, check=False)
-    assert f"stop it with `kill {os.getpid()}`" in refused.stderr
+        rejected = subprocess.run([*words, port, "--dir", "third"], capture_output=True, text=True, check=False)
+    assert f"stop it with `kill {os.getpid()}`" in rejected.stderr
 
 
-def test_no_cluster_here(alone: Path) -> None:
+def test_dev_commands_exit_as_not_found_without_a_cluster(alone: Path) -> None:
     for words in (["status"], ["down"], ["kill", "n1"], ["start", "n1"], ["logs"]):
         _raftfs("dev", *words, code=exit_codes.NOT_FOUND)
 
 
-def test_a_node_and_a_frontend_run_from_their_files_until_told(alone: Path) -> None:
+def test_node_and_frontend_run_until_a_signal(alone: Path) -> None:
     """``node run`` and ``frontend run`` as a service manager would use them."""
-    layout = Layout.plan(alone / "c", 1, None, {})
+    layout = ClusterLayout.load_or_create(alone / "c", 1, None, {})
     layout.write()
     node = subprocess.Popen(
         [*raftfs_command(), "node", "run", "-c", "c/n1/raftfs.toml", "--log-format", "json"], stderr=subprocess.PIPE
@@ -144,7 +144,7 @@ def test_a_node_and_a_frontend_run_from_their_files_until_told(alone: Path) -> N
     assert b"SIGINT: stopping" in frontend_log
 
 
-def test_a_second_frontend_on_the_same_port_is_told(process: Raftfs, cluster: LocalCluster) -> None:
+def test_frontend_reports_a_port_that_is_in_use(process: Raftfs, cluster: LocalCluster) -> None:
     listen = cluster.url.removeprefix("http://")
     done = process("frontend", "run", "--listen", listen, "--node", cluster.node_urls["n1"])
     assert done.code == exit_codes.FAILURE

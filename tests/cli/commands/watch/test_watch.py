@@ -23,7 +23,9 @@ from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 from tests.support.clusters import wait_until
 
-NOTE = 'echo "$RAFTFS_CHANGE $RAFTFS_PATH $RAFTFS_TYPE $RAFTFS_FROM" >> notes; [ "$RAFTFS_PATH" != "/w/bad" ]'
+LOG_CHANGE_COMMAND = (
+    'echo "$RAFTFS_CHANGE $RAFTFS_PATH $RAFTFS_TYPE $RAFTFS_FROM" >> notes; [ "$RAFTFS_PATH" != "/w/bad" ]'
+)
 
 
 @pytest.fixture(autouse=True)
@@ -31,7 +33,7 @@ def state(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_STATE_HOME", str(home / "state"))
 
 
-def test_changes_are_shown(raftfs: Raftfs) -> None:
+def test_watch_prints_one_line_per_change(raftfs: Raftfs) -> None:
     raftfs("mkdir", "/shown")
     since = json.loads(raftfs("stat", "/shown", "--json").out)["revision"]
     raftfs("put", __file__, "/shown/a b.txt")
@@ -42,9 +44,9 @@ def test_changes_are_shown(raftfs: Raftfs) -> None:
     ]  # fmt: skip
 
 
-def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs, home: Path) -> None:
+def test_exec_runs_once_per_change_across_restarts(raftfs: Raftfs, home: Path) -> None:
     def run(count: int, *more: str) -> str:
-        done = raftfs("watch", "/w", "--exec", NOTE, "--count", str(count), *more)
+        done = raftfs("watch", "/w", "--exec", LOG_CHANGE_COMMAND, "--count", str(count), *more)
         assert done.code == exit_codes.OK
         return done.err
 
@@ -54,9 +56,9 @@ def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs
         fs.write("/w/bad", b"2")
         assert run(1, "--since", str(since)) == ""
         assert run(1).startswith("the command exited with code 1 for /w/bad (created, r")
-        with fs.transaction() as together:
-            together.rename("/w/bad", "/w/good")
-            together.mkdir("/w/new")
+        with fs.transaction() as transaction:
+            transaction.rename("/w/bad", "/w/good")
+            transaction.mkdir("/w/new")
         fs.remove("/w/new", recursive=True)
         run(2, "--no-retry")
     assert (home / "notes").read_text().splitlines() == [
@@ -68,7 +70,7 @@ def test_a_command_runs_once_for_each_change_also_after_a_restart(raftfs: Raftfs
     ]
 
 
-def test_a_failed_command_is_retried_also_after_a_restart(raftfs: Raftfs, home: Path) -> None:
+def test_failed_command_is_retried_after_a_restart(raftfs: Raftfs, home: Path) -> None:
     command = 'case $RAFTFS_PATH in *.pdf) [ -e online ] || exit 9;; esac; echo "$RAFTFS_PATH" >> notes'
     words = ("watch", "/retried", "--exec", command, "--count")
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
@@ -87,7 +89,7 @@ def test_a_failed_command_is_retried_also_after_a_restart(raftfs: Raftfs, home: 
     ]  # fmt: skip
 
 
-def test_a_failed_command_is_retried_without_further_changes(home: Path) -> None:
+def test_failed_command_is_retried_without_further_changes(home: Path) -> None:
     command = "[ -e tried ] && touch done; touch tried; [ -e done ]"
     environment = raftfs_environment() | {"RAFTFS_ENDPOINTS": os.environ["RAFTFS_ENDPOINTS"]}
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
@@ -100,7 +102,7 @@ def test_a_failed_command_is_retried_without_further_changes(home: Path) -> None
             process.terminate()
 
 
-def test_a_failed_removal_is_not_retried_after_the_file_is_back(raftfs: Raftfs, home: Path) -> None:
+def test_failed_removal_is_not_retried_after_the_file_is_recreated(raftfs: Raftfs, home: Path) -> None:
     command = '[ $RAFTFS_CHANGE != removed ] || [ -e online ] && echo "$RAFTFS_CHANGE $RAFTFS_PATH" >> notes'
     words = ("watch", "/back", "--exec", command, "--count")
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
@@ -134,13 +136,13 @@ def test_settled_files_are_handled_once_however_they_arrive(raftfs: Raftfs, home
     assert (home / "notes").read_text().split() == ["/settle/slow", "/settle/renamed", "/settle/moved/d/deep"]
 
 
-def test_a_position_of_an_older_release_is_used_and_a_damaged_one_reported(raftfs: Raftfs, home: Path) -> None:
+def test_old_position_format_is_read_and_a_corrupt_position_is_reported(raftfs: Raftfs, home: Path) -> None:
     words = ("watch", "/older", "--exec", 'echo "$RAFTFS_PATH" >> notes', "--count", "1")
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
         since = fs.mkdir("/older").revision
-        with fs.transaction() as together:
-            together.write("/older/a", b"")
-            together.write("/older/b", b"")
+        with fs.transaction() as transaction:
+            transaction.write("/older/a", b"")
+            transaction.write("/older/b", b"")
     raftfs(*words, "--since", str(since))
     (file,) = [one for one in (home / "state/raftfs/watches").iterdir() if not one.suffix]
     file.write_text(f"[{since}, 1]")
@@ -150,7 +152,7 @@ def test_a_position_of_an_older_release_is_used_and_a_damaged_one_reported(raftf
     assert "set a new position with --since" in raftfs(*words).err
 
 
-def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path) -> None:
+def test_only_the_interrupted_command_is_run_again(home: Path) -> None:
     """One transaction has two changes, and the watch is terminated during the command for the second."""
     command = 'echo "$RAFTFS_PATH" >> notes; [ ! -e "$(basename $RAFTFS_PATH)" ] || sleep 60'
     words = [*raftfs_command(), "watch", "/cut", "--exec", command]
@@ -163,9 +165,9 @@ def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path)
     with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs:
         since = fs.mkdir("/cut").revision
         with subprocess.Popen([*words, "--since", str(since)], env=environment, cwd=home) as process:
-            with fs.transaction() as together:
-                together.write("/cut/a", b"")
-                together.write("/cut/b", b"")
+            with fs.transaction() as transaction:
+                transaction.write("/cut/a", b"")
+                transaction.write("/cut/b", b"")
             wait_until("the second command", lambda: notes() == ["/cut/a", "/cut/b"])
             other = subprocess.run(
                 words, env=environment, cwd=home, capture_output=True, text=True, timeout=30, check=False
@@ -183,7 +185,7 @@ def test_a_command_that_was_cut_off_runs_again_and_the_others_do_not(home: Path)
 
 
 @contextmanager
-def receiver(statuses: list[int]) -> Iterator[tuple[str, list[tuple[Message, bytes]]]]:
+def webhook_receiver(statuses: list[int]) -> Iterator[tuple[str, list[tuple[Message, bytes]]]]:
     """Yield a webhook's URL and the requests it receives. It responds with ``statuses``, and then with 204."""
     got = []
 
@@ -211,13 +213,13 @@ KEY = b"0123456789abcdef" * 2
 
 
 @pytest.mark.parametrize("saved", [b"whsec_" + base64.b64encode(KEY) + b"\n", f"{KEY.decode()}\r\n".encode("utf-16")])
-def test_events_are_posted_signed_and_in_order_until_they_are_taken(
+def test_events_are_posted_signed_and_in_order_until_accepted(
     raftfs: Raftfs, home: Path, monkeypatch: pytest.MonkeyPatch, saved: bytes
 ) -> None:
     monkeypatch.setenv("no_proxy", "127.0.0.1")
     (home / "secret").write_bytes(saved)
     top = f"/posted-{len(saved)}"
-    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs, receiver([500, 307]) as (url, got):
+    with Client(os.environ["RAFTFS_ENDPOINTS"]) as fs, webhook_receiver([500, 307]) as (url, got):
         since = fs.mkdir(top).revision
         for name in ("ä", "b"):
             fs.write(f"{top}/{name}", b"")
@@ -242,7 +244,9 @@ def test_events_are_posted_signed_and_in_order_until_they_are_taken(
         (["--post", "http://127.0.0.1:1", "--secret", "missing"], "cannot read the secret from missing"),
     ],
 )
-def test_what_cannot_be_posted_is_refused_at_once(raftfs: Raftfs, home: Path, words: list[str], said: str) -> None:
+def test_invalid_post_and_settle_options_are_rejected_immediately(
+    raftfs: Raftfs, home: Path, words: list[str], said: str
+) -> None:
     (home / "short").write_text("x")
     done = raftfs("watch", *words)
     assert done.code != exit_codes.OK

@@ -9,9 +9,9 @@ from typing import Any
 import pytest
 
 from raftfs import BothSummary, Client
-from raftfs.fault_injection.nemesis.machine import CannotRun, call
-from tests.client.synchronization.two_way.store import Store
-from tests.support.host_resources import not_shown
+from raftfs.fault_injection.nemesis.machine import CannotRun, run_cmd
+from tests.client.synchronization.two_way.store import RestorableStore
+from tests.support.host_resources import skip_unsupported
 
 _numbers = itertools.count(1)
 
@@ -27,12 +27,12 @@ def read(top: Path) -> dict[str, str]:
     return {path.relative_to(top).as_posix(): path.read_text() for path in top.rglob("*") if path.is_file()}
 
 
-def numbered(count: int, prefix: str = "") -> dict[str, str]:
+def numbered_files(count: int, prefix: str = "") -> dict[str, str]:
     return {f"{prefix}{number}": f"text {prefix}{number}" for number in range(count)}
 
 
 @dataclass
-class Pair:
+class SyncPair:
     """A local directory and the directory in the store that it is synced with."""
 
     fs: Client
@@ -43,32 +43,32 @@ class Pair:
     def sync(self, **options: Any) -> BothSummary:
         return self.fs.sync_both(self.here, self.top, **options)
 
-    def start(self, files: Mapping[str, str]) -> None:
+    def write_and_sync(self, files: Mapping[str, str]) -> None:
         write(self.here, files)
         self.sync()
 
-    def put(self, name: str, text: str) -> None:
+    def write_remote(self, name: str, text: str) -> None:
         self.fs.write(f"{self.top}/{name}", text.encode(), parents=True)
 
-    def remove(self, name: str) -> None:
+    def remove_remote(self, name: str) -> None:
         self.fs.remove(f"{self.top}/{name}", recursive=True)
 
-    def stored(self) -> dict[str, str]:
+    def read_remote(self) -> dict[str, str]:
         files = [entry.path for entry in self.fs.list(self.top, recursive=True) if entry.type == "file"]
         return {path.removeprefix(f"{self.top}/"): self.fs.read(path).decode() for path in files}
 
 
 @pytest.fixture(scope="package")
-def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Store]:
-    with Store(tmp_path_factory.mktemp("store")) as running:
+def store(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RestorableStore]:
+    with RestorableStore(tmp_path_factory.mktemp("store")) as running:
         yield running
 
 
 @pytest.fixture
-def pair(store: Store, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pair:
+def pair(store: RestorableStore, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> SyncPair:
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))
     (tmp_path / "here").mkdir()
-    return Pair(store.client, tmp_path / "here", f"/test-{next(_numbers)}", tmp_path / "state" / "raftfs")
+    return SyncPair(store.client, tmp_path / "here", f"/test-{next(_numbers)}", tmp_path / "state" / "raftfs")
 
 
 @pytest.fixture
@@ -79,11 +79,11 @@ def mount() -> Iterator[Callable[..., None]]:
     def run(*words: str | Path) -> None:
         Path(words[-1]).mkdir(exist_ok=True)
         try:
-            call("mount", *map(str, words))
+            run_cmd("mount", *map(str, words))
         except CannotRun as error:
-            not_shown(f"a second file system: {error}")
+            skip_unsupported(f"a second file system: {error}")
         mounted.append(Path(words[-1]))
 
     yield run
     for path in reversed(mounted):
-        call("umount", "--lazy", str(path), check=False)
+        run_cmd("umount", "--lazy", str(path), check=False)

@@ -12,7 +12,7 @@ from raftfs.config import MemberConfig, RaftTimes
 from raftfs.testing.ports import free_ports
 
 
-class Store:
+class RestorableStore:
     """A node that can be rolled back. ``options`` are NodeConfig keys. ``client`` stays usable across restarts."""
 
     def __init__(self, directory: Path, **options: Any) -> None:
@@ -60,10 +60,10 @@ class Store:
     def prune(self) -> None:
         """Delete all history up to now."""
         self.client.cluster_configure({"history_age_s": 0})
-        self._thread.run(self._node.service.expiry.prune_history())
+        self._thread.run(self._node.service.retention.prune_history())
         self.client.cluster_configure({"history_age_s": None})
 
-    def grow_to(self, revision: int) -> None:
+    def advance_to_revision(self, revision: int) -> None:
         """Write unrelated files until the store has reached a revision."""
         while self.client.revision() < revision:
             self.client.write("/unrelated", b"")

@@ -24,13 +24,13 @@ import raftfs.client.export_pages
 import raftfs.client.synchronization.two_way  # noqa: F401 - imported once, before the forks
 from raftfs import AsyncClient, errors
 
-_OPERATIONS = {"open", "os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.scandir"}
+_FILE_AUDIT_EVENTS = {"open", "os.link", "os.mkdir", "os.remove", "os.rename", "os.rmdir", "os.scandir"}
 
-Sync = Callable[[dict[str, Any], Callable[[], None]], dict[str, Any]]
+SyncRunner = Callable[[dict[str, Any], Callable[[], None]], dict[str, Any]]
 
 
 @contextmanager
-def forking() -> Iterator[Sync]:
+def forking_sync_runner() -> Iterator[SyncRunner]:
     """Yield a function that runs one sync, given a request and a callback to call while the run is paused."""
     command, root = (
         [sys.executable, "-m", "tests.client.synchronization.two_way.sync_process"],
@@ -51,12 +51,16 @@ def forking() -> Iterator[Sync]:
         yield sync
 
 
-def _interrupt(request: dict[str, Any]) -> None:
+def _install_interrupt_hook(request: dict[str, Any]) -> None:
     """Kill or pause this process just before its n-th operation on a file below ``request["home"]``."""
     numbers = itertools.count(1)
 
     def hook(event: str, arguments: tuple[Any, ...]) -> None:
-        if event in _OPERATIONS and str(arguments[0]).startswith(request["home"]) and next(numbers) == request["at"]:
+        if (
+            event in _FILE_AUDIT_EVENTS
+            and str(arguments[0]).startswith(request["home"])
+            and next(numbers) == request["at"]
+        ):
             if request["interruption"] == "kill":
                 os.kill(os.getpid(), signal.SIGKILL)
             print(json.dumps("paused"), flush=True)
@@ -70,7 +74,7 @@ async def _sync(request: dict[str, Any]) -> dict[str, Any]:
     if request["hides_links"]:
         os.lstat = os.stat
     if request["interruption"]:
-        _interrupt(request)
+        _install_interrupt_hook(request)
     async with AsyncClient(request["url"], deadline_s=120) as client:
         try:
             done = await client.sync_both(f"{request['home']}/folder", request["top"], **request["options"])

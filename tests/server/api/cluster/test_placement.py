@@ -11,9 +11,9 @@ from raftfs.client import AsyncClient
 from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.server.service import WriteOptions
-from raftfs.server.state import Place
+from raftfs.server.state import SetPlacement
 
-BYTES = 3_000_000
+FILE_BYTES = 3_000_000
 
 
 @pytest.fixture
@@ -25,19 +25,21 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
 @pytest.fixture
 async def client(cluster: InProcessCluster) -> AsyncIterator[AsyncClient]:
     async with AsyncClient(cluster.urls[0]) as client:
-        await client.write("/large", bytes(BYTES))
+        await client.write("/large", bytes(FILE_BYTES))
         yield client
 
 
-async def test_all_members_hold_all_until_there_is_a_table(client: AsyncClient) -> None:
+async def test_every_member_holds_all_chunks_without_a_placement_table(client: AsyncClient) -> None:
     found = await client.cluster_placement()
     disk = found.members[0].disk_bytes
     assert disk is not None
-    assert (found.copies, found.used_bytes, found.capacity_bytes, found.plan) == (0, BYTES, disk, None)
+    assert (found.copies, found.used_bytes, found.capacity_bytes, found.plan) == (0, FILE_BYTES, disk, None)
     assert [(member.id, member.slots) for member in found.members] == [(f"n{at}", 256) for at in (1, 2, 3, 4)]
 
 
-async def test_a_plan_says_what_would_fit_and_what_would_move(cluster: InProcessCluster, client: AsyncClient) -> None:
+async def test_plan_reports_the_new_capacity_and_the_bytes_to_move(
+    cluster: InProcessCluster, client: AsyncClient
+) -> None:
     found = await client.cluster_placement(copies=3)
     assert found.plan is not None
     assert found.plan.capacity_bytes == pytest.approx(4 / 3 * (found.capacity_bytes or 0), rel=0.01)
@@ -46,12 +48,12 @@ async def test_a_plan_says_what_would_fit_and_what_would_move(cluster: InProcess
 
     slots = [["n1", "n2", "n3"]] * 256
     leader = next(node for node in cluster.nodes.values() if node.service.cluster.is_leader)
-    await leader.service.proposer.write(Place(0, 3, slots), WriteOptions())
+    await leader.service.proposer.write(SetPlacement(0, 3, slots), WriteOptions())
     found = await client.cluster_placement(without=["n1"])
     assert found.plan is not None
     assert (found.copies, found.plan.copies) == (3, 3)
     assert [(one.slots, one.planned_slots, one.fetch_bytes) for one in found.members] == [
-        (256, 0, 0), (256, 256, 0), (256, 256, 0), (0, 256, BYTES),
+        (256, 0, 0), (256, 256, 0), (256, 256, 0), (0, 256, FILE_BYTES),
     ]  # fmt: skip
 
 
@@ -65,18 +67,18 @@ async def test_a_plan_says_what_would_fit_and_what_would_move(cluster: InProcess
         ({"copies": 0, "without": ["n1"]}, InvalidRequest, "a member cannot be drained"),
     ],
 )
-async def test_what_cannot_be_is_refused(client: AsyncClient, wish, error, reason) -> None:
+async def test_impossible_placement_is_rejected(client: AsyncClient, wish, error, reason) -> None:
     with pytest.raises(error, match=reason):
         await client.cluster_placement(**wish)
 
 
-async def test_the_status_says_how_much_fits(client: AsyncClient) -> None:
+async def test_cluster_status_reports_total_and_free_capacity(client: AsyncClient) -> None:
     status = await client.cluster_status()
     assert status.total_bytes == status.members[0].total_bytes
     assert status.free_bytes == min(member.free_bytes or 0 for member in status.members)
 
 
-async def test_a_placement_is_changed_and_changed_back(cluster: InProcessCluster, client: AsyncClient) -> None:
+async def test_placement_can_be_changed_and_reverted(cluster: InProcessCluster, client: AsyncClient) -> None:
     planned = await client.cluster_placement(copies=3)
     done = await client.cluster_place(copies=3)
     assert done.plan == planned.plan
@@ -95,10 +97,12 @@ async def test_a_placement_is_changed_and_changed_back(cluster: InProcessCluster
     await client.cluster_place(without=[], copies=0)
     now = await client.cluster_placement()
     assert [(member.slots, member.leaving) for member in now.members] == [(256, False)] * 4
-    assert await client.read("/large") == bytes(BYTES)
+    assert await client.read("/large") == bytes(FILE_BYTES)
 
 
-async def test_a_drain_lasts_until_it_is_cancelled(cluster: InProcessCluster, client: AsyncClient) -> None:
+async def test_member_stays_draining_until_the_drain_is_cancelled(
+    cluster: InProcessCluster, client: AsyncClient
+) -> None:
     async def draining() -> list[str]:
         return [member.id for member in (await client.cluster_placement()).members if member.leaving]
 

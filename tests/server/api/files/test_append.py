@@ -10,25 +10,25 @@ import os
 import aiohttp
 
 from raftfs.limits import INLINE_BYTES_MAX
-from tests.server.api.calls import Api
-from tests.support.raw_http import Answer
+from tests.server.api.calls import ApiDriver
+from tests.support.raw_http import RawResponse
 
 APPEND = {"Raftfs-Append": "true"}
 
 
-async def append(api: Api, target: str, data: bytes, **headers: str) -> Answer:
-    return await api.ask("PATCH", f"/v1/files/{target}", data, **APPEND | headers)
+async def append(api: ApiDriver, target: str, data: bytes, **headers: str) -> RawResponse:
+    return await api.send("PATCH", f"/v1/files/{target}", data, **APPEND | headers)
 
 
-async def test_a_log_grows(api: Api) -> None:
-    answer = await append(api, "logs/app.log", b"one\n")
-    assert (answer.status, answer.problem["code"]) == (404, "not_found")
-    answer = await append(api, "logs/app.log?parents", b"one\n", Content_Type="text/plain")
-    assert (answer.status, answer.json["size"]) == (201, 4)
-    answer = await append(api, "logs/app.log", b"two\n")
-    entry = answer.json
-    assert (answer.status, entry["size"], entry["content_type"]) == (200, 8, "text/plain")
-    assert answer.headers["ETag"] == f'"r{entry["revision"]}"'
+async def test_append_creates_a_file_and_then_extends_it(api: ApiDriver) -> None:
+    response = await append(api, "logs/app.log", b"one\n")
+    assert (response.status, response.problem["code"]) == (404, "not_found")
+    response = await append(api, "logs/app.log?parents", b"one\n", Content_Type="text/plain")
+    assert (response.status, response.json["size"]) == (201, 4)
+    response = await append(api, "logs/app.log", b"two\n")
+    entry = response.json
+    assert (response.status, entry["size"], entry["content_type"]) == (200, 8, "text/plain")
+    assert response.headers["ETag"] == f'"r{entry["revision"]}"'
     assert await api("GET", "files/logs/app.log", Range="bytes=4-") == (206, b"two\n")
 
 
@@ -45,38 +45,40 @@ CONDITIONS: list[tuple[dict[str, str], int, str | None]] = [
 ]
 
 
-async def test_conditions(api: Api) -> None:
+async def test_append_checks_its_preconditions_and_headers(api: ApiDriver) -> None:
     await api("PUT", "files/f", b"1234")
     for headers, status, code in CONDITIONS:
-        answer = await append(api, "f", b"5", **headers)
-        assert (answer.status, answer.json.get("code")) == (status, code), headers
+        response = await append(api, "f", b"5", **headers)
+        assert (response.status, response.json.get("code")) == (status, code), headers
         assert await api("GET", "files/f") == (200, b"1234" if code else b"12345"), headers
     assert (await append(api, "none", b"5", If_Match="*")).status == 412
-    answer = await api.ask("PATCH", "/v1/files/f?parents", {"metadata": {}})
-    assert (answer.status, "require Raftfs-Append" in answer.problem["detail"]) == (400, True)
+    response = await api.send("PATCH", "/v1/files/f?parents", {"metadata": {}})
+    assert (response.status, "require Raftfs-Append" in response.problem["detail"]) == (400, True)
 
 
-async def test_a_repeated_append_is_done_once(api: Api) -> None:
+async def test_retried_append_is_applied_once(api: ApiDriver) -> None:
     digest = base64.b64encode(hashlib.sha256(b"once").digest()).decode()
     revisions = set()
     for replayed in (None, "true"):
-        answer = await append(api, "f", b"once", Idempotency_Key="k", Repr_Digest=f"sha-256=:{digest}:")
-        assert (answer.status, answer.headers.get("Idempotent-Replayed")) == (201, replayed)
-        revisions.add(answer.headers["ETag"])
+        response = await append(api, "f", b"once", Idempotency_Key="k", Repr_Digest=f"sha-256=:{digest}:")
+        assert (response.status, response.headers.get("Idempotent-Replayed")) == (201, replayed)
+        revisions.add(response.headers["ETag"])
     assert len(revisions) == 1
     assert await api("GET", "files/f") == (200, b"once")
 
 
-async def test_appends_from_many_sides_are_whole(api: Api) -> None:
+async def test_concurrent_appends_do_not_interleave(api: ApiDriver) -> None:
     parts = [bytes([number]) * size for number, size in enumerate([10, 50_000, 1, INLINE_BYTES_MAX, 200_000, 7], 1)]
-    ends = [answer.json["size"] for answer in await asyncio.gather(*(append(api, "f", part) for part in parts))]
+    ends = [response.json["size"] for response in await asyncio.gather(*(append(api, "f", part) for part in parts))]
     _, data = await api("GET", "files/f")
     assert len(data) == sum(map(len, parts)) == max(ends)
     for part, end in zip(parts, ends, strict=True):
         assert data[end - len(part) : end] == part, "an answer says where its bytes are"
 
 
-async def test_the_answer_to_a_large_append_of_unknown_length(url: str, http: aiohttp.ClientSession) -> None:
+async def test_large_chunked_append_reports_the_new_size_even_when_retried(
+    url: str, http: aiohttp.ClientSession
+) -> None:
     data = os.urandom(100_000)
 
     async def body():  # type: ignore[no-untyped-def]
@@ -86,7 +88,7 @@ async def test_the_answer_to_a_large_append_of_unknown_length(url: str, http: ai
     for size in (100_000, 200_000):
         headers = APPEND | {"Idempotency-Key": str(size)}
         for _ in range(2):
-            async with http.patch(f"{url}/v1/files/f", data=body(), headers=headers) as answer:
-                assert (await answer.json())["size"] == size
-    async with http.get(f"{url}/v1/files/f") as answer:
-        assert await answer.read() == data * 2
+            async with http.patch(f"{url}/v1/files/f", data=body(), headers=headers) as response:
+                assert (await response.json())["size"] == size
+    async with http.get(f"{url}/v1/files/f") as response:
+        assert await response.read() == data * 2

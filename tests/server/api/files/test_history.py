@@ -6,10 +6,10 @@ import asyncio
 from typing import Any
 
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 
 
-async def test_an_old_version_is_found_read_and_brought_back(api: Api) -> None:
+async def test_old_version_can_be_listed_read_and_restored(api: ApiDriver) -> None:
     for text in (b"one", b"two!", b"three"):
         await api("PUT", "files/d/f?parents", text)
     assert (await api("DELETE", "dirs/d?recursive"))[0] == 204
@@ -28,14 +28,14 @@ async def test_an_old_version_is_found_read_and_brought_back(api: Api) -> None:
     assert await api("GET", "files/d/f") == await api("GET", "files/new/f") == (200, b"one")
 
 
-async def test_a_directory_as_it_was_and_what_was_removed_from_it(api: Api) -> None:
+async def test_directory_can_be_listed_at_a_past_time_and_shows_deleted_entries(api: ApiDriver) -> None:
     for name in ("a", "b"):
         await api("PUT", f"files/d/{name}?parents", name.encode())
-    made_ms = (await api("GET", "history/d/b"))[1]["versions"][0]["modified_ms"]
+    created_ms = (await api("GET", "history/d/b"))[1]["versions"][0]["modified_ms"]
     await asyncio.sleep(0.01)
     await api("DELETE", "files/d/a")
     assert [one["name"] for one in (await api("GET", "dirs/d"))[1]["entries"]] == ["b"]
-    status, then = await api("GET", f"dirs/d?time_ms={made_ms}&limit=1")
+    status, then = await api("GET", f"dirs/d?time_ms={created_ms}&limit=1")
     assert (status, [one["name"] for one in then["entries"]]) == (200, ["a"])
     assert [one["name"] for one in (await api("GET", f"dirs/d?cursor={then['next']}"))[1]["entries"]] == ["b"]
     (removed,) = (await api("GET", "history/d?removed"))[1]["versions"]
@@ -48,52 +48,52 @@ async def test_a_directory_as_it_was_and_what_was_removed_from_it(api: Api) -> N
     assert (await api("GET", "history/d/b?removed"))[1]["code"] == "not_a_directory"
 
 
-async def test_a_version_is_forgotten(api: Api) -> None:
+async def test_forget_permanently_deletes_versions_and_deletion_records(api: ApiDriver) -> None:
     for text in (b"good", b"password", b"better"):
         await api("PUT", "files/f", text)
-    asked = {"path": "/f", "revisions": [2]}
-    status, done = await api("POST", "forget", asked)
+    body = {"path": "/f", "revisions": [2]}
+    status, done = await api("POST", "forget", body)
     assert (status, done) == (200, {"versions": [2], "removals": [], "detail": "", "revision": 3})
-    assert (await api("POST", "forget", asked))[1]["versions"] == []
+    assert (await api("POST", "forget", body))[1]["versions"] == []
     assert [one["revision"] for one in (await api("GET", "history/f"))[1]["versions"]] == [3, 1]
-    assert (await api("POST", "forget", {**asked, "revisions": [3], "if_match": 2}))[0] == 412
-    assert (await api("POST", "forget", {**asked, "revisions": [3]}))[1]["revision"] == 4
+    assert (await api("POST", "forget", {**body, "revisions": [3], "if_match": 2}))[0] == 412
+    assert (await api("POST", "forget", {**body, "revisions": [3]}))[1]["revision"] == 4
     assert await api("GET", "files/f") == (200, b"good")
     await api("DELETE", "files/f")
     assert [one["revision"] for one in (await api("GET", "history/f"))[1]["removals"]] == [5]
-    assert (await api("POST", "forget", {**asked, "revisions": [5]}))[1]["removals"] == [5]
+    assert (await api("POST", "forget", {**body, "revisions": [5]}))[1]["removals"] == [5]
     assert await api("GET", "files/f") == (200, b"good")
 
 
-async def test_snapshots_and_settings(api: Api, cluster: InProcessCluster) -> None:
+async def test_snapshot_protects_its_revision_from_pruning(api: ApiDriver, cluster: InProcessCluster) -> None:
     await api("PUT", "files/f", b"old")
-    status, made = await api("POST", "snapshots", {"name": "before", "expires_s": 60})
-    assert (status, made["name"], made["revision"]) == (201, "before", 1)
-    assert made["expires_ms"] - made["created_ms"] == 60_000
-    status, made = await api("POST", "snapshots", {"name": "before", "revision": 1})
-    assert (status, made["expires_ms"]) == (200, None)
-    assert await api("GET", "snapshots") == (200, {"snapshots": [made]})
+    status, created = await api("POST", "snapshots", {"name": "before", "expires_s": 60})
+    assert (status, created["name"], created["revision"]) == (201, "before", 1)
+    assert created["expires_ms"] - created["created_ms"] == 60_000
+    status, created = await api("POST", "snapshots", {"name": "before", "revision": 1})
+    assert (status, created["expires_ms"]) == (200, None)
+    assert await api("GET", "snapshots") == (200, {"snapshots": [created]})
     for text in (b"newer", b"newest"):
         await api("PUT", "files/f", text)
     status, settings = await api("PATCH", "cluster/settings", {"history_age_s": 0})
     assert (status, settings) == (200, {"history_age_s": 0, "history_versions": 20})
     assert await api("GET", "cluster/settings") == (200, settings)
     (node,) = cluster.nodes.values()
-    await node.service.expiry.prune_history()
+    await node.service.retention.prune_history()
     assert await api("GET", "files/f?revision=1") == (200, b"old")
     status, problem = await api("GET", "files/f?revision=2")
     assert (status, problem["code"]) == (410, "pruned")
     assert problem["detail"] == "revision 2 was pruned; the history is complete from revision 3 on"
     assert (await api("DELETE", "snapshots/before"))[0] == 204
     assert (await api("DELETE", "snapshots/before"))[1]["code"] == "snapshot_not_found"
-    await node.service.expiry.prune_history()
+    await node.service.retention.prune_history()
     assert (await api("GET", "files/f?revision=1"))[0] == 410
     assert (await api("POST", "undelete", {"from": "/f", "revision": 1, "replace": True}))[0] == 410
     assert await api("GET", "files/f") == (200, b"newest")
     assert (await api("PATCH", "cluster/settings", {"history_age_s": None}))[1]["history_age_s"] == 30 * 24 * 3600
 
 
-REFUSED: list[tuple[str, str, Any, int, str]] = [
+INVALID_REQUESTS: list[tuple[str, str, Any, int, str]] = [
     ("GET", "history/f?revision=1", None, 400, "unknown query parameter 'revision'"),
     ("POST", "undelete", {"path": "/f"}, 400, "from: is required"),
     ("POST", "undelete", {"from": "/f", "revision": -1}, 400, "revision: must be at least 0"),
@@ -107,7 +107,7 @@ REFUSED: list[tuple[str, str, Any, int, str]] = [
 ]
 
 
-async def test_refusals(api: Api) -> None:
-    for method, target, body, status, words in REFUSED:
-        answer, problem = await api(method, target, body)
-        assert (answer, words in problem["detail"]) == (status, True), (target, body, problem)
+async def test_invalid_history_requests_are_rejected_with_a_reason(api: ApiDriver) -> None:
+    for method, target, body, status, words in INVALID_REQUESTS:
+        actual, problem = await api(method, target, body)
+        assert (actual, words in problem["detail"]) == (status, True), (target, body, problem)

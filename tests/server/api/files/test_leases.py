@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import Any
 
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 
 
-async def take(api: Api, name: str = "job") -> dict[str, Any]:
+async def acquire_lease(api: ApiDriver, name: str = "job") -> dict[str, Any]:
     status, lease = await api("POST", "leases", {"name": name, "holder": "me", "ttl_s": 60})
     assert status == 201, lease
     return dict(lease)
 
 
-async def test_a_lease_is_taken_renewed_and_given_back(api: Api) -> None:
-    lease = await take(api)
+async def test_lease_can_be_acquired_renewed_and_released(api: ApiDriver) -> None:
+    lease = await acquire_lease(api)
     assert (lease["name"], lease["holder"], lease["token"]) == ("/job", "me", 1)
     assert lease["expires_ms"] - lease["acquired_ms"] == 60_000
     assert await api("GET", "leases") == (200, {"leases": [lease]})
@@ -26,12 +26,12 @@ async def test_a_lease_is_taken_renewed_and_given_back(api: Api) -> None:
     status, problem = await api("DELETE", "leases/job?token=7")
     assert (status, problem["code"]) == (412, "lease_lost")
     assert await api("DELETE", "leases/job?token=1") == (204, b"")
-    assert (await take(api))["token"] == 2
+    assert (await acquire_lease(api))["token"] == 2
     assert (await api("DELETE", "leases/job"))[0] == 204
     assert (await api("DELETE", "leases/job"))[0] == 404
 
 
-async def test_a_token_that_no_lease_can_have_is_refused(api: Api) -> None:
+async def test_out_of_range_fencing_token_is_rejected(api: ApiDriver) -> None:
     for token in (2**63, 2**64, -(2**64)):
         claim = {"path": "/a", "lease": "/job", "token": token}
         for target, more in (("locks", {"type": "read"}), ("delegations", {"number": 1})):
@@ -40,8 +40,8 @@ async def test_a_token_that_no_lease_can_have_is_refused(api: Api) -> None:
         assert (await api("GET", f"delegations?lease=/job&token={token}"))[0] == 400
 
 
-async def test_whatever_changes_something_can_name_a_lease(api: Api) -> None:
-    await take(api, "/b\u00e4 r")
+async def test_every_write_can_be_fenced_by_a_lease(api: ApiDriver) -> None:
+    await acquire_lease(api, "/b\u00e4 r")
     held, lost = "/b%C3%A4%20r=1", "/b%C3%A4%20r=9"
     big = b"x" * 100_000
     upload = {"Upload-Length": "0"}
@@ -56,30 +56,30 @@ async def test_whatever_changes_something_can_name_a_lease(api: Api) -> None:
         more = upload if target.startswith("uploads") else {}
         status, problem = await api(method, target, body, **{"Raftfs-Lease": lost}, **more)
         assert (status, problem["code"], problem["outcome"]) == (412, "lease_lost", "not_applied"), target
-        status, answer = await api(method, target, body, **{"Raftfs-Lease": held}, **more)
-        assert status in (200, 201, 204), answer
+        status, response = await api(method, target, body, **{"Raftfs-Lease": held}, **more)
+        assert status in (200, 201, 204), response
 
 
-async def test_an_upload_ends_under_the_lease_under_which_it_began(api: Api) -> None:
+async def test_upload_is_fenced_by_the_lease_it_was_created_under(api: ApiDriver) -> None:
     """This holds even if the request that completes the upload names no lease."""
-    await take(api)
-    begun = await api.ask("POST", "/v1/uploads?path=/u", Upload_Length="3", Raftfs_Lease="job=1")
-    assert begun.status == 201
+    await acquire_lease(api)
+    created = await api.send("POST", "/v1/uploads?path=/u", Upload_Length="3", Raftfs_Lease="job=1")
+    assert created.status == 201
     await api("DELETE", "leases/job")
     headers = {"Upload-Offset": "0", "Content-Type": "application/offset+octet-stream"}
-    answer = await api.ask("PATCH", begun.headers["Location"], b"abc", **headers)
-    assert (answer.status, answer.problem["code"]) == (412, "lease_lost")
+    response = await api.send("PATCH", created.headers["Location"], b"abc", **headers)
+    assert (response.status, response.problem["code"]) == (412, "lease_lost")
     assert (await api("GET", "files/u"))[0] == 404
 
 
-async def test_what_names_no_lease_is_refused(api: Api) -> None:
+async def test_malformed_lease_header_is_rejected(api: ApiDriver) -> None:
     for header in ("job", "=1", "job=x", "job=", "../a=1"):
         status, problem = await api("PUT", "files/a", b"1", **{"Raftfs-Lease": header})
         assert (status, problem["code"]) == (400, "invalid_request"), header
 
 
-async def test_members_do_not_change_under_a_lease(api: Api) -> None:
+async def test_cluster_administration_rejects_a_lease_header(api: ApiDriver) -> None:
     """These routes bypass the state machine, which is what checks leases."""
-    await take(api)
+    await acquire_lease(api)
     status, problem = await api("POST", "cluster/leader", {}, **{"Raftfs-Lease": "job=1"})
     assert (status, problem["code"]) == (400, "invalid_request")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from raftfs import AsyncClient
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 
 
-async def test_quotas_are_listed_page_by_page(api: Api, url: str) -> None:
+async def test_quotas_are_listed_page_by_page(api: ApiDriver, url: str) -> None:
     assert await api("GET", "quotas") == (200, {"quotas": [], "next": None})
     for name in ("b", "a", "ä%20%3Cb%3E", "without"):
         await api("PUT", f"files/{name}/f?parents", b"123")

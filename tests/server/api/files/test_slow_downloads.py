@@ -19,7 +19,7 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import ARCHIVES_MAX, ARCHIVES_PER_CALLER_MAX
 from raftfs.server.service.authorization import Caller
 from raftfs.server.service.files.download_limit import DownloadSlots
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 from tests.support.three_services import until
 
 LARGE = bytes(24 * 1024 * 1024)  # larger than the socket buffers
@@ -32,7 +32,7 @@ async def cluster(tmp_path: Path) -> AsyncIterator[InProcessCluster]:
 
 
 @pytest.fixture
-async def client(url: str, api: Api) -> AsyncIterator[AsyncClient]:
+async def client(url: str, api: ApiDriver) -> AsyncIterator[AsyncClient]:
     async with AsyncClient(url) as client:
         await client.write("/d/a-video", LARGE, parents=True)
         await client.write("/d/log", b"first")
@@ -46,10 +46,10 @@ async def link(client: AsyncClient) -> str:
 
 
 @pytest.mark.parametrize("node", ["n1", "n2"])
-async def test_the_revision_is_held_until_the_download_ends(
-    cluster: InProcessCluster, api: Api, client: AsyncClient, link: str, http: aiohttp.ClientSession, node: str
+async def test_revision_is_pinned_until_the_download_ends(
+    cluster: InProcessCluster, api: ApiDriver, client: AsyncClient, link: str, http: aiohttp.ClientSession, node: str
 ) -> None:
-    prune, log = cluster.nodes["n1"].service.expiry.prune_history, await client.stat("/d/log")
+    prune, log = cluster.nodes["n1"].service.retention.prune_history, await client.stat("/d/log")
     async with http.get(cluster.nodes[node].url + link) as download:
         await client.write("/d/log", b"second")
         await client.forget("/d/log", [log.revision])
@@ -63,12 +63,12 @@ async def test_the_revision_is_held_until_the_download_ends(
         await client.read("/d/log", revision=log.revision)
 
 
-async def test_clients_cannot_use_the_names_of_holds(api: Api) -> None:
+async def test_snapshot_names_reserved_for_downloads_are_rejected(api: ApiDriver) -> None:
     assert (await api("POST", "snapshots", {"name": "/download-0"}))[0] == 400
     assert (await api("DELETE", "snapshots/%2Fdownload-0"))[0] == 400
 
 
-async def test_the_limit_leaves_room_for_users_and_stalled_downloads_give_way(
+async def test_download_limit_reserves_slots_for_users_and_evicts_stalled_downloads(
     cluster: InProcessCluster, url: str, link: str, http: aiohttp.ClientSession
 ) -> None:
     visitors = [await http.get(url + link) for _ in range(ARCHIVES_PER_CALLER_MAX + 1)]
@@ -77,7 +77,7 @@ async def test_the_limit_leaves_room_for_users_and_stalled_downloads_give_way(
         for *accepted, rejected in (visitors, users):
             assert {download.status for download in accepted} == {200}
             assert (rejected.status, rejected.headers["Raftfs-Error"]) == (503, "overloaded")
-        cluster.nodes["n1"].service.files.archive_slots.stall_s = 0.2
+        cluster.nodes["n1"].service.files.archive_slots.stall_timeout_s = 0.2
         while (admitted := await http.get(url + link)).status != 200:
             await admitted.read()
             await asyncio.sleep(0.05)
@@ -90,11 +90,11 @@ async def test_the_limit_leaves_room_for_users_and_stalled_downloads_give_way(
     await until(lambda: not cluster.nodes["n1"].service.files.holds.revisions())
 
 
-async def test_one_token_cannot_take_all_slots() -> None:
+async def test_one_token_cannot_take_all_download_slots() -> None:
     slots, greedy = DownloadSlots(), Caller("greedy", [])
     with ExitStack() as downloads:
         for _ in range(ARCHIVES_PER_CALLER_MAX):
-            downloads.enter_context(slots.take(greedy))
+            downloads.enter_context(slots.acquire(greedy))
         with pytest.raises(errors.Overloaded, match="greedy"):
-            downloads.enter_context(slots.take(greedy))
-        downloads.enter_context(slots.take(Caller("other", [])))
+            downloads.enter_context(slots.acquire(greedy))
+        downloads.enter_context(slots.acquire(Caller("other", [])))

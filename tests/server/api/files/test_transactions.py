@@ -6,15 +6,15 @@ import codecs
 from typing import Any
 
 from raftfs import limits
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 
 
-async def test_everything_at_once(api: Api) -> None:
+async def test_transaction_applies_every_kind_of_operation(api: ApiDriver) -> None:
     await api("PUT", "files/lock", b"mine")
     await api("PUT", "files/log", b"one\n")
     name = 32 * "u"
     assert (await api("PUT", f"uploads?path=/big&upload={name}", bytes(100_000)))[0] == 204
-    asked = {
+    body = {
         "if": [{"path": "/lock", "revision": 1}, {"path": "/d", "exists": False}, {"path": "/log", "type": "file"}],
         "do": [
             {"op": "mkdir", "path": "/d"},
@@ -28,10 +28,10 @@ async def test_everything_at_once(api: Api) -> None:
             {"op": "remove", "path": "/lock", "if_match": 1},
         ],
     }
-    status, done = await api("POST", "transactions", asked, **{"Idempotency-Key": "k"})
+    status, done = await api("POST", "transactions", body, **{"Idempotency-Key": "k"})
     assert (status, done["revision"], len(done["results"])) == (200, 11, 9)
     assert done["results"][4] == {"type": "file", "size": 8, "revision": 7}
-    assert await api("POST", "transactions", asked, **{"Idempotency-Key": "k"}) == (200, done)
+    assert await api("POST", "transactions", body, **{"Idempotency-Key": "k"}) == (200, done)
     assert (await api("GET", "files/d/data"))[1] == b"\xff\xef"
     assert (await api("GET", "files/d/text"))[1] == "\u00fc".encode()
     assert (await api("GET", "files/d/big"))[1] == bytes(100_000)
@@ -41,7 +41,7 @@ async def test_everything_at_once(api: Api) -> None:
     assert (await api("GET", "files/lock"))[0] == 404
 
 
-async def test_compose(api: Api) -> None:
+async def test_compose_builds_a_file_from_ranges_uploads_and_inline_data(api: ApiDriver) -> None:
     name = 32 * "u"
     revision = (await api("PUT", "files/a", b"0123456789"))[1]["revision"]
     await api("PUT", "files/a", b"abcdef")
@@ -50,16 +50,16 @@ async def test_compose(api: Api) -> None:
         {"path": "/a", "offset": 1, "length": 2}, {"path": "/a", "revision": revision, "offset": 8}, {"text": "\u00fc"},
         {"data": "/+8="}, {"upload": name},
     ]  # fmt: skip
-    asked = {"path": "/d/made", "parts": parts, "parents": True, "content_type": "x/y", "metadata": {"a": "b"}}
-    status, made = await api("POST", "compose", asked)
-    assert (status, made["size"], made["content_type"], made["metadata"]) == (201, 100_008, "x/y", {"a": "b"})
+    body = {"path": "/d/made", "parts": parts, "parents": True, "content_type": "x/y", "metadata": {"a": "b"}}
+    status, created = await api("POST", "compose", body)
+    assert (status, created["size"], created["content_type"], created["metadata"]) == (201, 100_008, "x/y", {"a": "b"})
     expected = b"bc89\xc3\xbc\xff\xef" + bytes(100_000)
     assert (await api("GET", "files/d/made"))[1] == expected
     again = {
         "op": "compose",
         "path": "/d/made",
         "parts": [{"path": "/d/made", "length": 8}],
-        "if_match": made["revision"],
+        "if_match": created["revision"],
     }
     assert (await api("POST", "transactions", {"do": [again]}))[0] == 200
     assert (await api("GET", "files/d/made"))[1] == expected[:8]
@@ -67,28 +67,28 @@ async def test_compose(api: Api) -> None:
         assert (await api("POST", "compose", {"path": "/x", "parts": [wrong]}))[0] == 400, wrong
 
 
-async def test_a_body_as_windows_saves_it(api: Api) -> None:
-    asked = codecs.BOM_UTF8 + b'{"do": [\r\n{"op": "write", "path": "/f", "text": "x"}]}\r\n'
-    assert (await api("POST", "transactions", asked, Content_Type="application/json"))[0] == 200
+async def test_json_body_with_a_bom_and_crlf_is_accepted(api: ApiDriver) -> None:
+    body = codecs.BOM_UTF8 + b'{"do": [\r\n{"op": "write", "path": "/f", "text": "x"}]}\r\n'
+    assert (await api("POST", "transactions", body, Content_Type="application/json"))[0] == 200
     assert (await api("GET", "files/f"))[1] == b"x"
 
 
-async def test_contents_that_come_together(api: Api) -> None:
+async def test_one_body_can_stage_several_uploads(api: ApiDriver) -> None:
     name = 32 * "u"
     assert (await api("PUT", f"uploads?path=/x&upload={name}&sizes=1,2,3", b"abbccc"))[0] == 204
-    asked = {"do": [{"op": "write", "path": f"/{n}", "upload": f"{name}-{n}", "size": n + 1} for n in range(3)]}
-    assert (await api("POST", "transactions", asked))[0] == 200
+    body = {"do": [{"op": "write", "path": f"/{n}", "upload": f"{name}-{n}", "size": n + 1} for n in range(3)]}
+    assert (await api("POST", "transactions", body))[0] == 200
     assert (await api("GET", "files/2"))[1] == b"ccc"
     for wrong, status in (
         ("sizes=1,2", 400), ("sizes=", 400), ("sizes=0,6", 400), ("sizes=-1,7", 400), ("sizes=6&offset=1", 400),
         ("sizes=" + ",".join(["1"] * (limits.UPLOADS_TOGETHER_MAX + 1)), 400),
     ):  # fmt: skip
-        answer = await api("PUT", f"uploads?path=/x&upload={name}&{wrong}", b"abbccc")
-        assert (answer[0], answer[1]["outcome"]) == (status, "not_applied"), wrong
+        response = await api("PUT", f"uploads?path=/x&upload={name}&{wrong}", b"abbccc")
+        assert (response[0], response[1]["outcome"]) == (status, "not_applied"), wrong
     assert (await api("PUT", f"uploads?path=/x&upload={64 * 'u'}&sizes=6", b"abbccc"))[0] == 400
 
 
-LAST: list[tuple[dict[str, Any], int, str, str]] = [
+FAILING_OPERATIONS: list[tuple[dict[str, Any], int, str, str]] = [
     ({"op": "remove", "path": "/no"}, 404, "not_found", "do[1]: /no does not exist"),
     ({"op": "mkdir", "path": "/a/../b"}, 400, "invalid_path", "do[1]: path '/a/../b' has the component '..'"),
     ({"op": "write", "path": "/f", "text": "", "if_match": 7}, 412, "precondition_failed", "do[1]: /f does not exist"),
@@ -115,22 +115,22 @@ LAST: list[tuple[dict[str, Any], int, str, str]] = [
 ]
 
 
-async def test_what_is_wrong_is_named_and_nothing_is_done(api: Api) -> None:
-    for wrong, status, code, detail in LAST:
-        answer, problem = await api("POST", "transactions", {"do": [{"op": "mkdir", "path": "/d"}, wrong]})
-        assert (answer, problem["code"], problem["outcome"]) == (status, code, "not_applied"), wrong
+async def test_failing_operation_is_identified_and_nothing_is_applied(api: ApiDriver) -> None:
+    for wrong, status, code, detail in FAILING_OPERATIONS:
+        actual, problem = await api("POST", "transactions", {"do": [{"op": "mkdir", "path": "/d"}, wrong]})
+        assert (actual, problem["code"], problem["outcome"]) == (status, code, "not_applied"), wrong
         assert detail in problem["detail"]
         assert (await api("GET", "dirs/"))[1]["entries"] == [], wrong
 
 
-async def test_conditions_and_limits(api: Api) -> None:
+async def test_transaction_checks_its_conditions_and_size_limits(api: ApiDriver) -> None:
     for wrong, status, detail in (
         ({"if": [{"path": "/"}, {"path": "/f"}]}, 412, "if[1]: /f does not exist"),
         ({"if": [{"path": "/f", "exists": False, "revision": 1}]}, 400, "if.0: revision and type cannot"),
         ({"do": [{"op": "mkdir", "path": "/d"}] * 1001}, 400, "do: must have at most 1000 items"),
     ):
-        answer = await api("POST", "transactions", wrong)
-        assert (answer[0], detail in answer[1]["detail"]) == (status, True), answer
+        response = await api("POST", "transactions", wrong)
+        assert (response[0], detail in response[1]["detail"]) == (status, True), response
     long = bytes(limits.TRANSACTION_BODY_BYTES_MAX + 1)
     together = f"uploads?path=/x&upload={32 * 'u'}&sizes={len(long)}"
     for method, target in (("POST", "transactions"), ("PUT", together)):

@@ -25,7 +25,7 @@ async def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterat
         yield cluster
 
 
-def open_chunks(directory: Path) -> list[Path]:
+def open_chunk_files(directory: Path) -> list[Path]:
     """Return the chunk files below a directory that this process has open."""
     files = []
     for name in os.listdir("/proc/self/fd"):
@@ -34,36 +34,38 @@ def open_chunks(directory: Path) -> list[Path]:
     return [file for file in files if file.is_relative_to(directory) and "chunks" in file.parts]
 
 
-async def test_files_come_whole(cluster: InProcessCluster, http: aiohttp.ClientSession, tmp_path: Path) -> None:
+async def test_downloads_are_intact_and_leak_no_chunk_files(
+    cluster: InProcessCluster, http: aiohttp.ClientSession, tmp_path: Path
+) -> None:
     url = f"{cluster.urls[0]}/v1/files/f"
     await (await http.put(url, data=io.BytesIO(BIG))).read()
     for start, stop in ((0, len(BIG)), (0, len(BIG)), (5, len(BIG) - 5), (limits.CHUNK_BYTES - 1, 2 * 10**7), (7, 9)):
-        async with http.get(url, headers={"Range": f"bytes={start}-{stop - 1}"}) as answer:
-            assert await answer.read() == BIG[start:stop]
-    async with aiohttp.ClientSession() as leaving, leaving.get(url) as answer:
-        await answer.content.readexactly(1000)  # most of the file is still unsent
+        async with http.get(url, headers={"Range": f"bytes={start}-{stop - 1}"}) as response:
+            assert await response.read() == BIG[start:stop]
+    async with aiohttp.ClientSession() as leaving, leaving.get(url) as response:
+        await response.content.readexactly(1000)  # most of the file is still unsent
         if cluster.nodes["n1"].service.context.config.verify == "once":  # otherwise a chunk is open only briefly
-            assert open_chunks(tmp_path)
-    async with http.get(url) as answer:
-        assert await answer.read() == BIG
+            assert open_chunk_files(tmp_path)
+    async with http.get(url) as response:
+        assert await response.read() == BIG
     for _ in range(1000):  # the server notices the disconnect a little later
-        if not open_chunks(tmp_path):
+        if not open_chunk_files(tmp_path):
             break
         await asyncio.sleep(0.01)
-    assert not open_chunks(tmp_path)
+    assert not open_chunk_files(tmp_path)
 
 
-async def test_a_file_that_was_touched_is_verified_again(
+async def test_modified_chunk_file_is_verified_again_and_repaired(
     cluster: InProcessCluster, http: aiohttp.ClientSession, tmp_path: Path
 ) -> None:
     url = f"{cluster.urls[0]}/v1/files/f"
     await (await http.put(url, data=io.BytesIO(BIG))).read()
     for _ in range(2):
-        async with http.get(url) as answer:
-            assert await answer.read() == BIG
+        async with http.get(url) as response:
+            assert await response.read() == BIG
     name = hash_chunk(BIG[limits.CHUNK_BYTES : 2 * limits.CHUNK_BYTES]).hex()
     with (tmp_path / "n1" / "chunks" / name[:2] / name).open("r+b") as file:
         file.write(b"damage")
-    async with http.get(url) as answer:
-        assert await answer.read() == BIG
+    async with http.get(url) as response:
+        assert await response.read() == BIG
     assert cluster.nodes["n1"].service.replicas.counters.repaired == 1

@@ -11,13 +11,13 @@ from hypothesis import strategies as st
 from raftfs.errors import InvalidRequest, RangeNotSatisfiable
 from raftfs.limits import CHUNK_BYTES
 from raftfs.server.api.protocol.ranges import parse_range
-from tests.server.api.calls import Api
+from tests.server.api.calls import ApiDriver
 
 numbers = st.integers(min_value=0, max_value=60)
 
 
 @given(size=numbers, first=numbers, last=st.one_of(st.none(), numbers))
-def test_a_range_is_a_slice(size: int, first: int, last: int | None) -> None:
+def test_range_selects_the_same_bytes_as_a_slice(size: int, first: int, last: int | None) -> None:
     data = bytes(range(size))
     text = f"bytes={first}-{'' if last is None else last}"
     if last is not None and last < first:
@@ -33,7 +33,7 @@ def test_a_range_is_a_slice(size: int, first: int, last: int | None) -> None:
 
 
 @given(size=numbers, suffix=numbers)
-def test_a_suffix_is_a_slice(size: int, suffix: int) -> None:
+def test_suffix_range_selects_the_last_bytes(size: int, suffix: int) -> None:
     data = bytes(range(size))
     if not suffix:
         with pytest.raises(RangeNotSatisfiable):
@@ -47,7 +47,7 @@ def test_a_suffix_is_a_slice(size: int, suffix: int) -> None:
 
 
 @given(st.text(max_size=20))
-def test_no_text_makes_anything_else_of_it(text: str) -> None:
+def test_arbitrary_range_header_is_rejected_or_stays_in_bounds(text: str) -> None:
     for header in (text, f"bytes={text}"):
         try:
             part = parse_range(header, 10)
@@ -56,7 +56,7 @@ def test_no_text_makes_anything_else_of_it(text: str) -> None:
         assert part is None or 0 <= part[0] < part[1] <= 10
 
 
-def test_what_is_answered_whole_and_what_is_refused() -> None:
+def test_unsupported_range_selects_the_whole_file_and_malformed_range_is_rejected() -> None:
     for whole in (None, "items=0-1", "bytes=0-1,3-4", "bytes=-1, 0-0"):
         assert parse_range(whole, 10) is None
     for wrong in ("bytes", "bytes=", "bytes=-", "bytes=a-b", "bytes=1", "bytes=--1", "bytes=5-4", "bytes=0x1-2",
@@ -65,7 +65,7 @@ def test_what_is_answered_whole_and_what_is_refused() -> None:
             parse_range(wrong, 10)
 
 
-def test_positions_may_be_as_large_as_they_like() -> None:
+def test_range_offsets_may_be_arbitrarily_large() -> None:
     for large in (2**64, 10**1000):
         assert parse_range(f"bytes=2-{large}", 10) == (2, 10)
         assert parse_range(f"bytes=-{large}", 10) == (0, 10)
@@ -73,25 +73,25 @@ def test_positions_may_be_as_large_as_they_like() -> None:
             parse_range(f"bytes={large}-", 10)
 
 
-async def test_the_end_of_an_empty_file(api: Api) -> None:
+async def test_suffix_range_of_an_empty_file_returns_200(api: ApiDriver) -> None:
     await api("PUT", "files/a")
-    answer = await api.ask("GET", "/v1/files/a", Range="bytes=-5")
-    assert (answer.status, "Content-Range" in answer.headers, answer.body) == (200, False, b"")
+    response = await api.send("GET", "/v1/files/a", Range="bytes=-5")
+    assert (response.status, "Content-Range" in response.headers, response.body) == (200, False, b"")
 
 
-async def test_parts_of_a_file_across_its_chunks(api: Api) -> None:
+async def test_range_can_span_chunk_boundaries(api: ApiDriver) -> None:
     data = os.urandom(2 * CHUNK_BYTES + 1000)
     size = len(data)
     await api("PUT", "files/a", data)
     parts = [(0, 0), (CHUNK_BYTES - 1, CHUNK_BYTES), (CHUNK_BYTES - 5, 2 * CHUNK_BYTES + 5), (size - 1, size + 100),
              (1, size - 2)]  # fmt: skip
     for first, last in parts:
-        answer = await api.ask("GET", "/v1/files/a", Range=f"bytes={first}-{last}")
-        assert answer.status == 206
-        assert answer.headers["Content-Range"] == f"bytes {first}-{min(last, size - 1)}/{size}"
-        assert answer.body == data[first : last + 1]
-    answer = await api.ask("GET", "/v1/files/a", Range=f"bytes={size}-")
-    assert (answer.status, answer.headers["Content-Range"]) == (416, f"bytes */{size}")
-    assert answer.problem["code"] == "range_not_satisfiable"
-    answer = await api.ask("GET", "/v1/files/a", Range="bytes=x")
-    assert (answer.status, answer.problem["code"]) == (400, "invalid_request")
+        response = await api.send("GET", "/v1/files/a", Range=f"bytes={first}-{last}")
+        assert response.status == 206
+        assert response.headers["Content-Range"] == f"bytes {first}-{min(last, size - 1)}/{size}"
+        assert response.body == data[first : last + 1]
+    response = await api.send("GET", "/v1/files/a", Range=f"bytes={size}-")
+    assert (response.status, response.headers["Content-Range"]) == (416, f"bytes */{size}")
+    assert response.problem["code"] == "range_not_satisfiable"
+    response = await api.send("GET", "/v1/files/a", Range="bytes=x")
+    assert (response.status, response.problem["code"]) == (400, "invalid_request")

@@ -10,36 +10,36 @@ import pytest
 
 from raftfs.config import RaftTimes
 from raftfs.errors import NotLeader
-from raftfs.net.overload import Lateness
-from raftfs.server.consensus.core.leadership_transfer import HandOver
-from raftfs.server.consensus.raft_state import Context, RaftState
-from tests.server.consensus.harness.members import members
+from raftfs.net.overload import AdaptiveTimeout
+from raftfs.server.consensus.core.leadership_transfer import LeadershipTransfer
+from raftfs.server.consensus.raft_state import RaftContext, RaftState
+from tests.server.consensus.harness.members import running_members
 
-PATIENCE_S = RaftTimes().election_timeout_ms_min / 1000
+ATTEMPT_TIMEOUT_S = RaftTimes().election_timeout_ms_min / 1000
 
 
-class Leader:
+class FakeLeader:
     """A leader's log, and the match index of each follower."""
 
     def __init__(self, last: int, commit: int, **others: int) -> None:
         self.state = RaftState("a", frozenset(others), last_index=last, commit_index=commit)
         self.others = others
-        self.asked: list[str] = []
+        self.notified: list[str] = []
 
     def successors(self, index: int) -> list[str]:
         return [name for name, match in self.others.items() if match >= index]
 
 
-def begin(leader: Leader, now: list[float], to: str | None = None) -> HandOver:
-    context = Context(
-        leader.state, RaftTimes(), lambda _peer, _message: None, lambda: now[0], Random(1), Lateness(lambda: 0.0)
+def start_transfer(leader: FakeLeader, now: list[float], to: str | None = None) -> LeadershipTransfer:
+    context = RaftContext(
+        leader.state, RaftTimes(), lambda _peer, _message: None, lambda: now[0], Random(1), AdaptiveTimeout(lambda: 0.0)
     )
-    return HandOver(context, leader.successors, leader.asked.append, to)
+    return LeadershipTransfer(context, leader.successors, leader.notified.append, to)
 
 
-def test_proposals_go_on_until_the_successor_lacks_only_what_is_on_its_way() -> None:
-    leader, now = Leader(9, 8, b=8, c=3), [0.0]
-    one = begin(leader, now, "c")
+def test_proposals_pause_only_once_the_successor_has_all_committed_entries() -> None:
+    leader, now = FakeLeader(9, 8, b=8, c=3), [0.0]
+    one = start_transfer(leader, now, "c")
     one.tick()
     assert not one.pauses_proposals
     leader.others["c"] = 8
@@ -53,42 +53,42 @@ def test_proposals_go_on_until_the_successor_lacks_only_what_is_on_its_way() -> 
     assert leader.asked == ["c"]
 
 
-def test_proposals_go_on_when_nobody_takes_over_and_another_one_is_asked_then() -> None:
-    leader, now = Leader(9, 9, b=9, c=9), [0.0]
-    one = begin(leader, now)
+def test_proposals_resume_and_another_voter_is_tried_if_nobody_takes_over() -> None:
+    leader, now = FakeLeader(9, 9, b=9, c=9), [0.0]
+    one = start_transfer(leader, now)
     one.tick()
-    now[0] = PATIENCE_S
+    now[0] = ATTEMPT_TIMEOUT_S
     one.tick()
     assert not one.pauses_proposals
-    assert leader.asked == ["b"]
-    now[0] = 2 * PATIENCE_S
+    assert leader.notified == ["b"]
+    now[0] = 2 * ATTEMPT_TIMEOUT_S
     one.tick()
     assert one.pauses_proposals
     assert leader.asked == ["b", "c"]
 
 
-async def test_writes_go_on_while_the_wanted_successor_is_away(tmp_path: Path) -> None:
-    async with members(tmp_path) as group:
+async def test_writes_continue_while_the_chosen_successor_is_disconnected(tmp_path: Path) -> None:
+    async with running_members(tmp_path) as group:
         first = await group.propose(b"before")
-        wanted, _ = sorted(set("abc") - {first})
-        group.wires[wanted].set_cut(True)
-        giving = asyncio.create_task(group.nodes[first].transfer(timeout_s=30, to=wanted))
+        target, _ = sorted(set("abc") - {first})
+        group.transports[target].set_isolated(True)
+        transfer = asyncio.create_task(group.nodes[first].transfer_leadership(timeout_s=30, to=target))
         for number in range(3):
             assert await group.nodes[first].propose(b"%d" % number, timeout_s=30) == b"%d" % number
-        group.wires[wanted].set_cut(False)
-        assert await giving
-        assert await group.leader() == wanted
+        group.transports[target].set_isolated(False)
+        assert await transfer
+        assert await group.leader() == target
 
 
-async def test_what_comes_during_a_hand_over_is_left_to_the_successor(tmp_path: Path) -> None:
-    async with members(tmp_path) as group:
+async def test_write_during_a_transfer_is_rejected_and_succeeds_on_the_successor(tmp_path: Path) -> None:
+    async with running_members(tmp_path) as group:
         first = await group.propose(b"before")
-        giving = asyncio.create_task(group.nodes[first].transfer(timeout_s=30))
+        transfer = asyncio.create_task(group.nodes[first].transfer_leadership(timeout_s=30))
         late = asyncio.create_task(group.nodes[first].propose(b"late", timeout_s=30))
-        with pytest.raises(NotLeader) as refused:
+        with pytest.raises(NotLeader) as rejection:
             await late
-        assert refused.value.outcome == "not_applied"
-        assert await giving
+        assert rejection.value.outcome == "not_applied"
+        assert await transfer
         successor = await group.propose(b"late")
         assert successor != first
         assert group.states[successor].commands == [b"before", b"late"]

@@ -16,18 +16,18 @@ import pytest
 
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.checkers.invariants import Violation
-from raftfs.server.consensus.core.progress import Progress
+from raftfs.server.consensus.core.progress import FollowerProgress
 from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.log.membership import Configuration, MemberRecord
 from tests.server.consensus.core.test_random_schedules import memory_directory
-from tests.server.consensus.harness.cluster import ELECTION_S
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker
+from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
 from tests.server.consensus.harness.plain_cluster import virtual_engine
-from tests.server.consensus.harness.schedules import Schedule
-from tests.support.stages import batches
+from tests.server.consensus.harness.schedules import RandomSchedule
+from tests.support.stages import seed_batches
 
 STEPS = 5000
-CHANGES = 8.0  # relative to the schedule's other actions
+CHANGE_WEIGHT = 8.0  # relative to the schedule's other actions
 
 
 @pytest.fixture(autouse=True)
@@ -37,62 +37,62 @@ def quiet() -> Iterator[None]:
     logging.disable(logging.NOTSET)
 
 
-class Changing(Schedule):
+class MembershipSchedule(RandomSchedule):
     """A schedule in which every node that believes it is the leader adds, promotes and removes members."""
 
     def __init__(self, cluster: GuardedCluster, seed: int) -> None:
         self.changes = 0
-        self.was: set[str] = set(cluster.voters)
+        self.ever_members: set[str] = set(cluster.voters)
         self.guarded = cluster
         super().__init__(cluster, seed, power=True)
-        self._actions.append(self._change)
-        self._weights.append(CHANGES)
+        self._actions.append(self._change_membership)
+        self._weights.append(CHANGE_WEIGHT)
 
-    def _change(self) -> None:
-        leaders = [name for name in self._live() if self.cluster.is_leader(name)]
+    def _change_membership(self) -> None:
+        leaders = [name for name in self._running_nodes() if self.cluster.is_leader(name)]
         if not leaders:
             return
         leader = self.random.choice(leaders)
         raft = self.guarded.nodes[leader].raft
-        new = self._next(raft.configuration, leader)
+        new = self._next_configuration(raft.configuration, leader)
         if new is None:
             return
         with suppress(ValueError):
             if raft.change(new) is not None:
                 self.changes += 1
-                self.was |= new.ids
+                self.ever_members |= new.ids
         self.guarded._settle(leader)
-        self._look(leader)
+        self._check_node(leader)
 
-    def _next(self, present: Configuration, leader: str) -> Configuration | None:
-        learners = sorted(present.ids - present.voters)
-        strangers = sorted(set(self.cluster.names) - self.was)
-        gone = sorted(present.ids - {leader})
+    def _next_configuration(self, current: Configuration, leader: str) -> Configuration | None:
+        learners = sorted(current.ids - current.voters)
+        non_members = sorted(set(self.cluster.names) - self.ever_members)
+        removable = sorted(current.ids - {leader})
         kind = self.random.choice(("add", "promote", "promote", "remove"))
-        if kind == "add" and strangers:
-            return present.with_member(MemberRecord(self.random.choice(strangers), "", "", voter=False))
+        if kind == "add" and non_members:
+            return current.with_member(MemberRecord(self.random.choice(non_members), "", "", voter=False))
         if kind == "promote" and learners:
-            return present.with_member(MemberRecord(self.random.choice(learners), "", ""))
-        if kind == "remove" and gone and len(present.voters) > 1:
-            return present.without(self.random.choice(gone))
+            return current.with_member(MemberRecord(self.random.choice(learners), "", ""))
+        if kind == "remove" and removable and len(current.voters) > 1:
+            return current.without_member(self.random.choice(removable))
         return None
 
-    def _members(self) -> list[str]:
+    def _final_members(self) -> list[str]:
         """Return the members in the newest configuration of the leader with the highest term."""
-        leaders = [name for name in self._live() if self.cluster.is_leader(name)]
+        leaders = [name for name in self._running_nodes() if self.cluster.is_leader(name)]
         if not leaders:
             return self.cluster.names
         leader = max(leaders, key=self.cluster.term)
         return sorted(self.guarded.nodes[leader].raft.configuration.ids)
 
 
-def run(seed: int, names: str = "abcdefgh", voters: str = "abc", **options: Any) -> Changing:
+def run_schedule(seed: int, names: str = "abcdefgh", voters: str = "abc", **options: Any) -> MembershipSchedule:
     with virtual_engine(seed) as clock, memory_directory() as directory:
         cluster = GuardedCluster(
             names, clock, directory, voters=voters, lazy_disk=True, segment_bytes=4096, tail_bytes_max=1024, **options
         )  # fmt: skip
         try:
-            schedule = Changing(cluster, seed)
+            schedule = MembershipSchedule(cluster, seed)
             schedule.run(STEPS)
             return schedule
         finally:
@@ -101,27 +101,27 @@ def run(seed: int, names: str = "abcdefgh", voters: str = "abc", **options: Any)
 
 def _seeds() -> list[Any]:
     first, _, stop = os.environ.get("RAFTFS_MEMBERSHIP_SCHEDULES", "0-50").partition("-")
-    return batches(range(int(first), int(stop)), 5)
+    return seed_batches(range(int(first), int(stop)), 5)
 
 
 @pytest.mark.parametrize("seeds", _seeds())
-def test_every_promise_is_kept_while_members_come_and_go(seeds: range) -> None:
+def test_guarantees_hold_during_random_membership_changes(seeds: range) -> None:
     changes = acknowledged = 0
     for seed in seeds:
         try:
-            schedule = run(seed)
+            schedule = run_schedule(seed)
         except Exception as error:
             raise AssertionError(f"seed {seed}: {error}") from error
         changes += schedule.changes
-        acknowledged += len(schedule.answered_at)
+        acknowledged += len(schedule.acknowledged_at)
     assert changes > len(seeds)
     assert acknowledged > 10 * len(seeds)
 
 
-class ListenersCount(Raft):
+class CountsLearnerAcks(Raft):
     """Counts a learner's acknowledgement as if every voter had sent it."""
 
-    def _count_ack(self, peer: str, progress: Progress) -> None:
+    def _count_ack(self, peer: str, progress: FollowerProgress) -> None:
         super()._count_ack(peer, progress)
         if peer in self._learners:
             for voter in sorted(self.state.peers):
@@ -129,23 +129,23 @@ class ListenersCount(Raft):
                 self._engine.deliver(voter, type="next_node_idx", next_node_idx=reached, reset=False, success=True)
 
 
-class TwoAtOnce(Raft):
+class AllowsConcurrentChanges(Raft):
     """Starts a membership change before the previous one is committed."""
 
-    def check_change(self, new: Configuration) -> None:
+    def check_configuration_change(self, new: Configuration) -> None:
         if not self.state.leads_with_committed_term or self.state.me not in new.voters:
             raise ValueError("not now")
 
 
-class TooNew(Raft):
+class ChangesBeforeFirstCommit(Raft):
     """Changes the membership before an entry of its own term is committed."""
 
-    def check_change(self, new: Configuration) -> None:
+    def check_configuration_change(self, new: Configuration) -> None:
         if self.configuration_index > self.state.commit_index or self.state.me not in new.voters:
             raise ValueError("not now")
 
 
-class AtCommit(Raft):
+class UsesConfigurationAtCommit(Raft):
     """Applies a configuration only once it is committed."""
 
     def update_configuration(self) -> None:
@@ -161,13 +161,13 @@ class AtCommit(Raft):
 @pytest.mark.deep
 @pytest.mark.parametrize(
     ("left_out", "first"),
-    [({"raft": TwoAtOnce}, 0), ({"raft": AtCommit}, 110)],
+    [({"raft": AllowsConcurrentChanges}, 0), ({"raft": UsesConfigurationAtCommit}, 110)],
     ids=["two changes at once", "counted at commit"],
 )
-def test_a_rule_of_changes_that_is_left_out_is_missed(left_out: dict[str, Any], first: int) -> None:
+def test_schedules_detect_a_missing_membership_rule(left_out: dict[str, Any], first: int) -> None:
     for seed in range(first, first + 100):
         try:
-            run(seed, **left_out)
+            run_schedule(seed, **left_out)
         except (Violation, SafetyViolation, CorruptData) as error:
             if not (isinstance(error, Violation) and error.rule == "liveness"):
                 print(f"seed {seed}: {error}")
@@ -175,7 +175,7 @@ def test_a_rule_of_changes_that_is_left_out_is_missed(left_out: dict[str, Any], 
     pytest.fail("no schedule needed the rule")
 
 
-def two_leaders_change_the_members(cluster: GuardedCluster) -> None:
+def change_membership_under_two_leaders(cluster: GuardedCluster) -> None:
     """``a`` adds ``e`` and is partitioned with it. ``b`` removes ``a`` in the next term, which reaches only ``c``. Then
     ``a`` is re-elected by ``d`` and ``e`` (Ongaro, raft-dev, July 2015). Too rare for random schedules.
 
@@ -188,7 +188,7 @@ def two_leaders_change_the_members(cluster: GuardedCluster) -> None:
         network.reset("a", name)
     assert nodes["a"].raft.change(nodes["a"].raft.configuration.with_member(MemberRecord("e", "", ""))) is not None
     cluster.run_only("a", 0.4)
-    cluster.clock.advance(ELECTION_S)
+    cluster.clock.advance(ELECTION_WAIT_S)
     cluster.tick("b")
     network.drain()
     cluster.tick("b")
@@ -210,14 +210,14 @@ def two_leaders_change_the_members(cluster: GuardedCluster) -> None:
     cluster.run(1.0)
 
 
-def test_a_leader_changes_members_only_once_its_term_has_a_committed_entry(guarded: GuardedMaker) -> None:
+def test_leader_changes_membership_only_after_committing_an_entry_of_its_term(guarded: GuardedFactory) -> None:
     with pytest.raises(SafetyViolation, match="has committed one with term"):
-        two_leaders_change_the_members(guarded("abcde", voters="abcd", raft=TooNew))
+        change_membership_under_two_leaders(guarded("abcde", voters="abcd", raft=ChangesBeforeFirstCommit))
     with pytest.raises(ValueError, match="just elected"):
-        two_leaders_change_the_members(guarded("abcde", voters="abcd"))
+        change_membership_under_two_leaders(guarded("abcde", voters="abcd"))
 
 
-def written_beside_a_listener(cluster: GuardedCluster) -> bool:
+def is_acknowledged_by_learner_alone(cluster: GuardedCluster) -> bool:
     """Write while the leader reaches only the learner ``d``, and return whether the write is acknowledged."""
     cluster.elect("a")
     cluster.run(0.5)
@@ -236,6 +236,6 @@ def written_beside_a_listener(cluster: GuardedCluster) -> bool:
     return write.acknowledged
 
 
-def test_what_a_listener_acknowledges_counts_for_nothing(guarded: GuardedMaker) -> None:
-    assert written_beside_a_listener(guarded("abcd", voters="abc", raft=ListenersCount)), "lost"
-    assert not written_beside_a_listener(guarded("abcd", voters="abc"))
+def test_learner_acknowledgements_do_not_count_towards_a_majority(guarded: GuardedFactory) -> None:
+    assert is_acknowledged_by_learner_alone(guarded("abcd", voters="abc", raft=CountsLearnerAcks)), "lost"
+    assert not is_acknowledged_by_learner_alone(guarded("abcd", voters="abc"))

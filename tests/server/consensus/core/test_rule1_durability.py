@@ -16,20 +16,20 @@ import pytest
 from pysyncobj.journal import FIRST_RECORD_OFFSET, FileJournal
 
 from raftfs.server.consensus.log.journal import Journal
-from tests.server.consensus.harness.cluster import ELECTION_S
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 
-def test_plain_pysyncobj_never_asks_for_durability(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pysyncobj_never_calls_fsync(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """This justifies the disk model: a power failure loses whatever the kernel has not written back by itself."""
     synced: list[str] = []
 
-    class Watched(mmap.mmap):
+    class RecordingMmap(mmap.mmap):
         def flush(self, *args: Any) -> None:
             synced.append("msync")
 
-    monkeypatch.setattr(pysyncobj.journal.mmap, "mmap", Watched)
+    monkeypatch.setattr(pysyncobj.journal.mmap, "mmap", RecordingMmap)
     monkeypatch.setattr(os, "fsync", lambda fd: synced.append("fsync"))
     monkeypatch.setattr(os, "fdatasync", lambda fd: synced.append("fdatasync"))
     journal = FileJournal(str(tmp_path / "journal"))
@@ -42,7 +42,7 @@ def test_plain_pysyncobj_never_asks_for_durability(tmp_path: Path, monkeypatch: 
     journal._destroy()
 
 
-def test_plain_pysyncobj_votes_twice_in_a_term_after_a_power_loss(plain: PlainMaker) -> None:
+def test_pysyncobj_votes_twice_in_a_term_after_a_power_failure(plain: PySyncObjFactory) -> None:
     cluster = plain()
     network = cluster.network
     for disk in cluster.disks.values():
@@ -60,7 +60,7 @@ def test_plain_pysyncobj_votes_twice_in_a_term_after_a_power_loss(plain: PlainMa
     assert cluster.term("b") == term
 
 
-def test_plain_pysyncobj_loses_acknowledged_writes_when_two_of_three_lose_power(plain: PlainMaker) -> None:
+def test_pysyncobj_loses_acknowledged_writes_when_a_majority_loses_power(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -79,7 +79,7 @@ def test_plain_pysyncobj_loses_acknowledged_writes_when_two_of_three_lose_power(
     assert {name: cluster.values(name) for name in "abc"} == {"a": [], "b": [], "c": []}
 
 
-def test_plain_pysyncobj_with_a_commit_index_beyond_its_log_acknowledges_alone(plain: PlainMaker) -> None:
+def test_pysyncobj_commits_alone_when_its_commit_index_exceeds_its_log(plain: PySyncObjFactory) -> None:
     """The commit index is stored in a separate file, which may be newer than the log after a power failure."""
     cluster = plain()
     cluster.elect("a")
@@ -109,7 +109,7 @@ def test_plain_pysyncobj_with_a_commit_index_beyond_its_log_acknowledges_alone(p
     assert alone.value not in cluster.values("c")
 
 
-COMPACTION = """
+COMPACTION_SCRIPT = """
 import os, signal, sys
 from pysyncobj.journal import FileJournal
 journal = FileJournal(sys.argv[1])
@@ -127,9 +127,9 @@ journal.deleteEntriesTo(500)
 """
 
 
-def test_plain_pysyncobj_killed_while_it_compacts_its_journal_loses_the_rest_of_it(tmp_path: Path) -> None:
+def test_pysyncobj_loses_entries_when_killed_during_compaction(tmp_path: Path) -> None:
     path = str(tmp_path / "journal")
-    killed = subprocess.run([sys.executable, "-c", COMPACTION, path], timeout=60, check=False)
+    killed = subprocess.run([sys.executable, "-c", COMPACTION_SCRIPT, path], timeout=60, check=False)
     assert killed.returncode == -signal.SIGKILL
     journal = FileJournal(path)
     assert len(journal) == 100  # compaction should have retained 1,500
@@ -152,42 +152,42 @@ RECORD_BYTES = 4 + 16 + 100 + 4
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # it also leaks its file
-def test_plain_pysyncobj_does_not_start_on_a_torn_tail(journal_file: Path) -> None:
+def test_pysyncobj_fails_to_start_with_a_torn_tail(journal_file: Path) -> None:
     os.truncate(journal_file, FIRST_RECORD_OFFSET + 99 * RECORD_BYTES + 10)
     with pytest.raises(struct.error):
         FileJournal(str(journal_file))
 
 
-def test_plain_pysyncobj_accepts_a_damaged_record(journal_file: Path) -> None:
-    damaged = bytearray(journal_file.read_bytes())
-    damaged[FIRST_RECORD_OFFSET + 50 * RECORD_BYTES + 4 + 16] ^= 0xFF
-    journal_file.write_bytes(damaged)
+def test_pysyncobj_accepts_a_corrupt_record(journal_file: Path) -> None:
+    corrupt = bytearray(journal_file.read_bytes())
+    corrupt[FIRST_RECORD_OFFSET + 50 * RECORD_BYTES + 4 + 16] ^= 0xFF
+    journal_file.write_bytes(corrupt)
     journal = FileJournal(str(journal_file))
     assert len(journal) == 100
     assert journal[50][0] == bytes([ord("0") ^ 0xFF]) + b"51" + b"." * 97
     journal._destroy()
 
 
-def test_plain_pysyncobj_accepts_a_gap_in_its_indices(journal_file: Path) -> None:
+def test_pysyncobj_accepts_a_gap_in_its_log(journal_file: Path) -> None:
     """Pages written back at different times can leave an older record in the middle of the file."""
-    damaged = bytearray(journal_file.read_bytes())
+    corrupt = bytearray(journal_file.read_bytes())
     at = FIRST_RECORD_OFFSET + 50 * RECORD_BYTES + 4
-    damaged[at : at + 16] = struct.pack("<QQ", 7, 9)
-    journal_file.write_bytes(damaged)
+    corrupt[at : at + 16] = struct.pack("<QQ", 7, 9)
+    journal_file.write_bytes(corrupt)
     journal = FileJournal(str(journal_file))
     assert [entry[1:] for entry in journal[49:52]] == [(50, 1), (7, 9), (52, 1)]
     journal._destroy()
 
 
-def test_plain_pysyncobj_past_4_gib_keeps_an_entry_in_memory_that_is_not_in_its_file(tmp_path: Path) -> None:
+def test_pysyncobj_keeps_an_unwritten_entry_in_memory_beyond_4_gib(tmp_path: Path) -> None:
     journal = FileJournal(str(tmp_path / "journal"))
 
-    class Sparse:
+    class DiscardingFile:
         def write(self, offset: int, values: bytes) -> None:
             pass
 
     file = journal._FileJournal__journalFile
-    journal._FileJournal__journalFile = Sparse()
+    journal._FileJournal__journalFile = DiscardingFile()
     journal._FileJournal__currentOffset = 2**32 - 10
     with pytest.raises(struct.error):
         journal.add(b"\x00command", 1, 1)
@@ -195,17 +195,17 @@ def test_plain_pysyncobj_past_4_gib_keeps_an_entry_in_memory_that_is_not_in_its_
     file._destroy()
 
 
-def two_candidates_ask_a_node_that_loses_power_in_between(cluster: GuardedCluster) -> None:
+def request_votes_around_a_power_failure(cluster: GuardedCluster) -> None:
     network = cluster.network
     network.isolate("b")
-    cluster.held_disks = {"c"}
+    cluster.stalled_disks = {"c"}
     cluster.elect("a")
     term = cluster.term("a")
     network.isolate("a")
     cluster.crash("c", power=True)  # the entries from a are lost; the vote must survive
     cluster.start("c")
     network.connect("b", "c")
-    cluster.clock.advance(ELECTION_S)
+    cluster.clock.advance(ELECTION_WAIT_S)
     for _ in range(2):  # pre-votes, then votes
         cluster.tick("b")
         network.drain()
@@ -213,36 +213,36 @@ def two_candidates_ask_a_node_that_loses_power_in_between(cluster: GuardedCluste
     assert cluster.term("a") == cluster.term("b") == term
 
 
-def test_raftfs_votes_once_in_a_term_whatever_happens(guarded: GuardedMaker) -> None:
+def test_raftfs_votes_once_per_term_despite_a_power_failure(guarded: GuardedFactory) -> None:
     cluster = guarded()
-    two_candidates_ask_a_node_that_loses_power_in_between(cluster)
+    request_votes_around_a_power_failure(cluster)
     assert not cluster.is_leader("b")
 
 
-def test_without_a_durable_vote_two_nodes_lead_one_term(guarded: GuardedMaker) -> None:
+def test_without_a_durable_vote_a_term_has_two_leaders(guarded: GuardedFactory) -> None:
     cluster = guarded(forget_votes=True)
-    two_candidates_ask_a_node_that_loses_power_in_between(cluster)
+    request_votes_around_a_power_failure(cluster)
     assert cluster.is_leader("b")
 
 
-def test_raftfs_acknowledges_what_two_of_three_have_on_their_disks(guarded: GuardedMaker) -> None:
+def test_raftfs_acknowledges_only_writes_that_are_durable_on_a_majority(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
     cluster.network.isolate("c")
-    cluster.held_disks = {"b"}
+    cluster.stalled_disks = {"b"}
     write = cluster.put("a", "acknowledged")
     cluster.run(0.5)
     assert cluster.log("b") == cluster.log("a")
     assert not write.acknowledged  # b has the entry, but not on disk
-    cluster.held_disks = {"a"}
+    cluster.stalled_disks = {"a"}
     second = cluster.put("a", "acknowledged too")
-    cluster.sync("b")
+    cluster.flush_disk("b")
     cluster.run(0.2)
     assert write.acknowledged
     assert not second.acknowledged  # now the leader's own disk lags
     assert cluster.nodes["a"].raft.state.commit_index == cluster.log("a")[-2][0]
-    cluster.held_disks = set()
+    cluster.stalled_disks = set()
     cluster.run(0.2)
     assert second.acknowledged
 
@@ -255,7 +255,7 @@ def test_raftfs_acknowledges_what_two_of_three_have_on_their_disks(guarded: Guar
     assert cluster.values("a") == cluster.values("b") == cluster.values("c") == ["acknowledged", "acknowledged too"]
 
 
-def test_raftfs_learns_its_commit_index_anew_after_a_restart(guarded: GuardedMaker) -> None:
+def test_raftfs_relearns_its_commit_index_after_a_restart(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -278,7 +278,7 @@ def test_raftfs_learns_its_commit_index_anew_after_a_restart(guarded: GuardedMak
     assert cluster.values("b") == cluster.values("c") == [write.value for write in writes]
 
 
-GROUP_COMMIT = """
+GROUP_COMMIT_SCRIPT = """
 import os, signal, sys
 from pathlib import Path
 from raftfs.disk import fsync
@@ -299,9 +299,9 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-def test_raftfs_killed_in_the_middle_of_a_group_commit_keeps_all_that_was_durable(tmp_path: Path) -> None:
+def test_raftfs_keeps_durable_entries_when_killed_during_a_group_commit(tmp_path: Path) -> None:
     path = tmp_path / "journal"
-    killed = subprocess.run([sys.executable, "-c", GROUP_COMMIT, str(path)], timeout=60, check=False)
+    killed = subprocess.run([sys.executable, "-c", GROUP_COMMIT_SCRIPT, str(path)], timeout=60, check=False)
     assert killed.returncode == -signal.SIGKILL
     journal = Journal(path, segment_bytes=8192)
     assert 501 < journal.last_index < 2000

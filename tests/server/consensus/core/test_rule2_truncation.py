@@ -6,14 +6,14 @@ import pytest
 
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import SafetyViolation
-from raftfs.server.consensus.log.entries import COMMANDS, encode_batch
-from tests.server.consensus.harness.guarded_cluster import GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from raftfs.server.consensus.log.entries import COMMANDS_TYPE, encode_batch
+from tests.server.consensus.harness.guarded_cluster import GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 LARGE = "x" * 8200  # eight of these fill one message of the default 64 KiB
 
 
-def test_plain_pysyncobj_loses_an_acknowledged_write_to_a_batch_sent_twice(plain: PlainMaker) -> None:
+def test_pysyncobj_loses_an_acknowledged_write_when_a_batch_is_resent(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -56,7 +56,7 @@ def test_plain_pysyncobj_loses_an_acknowledged_write_to_a_batch_sent_twice(plain
     assert writes[8].value not in survivors
 
 
-def test_raftfs_keeps_what_follows_a_batch_that_comes_twice(guarded: GuardedMaker) -> None:
+def test_raftfs_keeps_later_entries_when_a_batch_arrives_twice(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -90,14 +90,14 @@ def test_raftfs_keeps_what_follows_a_batch_that_comes_twice(guarded: GuardedMake
     assert cluster.values("c") == cluster.values("b") == ["first", *(write.value for write in writes)]
 
 
-def test_raftfs_stops_rather_than_remove_what_is_committed(guarded: GuardedMaker) -> None:
+def test_raftfs_stops_rather_than_truncate_committed_entries(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
-    assert cluster.put("a", "kept").refused is False
+    assert cluster.put("a", "kept").rejected is False
     cluster.run(0.5)
     before = cluster.log("b")
-    entries = [m.WireEntry(5, bytes([COMMANDS]) + encode_batch([b"another"]))]
+    entries = [m.WireEntry(5, bytes([COMMANDS_TYPE]) + encode_batch([b"another"]))]
     with pytest.raises(SafetyViolation):
         cluster.inject("c", "b", m.Append(5, 1, before[-2][0], before[-2][1], 0, entries))
     assert cluster.log("b") == before

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from raftfs.fault_injection.simulation.planted.catalog import CountsEveryAck
-from tests.server.consensus.harness.cluster import Cluster
-from tests.server.consensus.harness.guarded_cluster import GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from raftfs.fault_injection.simulation.planted.catalog import CountsStaleAcks
+from tests.server.consensus.harness.cluster import VirtualCluster
+from tests.server.consensus.harness.guarded_cluster import GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 
-def led_again_with_an_old_answer_under_way(cluster: Cluster) -> list[Any]:
+def deliver_stale_ack_after_reelection(cluster: VirtualCluster) -> list[Any]:
     """Delay d's acknowledgement until leader a, of five nodes, has been deposed and re-elected with a different log.
 
     Return four new writes, which only a and b hold. The stale acknowledgement has just arrived.
@@ -24,8 +24,8 @@ def led_again_with_an_old_answer_under_way(cluster: Cluster) -> list[Any]:
     for name in "bce":
         network.reset("a", name)
     cluster.run_only("a", 0.4)  # a and d hold six writes; d's acknowledgement is in flight
-    old_answers = len(network.in_flight("d", "a"))
-    assert old_answers >= 1
+    stale_acks = len(network.in_flight("d", "a"))
+    assert stale_acks >= 1
 
     cluster.elect("b")  # by c and e; it overwrites the tails of d and a
     for name in "bce":
@@ -41,15 +41,15 @@ def led_again_with_an_old_answer_under_way(cluster: Cluster) -> list[Any]:
     cluster.run(0.2)
 
     writes = [cluster.put("a", f"of the new log {number}") for number in range(4)]
-    network.deliver("d", "a", old_answers)  # b's acknowledgement is valid, d's is two terms old
+    network.deliver("d", "a", stale_acks)  # b's acknowledgement is valid, d's is two terms old
     cluster.run_only("a", 0.44, step_s=0.11)
     assert cluster.is_leader("a")
     return writes
 
 
-def test_plain_pysyncobj_counts_an_acknowledgement_of_an_earlier_term(plain: PlainMaker) -> None:
+def test_pysyncobj_counts_an_acknowledgement_from_an_earlier_term(plain: PySyncObjFactory) -> None:
     cluster = plain("abcde")
-    writes = led_again_with_an_old_answer_under_way(cluster)
+    writes = deliver_stale_ack_after_reelection(cluster)
     assert all(write.acknowledged for write in writes)
     cluster.crash("a")
     cluster.crash("b")
@@ -59,9 +59,9 @@ def test_plain_pysyncobj_counts_an_acknowledgement_of_an_earlier_term(plain: Pla
     assert all(write.value not in cluster.values(name) for write in writes for name in "cde")
 
 
-def test_raftfs_drops_an_acknowledgement_of_an_earlier_term(guarded: GuardedMaker) -> None:
+def test_raftfs_drops_an_acknowledgement_from_an_earlier_term(guarded: GuardedFactory) -> None:
     cluster = guarded("abcde")
-    writes = led_again_with_an_old_answer_under_way(cluster)
+    writes = deliver_stale_ack_after_reelection(cluster)
     assert not any(write.acknowledged for write in writes)
     raft = cluster.nodes["a"].raft
     last = cluster.log("a")[-1][0]
@@ -74,6 +74,6 @@ def test_raftfs_drops_an_acknowledgement_of_an_earlier_term(guarded: GuardedMake
     assert cluster.values("c") == cluster.values("d") == cluster.values("e") == []
 
 
-def test_without_this_rule_the_stale_acknowledgement_counts(guarded: GuardedMaker) -> None:
-    writes = led_again_with_an_old_answer_under_way(guarded("abcde", raft=CountsEveryAck))
+def test_without_rule_3_a_stale_acknowledgement_counts(guarded: GuardedFactory) -> None:
+    writes = deliver_stale_ack_after_reelection(guarded("abcde", raft=CountsStaleAcks))
     assert all(write.acknowledged for write in writes)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from raftfs.fault_injection.simulation.planted.catalog import CommitsUnverified
+from raftfs.fault_injection.simulation.planted.catalog import CommitsUnverifiedEntries
 from raftfs.server.consensus import messages as m
-from tests.server.consensus.harness.guarded_cluster import GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from tests.server.consensus.harness.guarded_cluster import GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 
-def test_plain_pysyncobj_applies_a_divergent_tail_on_the_first_part_of_a_snapshot(plain: PlainMaker) -> None:
+def test_pysyncobj_applies_a_divergent_tail_on_receiving_part_of_a_snapshot(plain: PySyncObjFactory) -> None:
     cluster = plain()
     network = cluster.network
     cluster.elect("a")
@@ -20,12 +20,12 @@ def test_plain_pysyncobj_applies_a_divergent_tail_on_the_first_part_of_a_snapsho
     cluster.elect("b")
     cluster.run(0.5)
     for number in range(6):
-        assert_applied = cluster.put("b", f"kept {number}")
+        write = cluster.put("b", f"kept {number}")
         cluster.run(0.5)
-        assert assert_applied.acknowledged
+        assert write.acknowledged
     cluster.nodes["b"].forceLogCompaction()
     cluster.run(0.5)
-    assert not any(proposal.answers for proposal in divergent)
+    assert not any(proposal.results for proposal in divergent)
 
     network.connect("a", "b")
     network.block("b", "a")
@@ -45,7 +45,7 @@ def test_plain_pysyncobj_applies_a_divergent_tail_on_the_first_part_of_a_snapsho
     assert cluster.values("b") == [f"kept {number}" for number in range(6)]
 
 
-def test_raftfs_applies_nothing_of_a_divergent_tail(guarded: GuardedMaker) -> None:
+def test_raftfs_never_applies_a_divergent_tail(guarded: GuardedFactory) -> None:
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")
@@ -56,9 +56,9 @@ def test_raftfs_applies_nothing_of_a_divergent_tail(guarded: GuardedMaker) -> No
     divergent = [cluster.put("a", f"divergent {number}") for number in range(3)]
     cluster.elect("b")
     cluster.run(0.5)
-    kept = [cluster.put("b", f"kept {number}") for number in range(6)]
+    writes = [cluster.put("b", f"kept {number}") for number in range(6)]
     cluster.run(0.5)
-    assert all(write.acknowledged for write in kept)
+    assert all(write.acknowledged for write in writes)
 
     # A heartbeat whose commit index is far beyond the entry that it verifies.
     commit = cluster.nodes["b"].raft.state.commit_index
@@ -71,11 +71,11 @@ def test_raftfs_applies_nothing_of_a_divergent_tail(guarded: GuardedMaker) -> No
     network.connect("a", "b")
     cluster.run(1.0)
     assert all(write.lost and not write.acknowledged for write in divergent)
-    assert cluster.values("a") == [write.value for write in kept]
+    assert cluster.values("a") == [write.value for write in writes]
 
 
-def test_without_this_rule_a_heartbeat_commits_a_divergent_tail(guarded: GuardedMaker) -> None:
-    cluster = guarded(raft=CommitsUnverified)
+def test_without_rule_4_a_heartbeat_commits_a_divergent_tail(guarded: GuardedFactory) -> None:
+    cluster = guarded(raft=CommitsUnverifiedEntries)
     cluster.elect("a")
     cluster.run(0.5)
     shared, shared_term, _ = cluster.log("a")[-1]

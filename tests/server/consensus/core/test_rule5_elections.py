@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raftfs.server.consensus import messages as m
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 STEP_S = 0.01
 
@@ -15,12 +15,12 @@ def leaders(cluster: GuardedCluster) -> list[str]:
     return [name for name in cluster.nodes if cluster.is_leader(name)]
 
 
-def hand_over(cluster: GuardedCluster) -> None:
+def transfer_leadership(cluster: GuardedCluster) -> None:
     raft = cluster.nodes["a"].raft
     raft.hand_over(raft.successors(raft.journal.last_index)[0])
 
 
-def test_plain_pysyncobj_changes_leaders_because_of_one_broken_link(plain: PlainMaker) -> None:
+def test_pysyncobj_changes_leaders_because_of_one_broken_connection(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     term = cluster.term("a")
@@ -29,7 +29,7 @@ def test_plain_pysyncobj_changes_leaders_because_of_one_broken_link(plain: Plain
     assert max(cluster.term(name) for name in "abc") > term
 
 
-def test_raftfs_changes_nothing_because_of_one_broken_link(guarded: GuardedMaker) -> None:
+def test_raftfs_keeps_its_leader_despite_one_broken_connection(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     term = cluster.term("a")
@@ -47,18 +47,18 @@ def test_raftfs_changes_nothing_because_of_one_broken_link(guarded: GuardedMaker
 
 
 @pytest.mark.parametrize("deaf", ["b from a", "a from b"])
-def test_raftfs_changes_nothing_because_of_a_link_broken_one_way(guarded: GuardedMaker, deaf: str) -> None:
+def test_raftfs_keeps_its_leader_despite_a_one_way_partition(guarded: GuardedFactory, deaf: str) -> None:
     cluster = guarded()
     cluster.elect("a")
     term = cluster.term("a")
-    ear, mouth = deaf[0], deaf[-1]
-    cluster.network.reset_one(mouth, ear)
+    receiver, sender = deaf[0], deaf[-1]
+    cluster.network.reset_one_way(sender, receiver)
     cluster.run(60, step_s=0.05)
     assert leaders(cluster) == ["a"]
     assert {cluster.term(name) for name in "abc"} == {term}
 
 
-def test_plain_pysyncobj_deposes_a_live_leader_when_a_node_comes_back(plain: PlainMaker) -> None:
+def test_pysyncobj_deposes_a_live_leader_when_a_partitioned_node_returns(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.network.reset("a", "c")  # c still sees b, so its election timer keeps raising the term
@@ -72,7 +72,7 @@ def test_plain_pysyncobj_deposes_a_live_leader_when_a_node_comes_back(plain: Pla
     assert cluster.term("a") > term
 
 
-def test_raftfs_node_that_comes_back_brings_no_newer_term(guarded: GuardedMaker) -> None:
+def test_raftfs_partitioned_node_returns_without_a_higher_term(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     term = cluster.term("a")
@@ -85,7 +85,7 @@ def test_raftfs_node_that_comes_back_brings_no_newer_term(guarded: GuardedMaker)
     assert cluster.term("a") == term
 
 
-def test_raftfs_refuses_a_vote_while_a_live_leader_is_heard(guarded: GuardedMaker) -> None:
+def test_raftfs_denies_a_vote_while_the_leader_is_alive(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=0.05)
@@ -96,7 +96,7 @@ def test_raftfs_refuses_a_vote_while_a_live_leader_is_heard(guarded: GuardedMake
     assert leaders(cluster) == ["a"]
 
 
-def test_raftfs_leader_without_a_majority_steps_down_within_an_election_timeout(guarded: GuardedMaker) -> None:
+def test_raftfs_leader_without_a_majority_steps_down_within_an_election_timeout(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=0.05)
@@ -105,7 +105,7 @@ def test_raftfs_leader_without_a_majority_steps_down_within_an_election_timeout(
     assert not cluster.is_leader("a")
 
 
-def test_raftfs_leader_stays_only_while_entries_move_to_a_majority(guarded: GuardedMaker) -> None:
+def test_raftfs_leader_stays_only_while_data_flows_to_a_majority(guarded: GuardedFactory) -> None:
     cluster = guarded("abcde")
     cluster.elect("a")
     cluster.run(0.2, step_s=0.05)
@@ -118,7 +118,7 @@ def test_raftfs_leader_stays_only_while_entries_move_to_a_majority(guarded: Guar
         assert cluster.is_leader("a") == leads
 
 
-def test_raftfs_replaces_a_dead_leader_long_before_the_election_timeout(guarded: GuardedMaker) -> None:
+def test_raftfs_replaces_a_dead_leader_long_before_the_election_timeout(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     write = cluster.put("a", "before")
@@ -134,7 +134,7 @@ def test_raftfs_replaces_a_dead_leader_long_before_the_election_timeout(guarded:
 
 
 @pytest.mark.parametrize("first", ["b", "c"])
-def test_raftfs_follower_that_learns_late_of_a_death_confirms_it_at_once(guarded: GuardedMaker, first: str) -> None:
+def test_raftfs_grants_a_postponed_pre_vote_as_soon_as_it_loses_the_leader(guarded: GuardedFactory, first: str) -> None:
     """The first follower's request is postponed because the other still hears from the leader. It need not ask
     again."""
     cluster = guarded()
@@ -149,7 +149,9 @@ def test_raftfs_follower_that_learns_late_of_a_death_confirms_it_at_once(guarded
 
 
 @pytest.mark.parametrize(("late_s", "granted"), [(0.0, True), (1.0, False)])
-def test_raftfs_confirms_only_who_asked_lately(guarded: GuardedMaker, late_s: float, granted: bool) -> None:
+def test_raftfs_grants_a_postponed_pre_vote_only_if_it_is_recent(
+    guarded: GuardedFactory, late_s: float, granted: bool
+) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=STEP_S)
@@ -159,11 +161,11 @@ def test_raftfs_confirms_only_who_asked_lately(guarded: GuardedMaker, late_s: fl
     cluster.network.block("b", "c")
     cluster.network.reset("a", "b")
     cluster.tick("b")
-    said = [m.decode(raw) for raw in cluster.network.in_flight("b", "c")]
-    assert any(isinstance(message, m.PreVoteGrant) for message in said) == granted
+    sent = [m.decode(raw) for raw in cluster.network.in_flight("b", "c")]
+    assert any(isinstance(message, m.PreVoteGrant) for message in sent) == granted
 
 
-def test_raftfs_replaces_a_silent_leader_after_the_election_timeout(guarded: GuardedMaker) -> None:
+def test_raftfs_replaces_a_silent_leader_after_the_election_timeout(guarded: GuardedFactory) -> None:
     """The leader is frozen, not dead: its connections stay open."""
     cluster = guarded()
     cluster.elect("a")
@@ -179,7 +181,7 @@ def test_raftfs_replaces_a_silent_leader_after_the_election_timeout(guarded: Gua
     assert not cluster.is_leader("a")
 
 
-def test_raftfs_node_with_an_older_log_cannot_hold_up_the_election(guarded: GuardedMaker) -> None:
+def test_raftfs_node_with_an_older_log_cannot_block_the_election(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.network.isolate("c")
@@ -193,12 +195,12 @@ def test_raftfs_node_with_an_older_log_cannot_hold_up_the_election(guarded: Guar
     assert cluster.values("c") == ["c does not have this"]
 
 
-def test_raftfs_transfers_leadership_and_loses_nothing(guarded: GuardedMaker) -> None:
+def test_raftfs_transfers_leadership_without_losing_writes(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     writes = [cluster.put("a", f"write {number}") for number in range(10)]
     cluster.run(0.2, step_s=STEP_S)
-    hand_over(cluster)
+    transfer_leadership(cluster)
     cluster.run(0.1, step_s=STEP_S)
     assert len(leaders(cluster)) == 1
     assert not cluster.is_leader("a")
@@ -208,7 +210,7 @@ def test_raftfs_transfers_leadership_and_loses_nothing(guarded: GuardedMaker) ->
 
 
 @pytest.mark.parametrize("frozen", ["b", "c"])
-def test_raftfs_does_not_hand_over_to_a_member_that_stands_still(guarded: GuardedMaker, frozen: str) -> None:
+def test_raftfs_does_not_transfer_leadership_to_a_frozen_member(guarded: GuardedFactory, frozen: str) -> None:
     """Both followers have the whole log, so the one that was heard from most recently takes over."""
     cluster = guarded()
     cluster.elect("a")
@@ -222,14 +224,14 @@ def test_raftfs_does_not_hand_over_to_a_member_that_stands_still(guarded: Guarde
         cluster.clock.advance(0.05)
         cluster.tick(*awake)
         cluster.network.drain()
-    hand_over(cluster)
+    transfer_leadership(cluster)
     cluster.network.drain()
     cluster.tick(*awake)
     cluster.network.drain()
     assert leaders(cluster) == [name for name in awake if name != "a"]
 
 
-def test_raftfs_takes_a_transfer_from_the_leader_alone(guarded: GuardedMaker) -> None:
+def test_raftfs_accepts_timeout_now_only_from_the_current_leader(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.2, step_s=STEP_S)

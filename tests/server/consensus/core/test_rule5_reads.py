@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from tests.server.consensus.harness.guarded_cluster import GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from tests.server.consensus.harness.guarded_cluster import GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 
-def test_plain_pysyncobj_reads_stale_data_on_a_leader_that_was_cut_off(plain: PlainMaker) -> None:
+def test_pysyncobj_reads_stale_data_on_a_partitioned_leader(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -24,7 +24,7 @@ def test_plain_pysyncobj_reads_stale_data_on_a_leader_that_was_cut_off(plain: Pl
     assert cluster.values("b") == ["old", "new"]
 
 
-def test_plain_pysyncobj_does_not_tell_a_stale_leader_of_the_newer_term(plain: PlainMaker) -> None:
+def test_pysyncobj_does_not_notify_a_stale_leader_of_the_newer_term(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -38,7 +38,7 @@ def test_plain_pysyncobj_does_not_tell_a_stale_leader_of_the_newer_term(plain: P
         assert cluster.term("a") < cluster.term("c")
 
 
-def test_raftfs_answers_no_read_on_a_leader_that_was_cut_off(guarded: GuardedMaker) -> None:
+def test_raftfs_serves_no_read_on_a_partitioned_leader(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -47,7 +47,7 @@ def test_raftfs_answers_no_read_on_a_leader_that_was_cut_off(guarded: GuardedMak
     assert old.acknowledged
     cluster.network.isolate("a")
     cluster.clock.advance(0.5)  # less than its timeout, so it still believes that it leads
-    read = cluster.ask("a", [])
+    read = cluster.start_read("a", [])
     cluster.tick("a")
     assert cluster.is_leader("a")
     cluster.elect("b")
@@ -55,12 +55,12 @@ def test_raftfs_answers_no_read_on_a_leader_that_was_cut_off(guarded: GuardedMak
     cluster.run(2.0)
     assert new.acknowledged
     assert not cluster.is_leader("a")
-    assert (read.answered, read.index) == (True, None)
+    assert (read.completed, read.index) == (True, None)
 
     network = cluster.network
     network.connect_all()
     cluster.run(1.0)
-    reads = {name: cluster.ask(name, []) for name in "abc"}  # now every node serves linearizable reads
+    reads = {name: cluster.start_read(name, []) for name in "abc"}  # now every node serves linearizable reads
     cluster.run(0.5)
     for name, read in reads.items():
         assert read.index is not None
@@ -68,7 +68,7 @@ def test_raftfs_answers_no_read_on_a_leader_that_was_cut_off(guarded: GuardedMak
         assert cluster.values(name) == ["old", "new"]
 
 
-def test_raftfs_tells_a_stale_leader_of_the_newer_term(guarded: GuardedMaker) -> None:
+def test_raftfs_notifies_a_stale_leader_of_the_newer_term(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -85,13 +85,13 @@ def test_raftfs_tells_a_stale_leader_of_the_newer_term(guarded: GuardedMaker) ->
     assert cluster.term("a") == cluster.term("b")
 
 
-def test_raftfs_takes_no_answer_to_a_read_of_an_earlier_life_of_the_node(guarded: GuardedMaker) -> None:
+def test_raftfs_ignores_a_read_index_requested_before_a_restart(guarded: GuardedFactory) -> None:
     """The leader's round for b's first read is slow. Meanwhile b restarts, and reads again after a write."""
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")
     cluster.run(0.5)
-    cluster.ask("b", [])
+    cluster.start_read("b", [])
     cluster.tick("b")
     network.deliver("b", "a", 10)  # the leader sends probes
     cluster.crash("b")
@@ -106,7 +106,7 @@ def test_raftfs_takes_no_answer_to_a_read_of_an_earlier_life_of_the_node(guarded
 
     cluster.restart("b")
     cluster.run_only("a", 0.06, step_s=0.03)  # b learns who the leader is
-    read = cluster.ask("b", ["new"])
+    read = cluster.start_read("b", ["new"])
     network.block("a", "b")
     network.block("a", "c")
     cluster.tick("b")

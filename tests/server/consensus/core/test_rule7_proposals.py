@@ -10,17 +10,17 @@ import pytest
 from pysyncobj import FAIL_REASON
 
 from raftfs.errors import NotLeader, Overloaded, Unavailable, UnknownOutcome
-from raftfs.fault_injection.simulation.environment.event_loop import VirtualLoop
+from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.proposals import Proposals
-from raftfs.server.consensus.interfaces import Components
+from raftfs.server.consensus.core.proposals import ProposalQueue
+from raftfs.server.consensus.interfaces import MemberComponents
 from raftfs.server.consensus.log.entries import decode_batch
-from tests.server.consensus.harness.guarded_cluster import GuardedMaker
-from tests.server.consensus.harness.members import members
-from tests.server.consensus.harness.plain_cluster import PlainMaker
+from tests.server.consensus.harness.guarded_cluster import GuardedFactory
+from tests.server.consensus.harness.members import running_members
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory
 
 
-def test_plain_pysyncobj_never_answers_a_proposal_that_was_on_a_link_when_it_broke(plain: PlainMaker) -> None:
+def test_pysyncobj_never_resolves_a_proposal_lost_with_its_connection(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -30,21 +30,21 @@ def test_plain_pysyncobj_never_answers_a_proposal_that_was_on_a_link_when_it_bro
     cluster.network.reset("a", "b")
     cluster.network.connect("a", "b")
     cluster.run(120.0)
-    assert cluster.put("a", "the cluster works").answers == []
+    assert cluster.put("a", "the cluster works").results == []
     cluster.run(1.0)
     assert cluster.values("b") == ["the cluster works"]
-    assert forwarded.answers == []
+    assert forwarded.results == []
 
 
-def test_plain_pysyncobj_never_answers_a_proposal_while_there_is_no_leader(plain: PlainMaker) -> None:
+def test_pysyncobj_never_resolves_a_proposal_while_there_is_no_leader(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.network.isolate("a")
     waiting = cluster.put("a", "waiting")
     cluster.run(120.0)
-    assert waiting.answers == []
+    assert waiting.results == []
 
 
-def test_plain_pysyncobj_says_leader_changed_of_a_write_that_is_applied(plain: PlainMaker) -> None:
+def test_pysyncobj_reports_leader_changed_for_an_applied_write(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -59,11 +59,11 @@ def test_plain_pysyncobj_says_leader_changed_of_a_write_that_is_applied(plain: P
     cluster.crash("a")
     cluster.elect("c")
     cluster.run(1.0)
-    assert write.answers == [(None, FAIL_REASON.LEADER_CHANGED)]
+    assert write.results == [(None, FAIL_REASON.LEADER_CHANGED)]
     assert cluster.values("b") == cluster.values("c") == ["applied"]
 
 
-def test_plain_pysyncobj_says_success_of_a_lost_write_when_the_answer_to_another_comes_late(plain: PlainMaker) -> None:
+def test_pysyncobj_reports_success_for_a_lost_write_after_a_restart(plain: PySyncObjFactory) -> None:
     """Forwarded proposals are numbered from one after each restart, so a late response matches the wrong proposal."""
     cluster = plain()
     network = cluster.network
@@ -90,7 +90,7 @@ def test_plain_pysyncobj_says_success_of_a_lost_write_when_the_answer_to_another
     assert cluster.values("a") == cluster.values("b") == ["of the first life"]
 
 
-def test_plain_pysyncobj_retries_a_raising_method_for_ever_and_takes_the_next_leader_down(plain: PlainMaker) -> None:
+def test_pysyncobj_retries_a_raising_method_forever_on_every_leader(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -107,7 +107,7 @@ def test_plain_pysyncobj_retries_a_raising_method_for_ever_and_takes_the_next_le
             cluster.tick("a")
         sent += cluster.network.in_flight("a", "b")
     assert sent == []  # no heartbeats either
-    assert after.answers == []
+    assert after.results == []
 
     for name in "bc":  # the other two lead in turn and commit the entry
         cluster.elect(name)
@@ -117,7 +117,7 @@ def test_plain_pysyncobj_retries_a_raising_method_for_ever_and_takes_the_next_le
                 cluster.tick(name)
 
 
-def test_plain_pysyncobj_applies_twice_on_one_replica_when_a_callback_raises(plain: PlainMaker) -> None:
+def test_pysyncobj_applies_twice_on_one_replica_when_a_callback_raises(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -137,39 +137,39 @@ def test_plain_pysyncobj_applies_twice_on_one_replica_when_a_callback_raises(pla
     assert cluster.values("b") == ["once"]
 
 
-async def test_raftfs_answers_a_proposal_that_nobody_can_decide_at_its_deadline(tmp_path: Path) -> None:
-    async with members(tmp_path) as group:
+async def test_raftfs_reports_an_unknown_outcome_at_the_deadline(tmp_path: Path) -> None:
+    async with running_members(tmp_path) as group:
         leader = await group.propose(b"before")
-        group.wires[leader].set_cut(True)
-        with pytest.raises(UnknownOutcome) as refusal:
+        group.transports[leader].set_isolated(True)
+        with pytest.raises(UnknownOutcome) as raised:
             await group.nodes[leader].propose(b"undecided", timeout_s=0.3)
-        assert refusal.value.outcome == "unknown"
+        assert raised.value.outcome == "unknown"
 
 
-async def test_raftfs_answers_what_a_leader_that_is_cut_off_cannot_decide_long_before_its_deadline(
+async def test_raftfs_partitioned_leader_reports_an_unknown_outcome_early(
     tmp_path: Path,
 ) -> None:
-    async with members(tmp_path) as group:
+    async with running_members(tmp_path) as group:
         leader = await group.propose(b"before")
-        group.wires[leader].set_cut(True)
+        group.transports[leader].set_isolated(True)
         with pytest.raises(UnknownOutcome, match="lost its quorum"):
             await group.nodes[leader].propose(b"undecided", timeout_s=3600)
 
 
-class Patient(Proposals):
-    def give_up(self, why: str) -> None:
+class NeverAbandons(ProposalQueue):
+    def abandon_in_flight(self, why: str) -> None:
         """Keep waiting: on a slow machine, the others may need longer than a partitioned leader normally waits."""
 
 
-async def test_raftfs_refuses_a_proposal_at_once_where_nobody_leads(tmp_path: Path) -> None:
-    async with members(tmp_path, "abc") as group:
+async def test_raftfs_rejects_a_proposal_immediately_on_a_non_leader(tmp_path: Path) -> None:
+    async with running_members(tmp_path, "abc") as group:
         leader = await group.leader()
         follower = next(name for name in group.nodes if name != leader)
-        with pytest.raises(NotLeader) as refusal:
+        with pytest.raises(NotLeader) as rejection:
             await group.nodes[follower].propose(b"refused", timeout_s=30)
-        assert refusal.value.outcome == "not_applied"
-        for wire in group.wires.values():
-            wire.set_cut(True)
+        assert rejection.value.outcome == "not_applied"
+        for wire in group.transports.values():
+            wire.set_isolated(True)
         await group.until(lambda: not group.nodes[leader].is_leader)
         with pytest.raises(NotLeader):
             await group.nodes[leader].propose(b"refused", timeout_s=30)
@@ -177,25 +177,25 @@ async def test_raftfs_refuses_a_proposal_at_once_where_nobody_leads(tmp_path: Pa
             await group.nodes[follower].barrier(timeout_s=0.2)
 
 
-async def test_raftfs_says_not_applied_only_of_what_can_never_be_applied(tmp_path: Path) -> None:
-    async with members(tmp_path, parts=Components(proposals=Patient)) as group:
+async def test_raftfs_reports_not_applied_only_once_the_entry_is_replaced(tmp_path: Path) -> None:
+    async with running_members(tmp_path, parts=MemberComponents(proposals=NeverAbandons)) as group:
         leader = await group.leader()
         others = "".join(name for name in group.nodes if name != leader)
-        group.wires[leader].set_cut(True)
+        group.transports[leader].set_isolated(True)
         loser = asyncio.create_task(group.nodes[leader].propose(b"cut off", timeout_s=30))
         for number in range(5):
             await group.propose(b"%d" % number, among=others)
         assert not loser.done()
-        group.wires[leader].set_cut(False)
-        with pytest.raises(Unavailable) as refusal:
+        group.transports[leader].set_isolated(False)
+        with pytest.raises(Unavailable) as rejection:
             await loser
-        assert refusal.value.outcome == "not_applied"
+        assert rejection.value.outcome == "not_applied"
         await group.nodes[leader].barrier(timeout_s=30)
         assert group.states[leader].commands == [b"%d" % number for number in range(5)]
 
 
-async def test_raftfs_stops_a_node_whose_state_machine_raises_instead_of_trying_again(tmp_path: Path) -> None:
-    async with members(tmp_path, "a") as group:
+async def test_raftfs_stops_a_node_whose_state_machine_raises(tmp_path: Path) -> None:
+    async with running_members(tmp_path, "a") as group:
         node = group.nodes["a"]
         await group.leader()
         group.states["a"].raises = True
@@ -205,19 +205,19 @@ async def test_raftfs_stops_a_node_whose_state_machine_raises_instead_of_trying_
         assert group.states["a"].raised == 1
 
 
-async def test_raftfs_hears_nothing_more_on_a_node_that_must_not_go_on(tmp_path: Path) -> None:
-    async with members(tmp_path) as group:
+async def test_raftfs_ignores_messages_after_a_fatal_error(tmp_path: Path) -> None:
+    async with running_members(tmp_path) as group:
         leader = await group.propose(b"before")
         broken = next(name for name in group.nodes if name != leader)
         group.states[broken].raises = True
         await group.propose(b"after", among=leader)
         await group.nodes[broken].failed
         term = group.nodes[broken].term
-        group.wires[broken].on.message(leader, m.VoteRequest(term + 10, 10**6, term + 9))
+        group.transports[broken].on.message(leader, m.VoteRequest(term + 10, 10**6, term + 9))
         assert group.nodes[broken].term == term
 
 
-def test_raftfs_refuses_no_write_that_it_appends_later(guarded: GuardedMaker) -> None:
+def test_raftfs_never_appends_a_write_that_it_rejected(guarded: GuardedFactory) -> None:
     """The process stalls (a paused machine) in the middle of a proposal."""
     for reading in range(1, 8):
         cluster = guarded()
@@ -226,14 +226,14 @@ def test_raftfs_refuses_no_write_that_it_appends_later(guarded: GuardedMaker) ->
         cluster.clock.stall(reading, 0.2)
         write = cluster.put("a", "once")
         cluster.run(0.5)
-        assert write.acknowledged is not write.refused
+        assert write.acknowledged is not write.rejected
         assert cluster.values("b") == ["once"] * write.acknowledged
 
 
-async def test_raftfs_forgets_no_proposal_whose_index_is_used_again() -> None:
+async def test_raftfs_resolves_both_proposals_when_a_log_index_is_reused() -> None:
     """The node leads, is deposed, has its log truncated and leads again, so a pending proposal's index is reused."""
     term = 1
-    proposals = Proposals(lambda data: (10, term))
+    proposals = ProposalQueue(lambda data: (10, term))
     first = asyncio.create_task(proposals.submit(b"first", lambda: None, timeout_s=30))
     await asyncio.sleep(0)
     proposals.append_waiting(0)
@@ -241,7 +241,7 @@ async def test_raftfs_forgets_no_proposal_whose_index_is_used_again() -> None:
     second = asyncio.create_task(proposals.submit(b"second", lambda: None, timeout_s=30))
     await asyncio.sleep(0)
     proposals.append_waiting(0)
-    proposals.applied(10, 3, ["done"])
+    proposals.on_applied(10, 3, ["done"])
     assert await second == "done"
     await asyncio.sleep(0)
     assert first.done()
@@ -249,7 +249,7 @@ async def test_raftfs_forgets_no_proposal_whose_index_is_used_again() -> None:
         await first
 
 
-async def test_raftfs_lets_commands_gather_while_others_are_under_way() -> None:
+async def test_raftfs_batches_commands_while_entries_are_in_flight() -> None:
     """Commands are appended when nothing is in flight, or when as many are waiting as are in flight."""
     entries: list[int] = []
 
@@ -257,7 +257,7 @@ async def test_raftfs_lets_commands_gather_while_others_are_under_way() -> None:
         entries.append(len(decode_batch(data)))
         return len(entries), 1
 
-    proposals = Proposals(append)
+    proposals = ProposalQueue(append)
     writes = []
 
     async def submit(count: int) -> None:
@@ -278,16 +278,16 @@ async def test_raftfs_lets_commands_gather_while_others_are_under_way() -> None:
     await submit(1)
     proposals.append_waiting(2)
     assert entries == [3, 4]
-    proposals.applied(1, 1, ["done"] * 3)
-    proposals.applied(2, 1, ["done"] * 4)
+    proposals.on_applied(1, 1, ["done"] * 3)
+    proposals.on_applied(2, 1, ["done"] * 4)
     proposals.append_waiting(0)
     assert entries == [3, 4, 1]
-    proposals.applied(3, 1, ["done"])
+    proposals.on_applied(3, 1, ["done"])
     assert await asyncio.gather(*writes) == ["done"] * 8
 
 
-def test_raftfs_refuses_at_once_what_would_wait_for_too_long() -> None:
-    loop = VirtualLoop()
+def test_raftfs_sheds_writes_that_would_wait_too_long() -> None:
+    loop = SimLoop()
     entries: list[bytes] = []
 
     def append(data: bytes) -> tuple[int, int]:
@@ -295,7 +295,7 @@ def test_raftfs_refuses_at_once_what_would_wait_for_too_long() -> None:
         return len(entries), 1
 
     async def main() -> None:
-        proposals = Proposals(append)
+        proposals = ProposalQueue(append)
 
         async def propose(timeout_s: float) -> asyncio.Task[Any]:
             write = asyncio.create_task(proposals.submit(b"command", lambda: None, timeout_s=timeout_s))
@@ -306,17 +306,17 @@ def test_raftfs_refuses_at_once_what_would_wait_for_too_long() -> None:
         writes = [await propose(30)]
         await asyncio.sleep(6)
         writes.append(await propose(30))
-        proposals.applied(1, 1, ["done"])
-        with pytest.raises(Overloaded) as refusal:
+        proposals.on_applied(1, 1, ["done"])
+        with pytest.raises(Overloaded) as rejection:
             await (await propose(10))
-        assert refusal.value.outcome == "not_applied"
-        assert refusal.value.retry_after_s
+        assert rejection.value.outcome == "not_applied"
+        assert rejection.value.retry_after_s
         assert len(entries) == 2
         writes.append(await propose(30))  # its timeout is long enough
-        await asyncio.sleep(refusal.value.retry_after_s)
+        await asyncio.sleep(rejection.value.retry_after_s)
         writes.append(await propose(10))
         for index in range(2, len(entries) + 1):
-            proposals.applied(index, 1, ["done"])
+            proposals.on_applied(index, 1, ["done"])
         assert await asyncio.gather(*writes) == ["done"] * 4
 
     try:
@@ -325,18 +325,18 @@ def test_raftfs_refuses_at_once_what_would_wait_for_too_long() -> None:
         loop.close()
 
 
-def test_raftfs_ends_each_proposal_at_its_own_deadline() -> None:
+def test_raftfs_expires_each_proposal_at_its_own_deadline() -> None:
     """One timer serves all proposals, whatever their arrival order."""
-    loop = VirtualLoop()
+    loop = SimLoop()
 
     async def main() -> None:
-        proposals, begun_s = Proposals(lambda data: (1, 1)), loop.time()
+        proposals, started_s = ProposalQueue(lambda data: (1, 1)), loop.time()
         ended: dict[float, tuple[type[BaseException], float]] = {}
 
         async def propose(timeout_s: float) -> None:
             with pytest.raises((Unavailable, UnknownOutcome)) as raised:
                 await proposals.submit(b"command", lambda: None, timeout_s=timeout_s)
-            ended[timeout_s] = raised.type, loop.time() - begun_s
+            ended[timeout_s] = raised.type, loop.time() - started_s
 
         writes = [asyncio.create_task(propose(timeout_s)) for timeout_s in (5, 3)]
         await asyncio.sleep(0)

@@ -12,18 +12,18 @@ from raftfs.limits import (
     PEER_ENTRIES_PART_MAX,
 )
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.log.journal import Journal, PyEntry
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker
-from tests.server.consensus.harness.plain_cluster import DiskJournal, PlainCluster, PlainMaker, Proposal
+from raftfs.server.consensus.log.journal import Journal, PySyncObjEntry
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
+from tests.server.consensus.harness.plain_cluster import DiskJournal, Proposal, PySyncObjCluster, PySyncObjFactory
 
 BATCH_BYTES = 1024
 
 
-def entries_sent(cluster: PlainCluster, source: str, target: str) -> int:
+def entries_sent(cluster: PySyncObjCluster, source: str, target: str) -> int:
     return sum(len(message.get("entries", ())) for message in cluster.network.in_flight(source, target))
 
 
-def test_plain_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(plain: PlainMaker) -> None:
+def test_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(plain: PySyncObjFactory) -> None:
     cluster = plain(appendEntriesUseBatch=False)
     network = cluster.network
     cluster.elect("a")
@@ -46,7 +46,7 @@ def test_plain_pysyncobj_sends_200_commands_to_two_followers_as_40200_entries(pl
     assert sent == 40_200
 
 
-def test_plain_pysyncobj_cannot_replicate_payloads_of_some_sizes(plain: PlainMaker) -> None:
+def test_pysyncobj_cannot_replicate_payloads_of_some_sizes(plain: PySyncObjFactory) -> None:
     """An entry above the batch size is sent in parts. For some sizes, the second to last part is marked as the last."""
     failing = []
     for size in range(2 * BATCH_BYTES - 60, 2 * BATCH_BYTES + 10):
@@ -60,12 +60,12 @@ def test_plain_pysyncobj_cannot_replicate_payloads_of_some_sizes(plain: PlainMak
         except Exception:  # whatever unpickling half an entry raises, in the follower's message handler
             failing.append(size)
         else:
-            assert command.answers == [(None, FAIL_REASON.SUCCESS)]
+            assert command.results == [(None, FAIL_REASON.SUCCESS)]
     assert len(failing) > 10
     assert failing == list(range(failing[0], 2 * BATCH_BYTES + 1))
 
 
-def test_plain_pysyncobj_answers_after_a_tick_and_a_heartbeat_over_links_that_take_no_time(plain: PlainMaker) -> None:
+def test_pysyncobj_delays_writes_even_without_network_latency(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -80,7 +80,7 @@ def test_plain_pysyncobj_answers_after_a_tick_and_a_heartbeat_over_links_that_ta
     assert sum(waits) / len(waits) > 0.1
 
 
-def test_plain_pysyncobj_slices_its_whole_log_for_each_message(plain: PlainMaker) -> None:
+def test_pysyncobj_slices_its_whole_log_for_each_message(plain: PySyncObjFactory) -> None:
     cluster = plain(appendEntriesBatchSizeBytes=BATCH_BYTES)
     cluster.elect("a")
     cluster.run(0.2)
@@ -98,12 +98,12 @@ def test_plain_pysyncobj_slices_its_whole_log_for_each_message(plain: PlainMaker
     assert journal.largest_slice >= 4000
 
 
-def appended(cluster: GuardedCluster, source: str, target: str) -> list[m.WireEntry]:
+def entries_in_flight(cluster: GuardedCluster, source: str, target: str) -> list[m.WireEntry]:
     messages = [m.decode(raw) for raw in cluster.network.in_flight(source, target)]
     return [entry for message in messages if isinstance(message, m.Append) for entry in message.entries]
 
 
-def test_raftfs_sends_200_commands_to_two_followers_as_400_entries(guarded: GuardedMaker) -> None:
+def test_raftfs_sends_200_commands_to_two_followers_as_400_entries(guarded: GuardedFactory) -> None:
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")
@@ -112,18 +112,18 @@ def test_raftfs_sends_200_commands_to_two_followers_as_400_entries(guarded: Guar
         cluster.put("a", f"{number}")
     sent = 0
     for follower in "bc":
-        sent += len(appended(cluster, "a", follower))
+        sent += len(entries_in_flight(cluster, "a", follower))
         network.deliver("a", follower, len(network.in_flight("a", follower)))
     while network.in_flight("b", "a"):
         network.deliver("b", "a")
         network.deliver("c", "a")
         cluster.tick("a")
-    sent += sum(len(appended(cluster, "a", follower)) for follower in "bc")
+    sent += sum(len(entries_in_flight(cluster, "a", follower)) for follower in "bc")
     assert cluster.values("a") == [f"{number}" for number in range(200)]
     assert sent == 400
 
 
-def test_raftfs_replicates_payloads_of_every_size(guarded: GuardedMaker) -> None:
+def test_raftfs_replicates_payloads_of_every_size(guarded: GuardedFactory) -> None:
     cluster = guarded("ab")
     cluster.elect("a")
     cluster.run(0.2)
@@ -135,7 +135,7 @@ def test_raftfs_replicates_payloads_of_every_size(guarded: GuardedMaker) -> None
     assert [len(value) for value in cluster.values("b")] == sizes
 
 
-def test_raftfs_bounds_what_is_in_flight_to_a_follower_that_does_not_answer(guarded: GuardedMaker) -> None:
+def test_raftfs_bounds_the_bytes_in_flight_to_an_unresponsive_follower(guarded: GuardedFactory) -> None:
     cluster = guarded()
     network = cluster.network
     cluster.elect("a")
@@ -144,7 +144,7 @@ def test_raftfs_bounds_what_is_in_flight_to_a_follower_that_does_not_answer(guar
     writes = [cluster.put("a", f"{number}" + "." * ENTRY_BYTES_MAX) for number in range(20)]
     for _ in range(8):
         cluster.run(0.05)
-    in_flight = sum(len(entry.data) for entry in appended(cluster, "a", "b"))
+    in_flight = sum(len(entry.data) for entry in entries_in_flight(cluster, "a", "b"))
     assert PEER_BYTES_IN_FLIGHT_MAX <= in_flight <= PEER_BYTES_IN_FLIGHT_MAX + ENTRY_BYTES_MAX + COMMAND_BYTES_MAX
     assert all(write.acknowledged for write in writes)  # b does not delay replication to c
     network.unblock("a", "b")
@@ -154,14 +154,14 @@ def test_raftfs_bounds_what_is_in_flight_to_a_follower_that_does_not_answer(guar
 
 def write_many(cluster: GuardedCluster, count: int) -> None:
     """Write ``count`` entries on "a" and "b", with one fsync for all of them."""
-    cluster.held_disks |= {"a", "b"}
+    cluster.stalled_disks |= {"a", "b"}
     for number in range(count):
         cluster.put("a", str(number))
     cluster.network.drain()
-    cluster.held_disks.clear()
+    cluster.stalled_disks.clear()
 
 
-def test_raftfs_sends_a_long_log_of_small_entries_in_parts(guarded: GuardedMaker) -> None:
+def test_raftfs_bounds_the_number_of_small_entries_in_flight(guarded: GuardedFactory) -> None:
     """Thousands of entries fit within the byte limit, but reading them all at once would block the leader's loop."""
     cluster = guarded()
     cluster.elect("a")
@@ -182,7 +182,7 @@ def test_raftfs_sends_a_long_log_of_small_entries_in_parts(guarded: GuardedMaker
     assert len(cluster.values("c")) == count
 
 
-def test_a_member_that_is_behind_gets_the_next_part_as_soon_as_it_has_answered(guarded: GuardedMaker) -> None:
+def test_lagging_follower_gets_more_entries_as_soon_as_it_acknowledges(guarded: GuardedFactory) -> None:
     """The leader does not wait for the next heartbeat, and still respects the in-flight and message limits."""
     cluster = guarded()
     network = cluster.network
@@ -194,7 +194,7 @@ def test_a_member_that_is_behind_gets_the_next_part_as_soon_as_it_has_answered(g
     cluster.tick("a")
     parts, largest = [], 0
     while network.in_flight("a", "c"):
-        parts.append(len(appended(cluster, "a", "c")))
+        parts.append(len(entries_in_flight(cluster, "a", "c")))
         messages = map(m.decode, network.in_flight("a", "c"))
         largest = max(largest, *(len(message.entries) for message in messages if isinstance(message, m.Append)))
         network.deliver("a", "c", len(network.in_flight("a", "c")))
@@ -205,37 +205,37 @@ def test_a_member_that_is_behind_gets_the_next_part_as_soon_as_it_has_answered(g
     assert largest == PEER_ENTRIES_PART_MAX
 
 
-class WatchedJournal(Journal):
-    looked_at = 0
-    read = 0
+class CountingJournal(Journal):
+    engine_accesses = 0
+    data_reads = 0
 
     def data(self, index: int) -> bytes:
-        self.read += 1
+        self.data_reads += 1
         return super().data(index)
 
-    def py_entry(self, index: int) -> PyEntry:
-        self.looked_at += 1
-        return super().py_entry(index)
+    def pysyncobj_entry(self, index: int) -> PySyncObjEntry:
+        self.engine_accesses += 1
+        return super().pysyncobj_entry(index)
 
 
-def test_a_leader_does_not_walk_over_all_that_a_member_lacks_for_each_part_of_it(guarded: GuardedMaker) -> None:
+def test_leader_does_not_rescan_all_missing_entries_for_each_message(guarded: GuardedFactory) -> None:
     """For each message, PySyncObj would visit up to four megabytes of entries, although raftfs sends only 512."""
-    cluster = guarded(journal=WatchedJournal)
+    cluster = guarded(journal=CountingJournal)
     cluster.elect("a")
     cluster.network.isolate("c")
     count = 4 * PEER_ENTRIES_IN_FLIGHT_MAX
     write_many(cluster, count)
     cluster.run(0.5)
     journal = cluster.nodes["a"].journal
-    assert isinstance(journal, WatchedJournal)
-    before = journal.looked_at
+    assert isinstance(journal, CountingJournal)
+    before = journal.engine_accesses
     cluster.network.connect("a", "c")
     cluster.run(2)
     assert len(cluster.values("c")) == count
-    assert journal.looked_at - before < count
+    assert journal.engine_accesses - before < count
 
 
-def test_raftfs_answers_at_once_over_links_that_take_no_time(guarded: GuardedMaker) -> None:
+def test_raftfs_acknowledges_immediately_without_network_latency(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -248,8 +248,8 @@ def test_raftfs_answers_at_once_over_links_that_take_no_time(guarded: GuardedMak
     assert cluster.clock.now_s - started_s < 0.01  # virtual time, which advances with each clock reading
 
 
-def test_raftfs_reads_as_much_of_its_log_as_it_sends(guarded: GuardedMaker) -> None:
-    cluster = guarded(journal=WatchedJournal)
+def test_raftfs_reads_only_the_log_entries_that_it_sends(guarded: GuardedFactory) -> None:
+    cluster = guarded(journal=CountingJournal)
     cluster.elect("a")
     cluster.run(0.2)
     cluster.network.isolate("c")

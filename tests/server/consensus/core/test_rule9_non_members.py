@@ -21,17 +21,17 @@ from pysyncobj.encryptor import getEncryptor
 from raftfs.limits import PEER_FRAME_BYTES_MAX
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import NO_OP
-from raftfs.server.consensus.transport.peer_port import Callbacks
+from raftfs.server.consensus.transport.peer_port import PeerCallbacks
 from raftfs.testing.ports import free_ports
-from tests.server.consensus.harness.guarded_cluster import GuardedMaker
-from tests.server.consensus.harness.plain_cluster import PlainMaker, type_byte
+from tests.server.consensus.harness.guarded_cluster import GuardedFactory
+from tests.server.consensus.harness.plain_cluster import PySyncObjFactory, type_byte
 from tests.support.ports import free_address, peer_transport
 
 TICKS_MAX = 1000  # how long a test drives a real node before giving up; at most 10 ms per tick
 PASSWORD = "a password"
 
 
-def test_plain_pysyncobj_takes_a_stranger_into_the_cluster_although_membership_is_fixed(plain: PlainMaker) -> None:
+def test_pysyncobj_lets_a_non_member_join_although_membership_is_fixed(plain: PySyncObjFactory) -> None:
     cluster = plain(dynamicMembershipChange=False)
     cluster.elect("a")
     cluster.run(0.5)
@@ -42,7 +42,7 @@ def test_plain_pysyncobj_takes_a_stranger_into_the_cluster_although_membership_i
         assert "stranger:1" in {node.id for node in cluster.nodes[name].otherNodes}
 
 
-def test_plain_pysyncobj_takes_entries_and_a_term_from_a_stranger(plain: PlainMaker) -> None:
+def test_pysyncobj_accepts_entries_and_a_term_from_a_non_member(plain: PySyncObjFactory) -> None:
     cluster = plain()
     cluster.elect("a")
     cluster.run(0.5)
@@ -56,7 +56,7 @@ def test_plain_pysyncobj_takes_entries_and_a_term_from_a_stranger(plain: PlainMa
     assert all(cluster.term(name) >= 10**6 for name in "abc")
 
 
-class Store(SyncObj):
+class ReplicatedList(SyncObj):
     def __init__(self, address: str, conf: SyncObjConf) -> None:
         super().__init__(address, [], conf=conf)
         self.items: list[Any] = []
@@ -66,7 +66,7 @@ class Store(SyncObj):
         self.items.append(value)
 
 
-class Server:
+class PySyncObjServer:
     """A one-node cluster of unmodified PySyncObj on a loopback port, and a client that speaks its wire format."""
 
     def __init__(self, **configuration: Any) -> None:
@@ -74,7 +74,7 @@ class Server:
         conf = SyncObjConf(
             autoTick=False, raftMinTimeout=0.05, raftMaxTimeout=0.06, appendEntriesPeriod=0.01, **configuration
         )
-        self.node = Store(f"127.0.0.1:{port}", conf)
+        self.node = ReplicatedList(f"127.0.0.1:{port}", conf)
         self.client = socket.create_connection(("127.0.0.1", port))
         self.client.settimeout(0)
         self.fernet: Fernet | None = None
@@ -94,7 +94,7 @@ class Server:
     def read(self) -> Any:
         """Return the next message from the server."""
         while len(self.received) < 4 or len(self.received) < 4 + struct.unpack("i", self.received[:4])[0]:
-            assert self.until(self._receive), "the server sent nothing"
+            assert self.tick_until(self._receive), "the server sent nothing"
         size = 4 + struct.unpack("i", self.received[:4])[0]
         data, self.received = self.received[4:size], self.received[size:]
         if self.fernet is not None:
@@ -109,7 +109,7 @@ class Server:
         self.received += part
         return True
 
-    def until(self, condition: Any) -> bool:
+    def tick_until(self, condition: Any) -> bool:
         for _ in range(TICKS_MAX):
             self.node.doTick(0.01)
             if condition():
@@ -119,18 +119,18 @@ class Server:
 
 @pytest.fixture
 def servers() -> Iterator[Any]:
-    made: list[Server] = []
+    created: list[PySyncObjServer] = []
 
-    def make(**configuration: Any) -> Server:
-        made.append(Server(**configuration))
-        return made[-1]
+    def make(**configuration: Any) -> PySyncObjServer:
+        created.append(PySyncObjServer(**configuration))
+        return created[-1]
 
     yield make
-    for server in made:
+    for server in created:
         server.close()
 
 
-class Touch:
+class TouchOnUnpickle:
     """Creates a file when it is unpickled, as proof that code was executed."""
 
     def __init__(self, path: Path) -> None:
@@ -140,20 +140,20 @@ class Touch:
         return (Path.touch, (self.path,))
 
 
-def test_plain_pysyncobj_runs_the_code_in_one_frame_of_a_stranger(servers: Any, tmp_path: Path) -> None:
+def test_pysyncobj_executes_code_from_a_single_frame_of_a_non_member(servers: Any, tmp_path: Path) -> None:
     server = servers()
     proof = tmp_path / "made by the server"
-    server.client.sendall(server.frame(Touch(proof)))
+    server.client.sendall(server.frame(TouchOnUnpickle(proof)))
     assert server.until(proof.exists)
 
 
-def test_plain_pysyncobj_listens_on_every_address_of_the_machine(servers: Any) -> None:
+def test_pysyncobj_listens_on_every_address_of_the_machine(servers: Any) -> None:
     server = servers()  # its own address is 127.0.0.1
     listener = server.node._SyncObj__transport._server._TcpServer__socket
     assert listener.getsockname()[0] == "0.0.0.0"
 
 
-def test_plain_pysyncobj_sends_every_entry_to_a_stranger(servers: Any) -> None:
+def test_pysyncobj_sends_every_entry_to_a_non_member(servers: Any) -> None:
     server = servers()
     assert server.until(server.node.isReady)
     server.client.sendall(server.frame("readonly"))
@@ -166,7 +166,7 @@ def test_plain_pysyncobj_sends_every_entry_to_a_stranger(servers: Any) -> None:
         pytest.fail("the secret was not sent")
 
 
-def test_plain_pysyncobj_inflates_a_small_frame_without_a_limit(servers: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_pysyncobj_decompresses_a_small_frame_without_a_limit(servers: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     inflated: list[int] = []
     original = zlib.decompress
 
@@ -183,13 +183,13 @@ def test_plain_pysyncobj_inflates_a_small_frame_without_a_limit(servers: Any, mo
     assert inflated[0] > 1000 * len(bomb)
 
 
-def test_plain_pysyncobj_derives_the_same_key_wherever_a_password_is_used() -> None:
+def test_pysyncobj_always_derives_the_same_key_from_a_password() -> None:
     """The salt is a constant of the library, so one precomputed table works against every cluster."""
     secret = getEncryptor(PASSWORD).encrypt(b"of one cluster")
     assert getEncryptor(PASSWORD).decrypt(secret) == b"of one cluster"
 
 
-def test_plain_pysyncobj_with_a_password_accepts_what_an_attacker_recorded_and_sends_again(servers: Any) -> None:
+def test_pysyncobj_with_a_password_accepts_replayed_frames(servers: Any) -> None:
     server = servers(password=PASSWORD)
     assert server.until(server.node.isReady)
     server.fernet = getEncryptor(PASSWORD)
@@ -210,10 +210,10 @@ async def test_raftfs_unpickles_and_inflates_nothing_and_closes_the_connection(t
     address = free_address()
     heard: list[Any] = []
     transport = peer_transport("a", {"a": address, "b": "127.0.0.1:1"})
-    transport.on = Callbacks(message=lambda peer, message: heard.append(message))
+    transport.on = PeerCallbacks(message=lambda peer, message: heard.append(message))
     await transport.start()
     proof = tmp_path / "made by the server"
-    pickled = pickle.dumps(Touch(proof))
+    pickled = pickle.dumps(TouchOnUnpickle(proof))
     large = PEER_FRAME_BYTES_MAX + 1
     try:
         for body in (pickled, zlib.compress(pickled), zlib.compress(bytes(32 * 1024 * 1024)), b"", b"." * 2048):
@@ -231,7 +231,7 @@ async def test_raftfs_unpickles_and_inflates_nothing_and_closes_the_connection(t
     assert not proof.exists()
 
 
-def test_raftfs_listens_on_the_address_that_it_is_given() -> None:
+def test_raftfs_listens_only_on_the_configured_address() -> None:
     async def listening() -> list[str]:
         address = free_address()
         transport = peer_transport("a", {"a": address})
@@ -247,7 +247,7 @@ def test_raftfs_listens_on_the_address_that_it_is_given() -> None:
 
 
 @pytest.mark.parametrize("type_name", ["regular", "membership"])
-def test_raftfs_takes_no_entry_that_pysyncobj_would_unpickle(guarded: GuardedMaker, type_name: str) -> None:
+def test_raftfs_rejects_entries_that_pysyncobj_would_unpickle(guarded: GuardedFactory, type_name: str) -> None:
     """Such entries are rejected even from a member."""
     cluster = guarded()
     cluster.elect("a")
@@ -260,7 +260,7 @@ def test_raftfs_takes_no_entry_that_pysyncobj_would_unpickle(guarded: GuardedMak
     assert cluster.log("b") == before
 
 
-def test_raftfs_takes_no_entry_from_the_future(guarded: GuardedMaker) -> None:
+def test_raftfs_rejects_an_entry_with_a_future_term(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
@@ -271,7 +271,7 @@ def test_raftfs_takes_no_entry_from_the_future(guarded: GuardedMaker) -> None:
     assert cluster.log("b")[-1][0] == last
 
 
-def test_raftfs_is_not_moved_by_what_an_attacker_recorded_and_sends_again(guarded: GuardedMaker) -> None:
+def test_raftfs_log_is_unchanged_by_replayed_messages(guarded: GuardedFactory) -> None:
     """This covers connections without TLS; TLS rejects replayed data altogether."""
     cluster = guarded()
     network = cluster.network

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.core.raft import Hooks
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker
+from raftfs.server.consensus.core.raft import RaftHooks
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory
 
 
-def write_and_cut(cluster: GuardedCluster, count: int = 60, *, also: str = "") -> None:
+def write_and_compact(cluster: GuardedCluster, count: int = 60, *, also: str = "") -> None:
     """Write through leader a, then compact the log to its newest segment on a and on the nodes in ``also``."""
     for number in range(count):
         cluster.put("a", f"write {number}")
@@ -18,36 +18,36 @@ def write_and_cut(cluster: GuardedCluster, count: int = 60, *, also: str = "") -
         assert node.journal.first_index > 20
 
 
-def behind(cluster: GuardedCluster) -> dict[str, list[str]]:
+def record_snapshot_notices(cluster: GuardedCluster) -> dict[str, list[str]]:
     """Return a map, updated from now on, of each node to the leaders that tell it to fetch a state snapshot."""
-    told: dict[str, list[str]] = {name: [] for name in cluster.nodes}
+    notices: dict[str, list[str]] = {name: [] for name in cluster.nodes}
     for name, node in cluster.nodes.items():
-        node.raft.hooks = Hooks(snapshot_required=told[name].append)
-    return told
+        node.raft.hooks = RaftHooks(snapshot_required=notices[name].append)
+    return notices
 
 
-def test_a_member_that_was_away_too_long_is_told_and_the_leader_stays(guarded: GuardedMaker) -> None:
+def test_long_absent_member_is_told_to_fetch_a_snapshot_and_the_leader_stays(guarded: GuardedFactory) -> None:
     cluster = guarded(segment_bytes=512)
     cluster.elect("a")
     cluster.network.isolate("c")
-    write_and_cut(cluster)
-    told = behind(cluster)
+    write_and_compact(cluster)
+    notices = record_snapshot_notices(cluster)
     cluster.network.connect_all()
     cluster.run(3, step_s=0.05)
-    assert set(told["c"]) == {"a"}
-    assert len(told["c"]) <= 4, "once a second is enough"
-    assert told["b"] == []
+    assert set(notices["c"]) == {"a"}
+    assert len(notices["c"]) <= 4, "once a second is enough"
+    assert notices["b"] == []
     assert cluster.is_leader("a")
     after = cluster.put("a", "after")
     cluster.run(0.3, step_s=0.05)
     assert after.acknowledged
 
 
-def test_with_a_member_behind_the_others_are_still_a_quorum_and_it_counts_for_liveness(guarded: GuardedMaker) -> None:
+def test_member_that_needs_a_snapshot_counts_for_liveness_but_not_for_commits(guarded: GuardedFactory) -> None:
     cluster = guarded(segment_bytes=512)
     cluster.elect("a")
     cluster.network.isolate("c")
-    write_and_cut(cluster)
+    write_and_compact(cluster)
     cluster.network.connect_all()
     cluster.crash("b")
     cluster.run(3, step_s=0.05)
@@ -57,37 +57,37 @@ def test_with_a_member_behind_the_others_are_still_a_quorum_and_it_counts_for_li
     assert not write.acknowledged
 
 
-def test_a_member_that_has_the_first_entry_gets_the_rest_from_the_log(guarded: GuardedMaker) -> None:
+def test_member_with_the_leaders_first_entry_catches_up_from_the_log(guarded: GuardedFactory) -> None:
     cluster = guarded(segment_bytes=512)
     cluster.elect("a")
-    write_and_cut(cluster)
+    write_and_compact(cluster)
     cluster.network.isolate("c")
     for number in range(5):
         cluster.put("a", f"more {number}")
         cluster.run(0.1, step_s=0.05)
-    told = behind(cluster)
+    notices = record_snapshot_notices(cluster)
     cluster.network.connect_all()
     cluster.run(1, step_s=0.05)
-    assert told["c"] == []
+    assert notices["c"] == []
     assert cluster.values("c") == cluster.values("a")
 
 
-def test_a_divergent_tail_of_the_first_term_needs_no_snapshot(guarded: GuardedMaker) -> None:
+def test_divergent_tail_of_the_first_term_needs_no_snapshot(guarded: GuardedFactory) -> None:
     """The hint skips all entries of a term, here to before the leader's first entry. The leader probes for its first
     entry before it requires a state snapshot."""
     cluster = guarded(segment_bytes=512)
     cluster.elect("a")
-    write_and_cut(cluster, also="bc")
+    write_and_compact(cluster, also="bc")
     first = min(cluster.nodes[name].journal.first_index for name in "bc")
     cluster.network.isolate("a")
     for number in range(3):
         cluster.put("a", f"never committed {number}")
     cluster.run(2, step_s=0.05)
     assert cluster.nodes["a"].journal.first_index_of_term(cluster.nodes["a"].journal.last_index) <= first
-    told = behind(cluster)
+    notices = record_snapshot_notices(cluster)
     cluster.network.connect_all()
     cluster.run(3, step_s=0.05)
-    assert told["a"] == []
+    assert notices["a"] == []
     leader = next(name for name in "bc" if cluster.is_leader(name))
     write = cluster.put(leader, "after")
     cluster.run(0.5, step_s=0.05)
@@ -95,10 +95,10 @@ def test_a_divergent_tail_of_the_first_term_needs_no_snapshot(guarded: GuardedMa
     assert cluster.values("a") == cluster.values("b") == cluster.values("c")
 
 
-def test_a_leader_whose_log_reaches_further_back_is_understood(guarded: GuardedMaker) -> None:
+def test_follower_accepts_appends_that_start_before_its_compacted_log(guarded: GuardedFactory) -> None:
     cluster = guarded(segment_bytes=512)
     cluster.elect("a")
-    write_and_cut(cluster)
+    write_and_compact(cluster)
     cluster.crash("a")
     cluster.run(3, step_s=0.05)
     leader = next(name for name in "bc" if cluster.is_leader(name))
@@ -118,7 +118,7 @@ def test_a_leader_whose_log_reaches_further_back_is_understood(guarded: GuardedM
     assert cluster.values("a") == cluster.values(leader)
 
 
-def with_a_silent_member(guarded: GuardedMaker) -> GuardedCluster:
+def cluster_with_silent_member(guarded: GuardedFactory) -> GuardedCluster:
     """Return a cluster led by ``a``, whose messages to ``c`` stay in flight, up to a limit of 100 bytes."""
     cluster = guarded(segment_bytes=512)
     cluster.nodes["a"].raft.in_flight_bytes_max = 100
@@ -129,24 +129,24 @@ def with_a_silent_member(guarded: GuardedMaker) -> GuardedCluster:
     return cluster
 
 
-def test_the_log_may_be_cut_behind_what_a_silent_member_got(guarded: GuardedMaker) -> None:
+def test_log_can_be_compacted_past_the_entries_sent_to_a_silent_member(guarded: GuardedFactory) -> None:
     """Its connection is open and full. The leader's heartbeats must not refer to a compacted entry."""
-    cluster = with_a_silent_member(guarded)
-    write_and_cut(cluster)
-    told = behind(cluster)
+    cluster = cluster_with_silent_member(guarded)
+    write_and_compact(cluster)
+    notices = record_snapshot_notices(cluster)
     cluster.run(1, step_s=0.05)
     cluster.network.unblock_all()
     cluster.run(3, step_s=0.05)
-    assert set(told["c"]) == {"a"}
+    assert set(notices["c"]) == {"a"}
     assert cluster.is_leader("a")
 
 
-def test_a_silent_member_is_sent_nothing_more_each_time_that_the_log_is_cut(guarded: GuardedMaker) -> None:
-    cluster = with_a_silent_member(guarded)
+def test_compaction_does_not_reset_the_in_flight_limit_of_a_silent_member(guarded: GuardedFactory) -> None:
+    cluster = cluster_with_silent_member(guarded)
     for _ in range(5):
-        write_and_cut(cluster)
-    on_the_way = cluster.network.in_flight("a", "c")
-    appends = [message for message in map(m.decode, on_the_way) if isinstance(message, m.Append)]
+        write_and_compact(cluster)
+    in_flight = cluster.network.in_flight("a", "c")
+    appends = [message for message in map(m.decode, in_flight) if isinstance(message, m.Append)]
     entries = [entry for message in appends for entry in message.entries]
     assert 100 <= sum(len(entry.data) for entry in entries) < 200, "one more than fits, and no more"
     cluster.network.unblock_all()

@@ -10,23 +10,23 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from raftfs.fault_injection.checkers.invariants import LogEntry
-from raftfs.fault_injection.in_memory.virtual_time import Clock, Network
+from raftfs.fault_injection.in_memory.virtual_time import VirtualClock, VirtualNetwork
 
-ELECTION_S = 2.0  # exceeds the election timeouts of PySyncObj (1.4 s) and raftfs (0.8 s)
+ELECTION_WAIT_S = 2.0  # exceeds the election timeouts of PySyncObj (1.4 s) and raftfs (0.8 s)
 
 
-class Cluster(ABC):
-    def __init__(self, names: Iterable[str], clock: Clock) -> None:
+class VirtualCluster(ABC):
+    def __init__(self, names: Iterable[str], clock: VirtualClock) -> None:
         self.clock = clock
         self.names = sorted(names)
-        self.network: Network[Any] = Network(self.names, self._deliver, self._announce)
+        self.network: VirtualNetwork[Any] = VirtualNetwork(self.names, self._deliver, self._on_connection_change)
         self.nodes: dict[str, Any] = {}
 
     @abstractmethod
     def _deliver(self, source: str, target: str, message: Any) -> None: ...
 
     @abstractmethod
-    def _announce(self, name: str, peer: str, up: bool) -> None: ...
+    def _on_connection_change(self, name: str, peer: str, up: bool) -> None: ...
 
     @abstractmethod
     def start(self, name: str) -> None:
@@ -96,7 +96,7 @@ class Cluster(ABC):
 
     def elect(self, name: str) -> None:
         """Make a node the leader by ticking it first after an election timeout."""
-        self.clock.advance(ELECTION_S)
+        self.clock.advance(ELECTION_WAIT_S)
         self.tick(name)
         self.network.drain()
         assert self.is_leader(name)

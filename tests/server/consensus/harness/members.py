@@ -11,21 +11,21 @@ from typing import Any
 
 from raftfs.config import RaftTimes
 from raftfs.errors import NotLeader, StorageFull
-from raftfs.server.consensus import Configuration, Consensus, Entry, Roster
+from raftfs.server.consensus import CommittedEntry, Configuration, Consensus, Roster
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.interfaces import Components, Environment, LogSizes
-from raftfs.server.consensus.transport.peer_port import Callbacks
+from raftfs.server.consensus.interfaces import LogSizes, MemberComponents, MemberEnvironment
+from raftfs.server.consensus.transport.peer_port import PeerCallbacks
 
-QUICK = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout_ms_max=300)
+FAST_TIMES = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=150, election_timeout_ms_max=300)
 
 
-class Wire:
+class InProcessTransport:
     """A replacement for PeerTransport. An isolated node sends and receives nothing."""
 
-    def __init__(self, name: str, wires: dict[str, Wire]) -> None:
+    def __init__(self, name: str, wires: dict[str, InProcessTransport]) -> None:
         self.name = name
-        self.on = Callbacks()
-        self.cut = False
+        self.on = PeerCallbacks()
+        self.is_isolated = False
         self.sent = Counter[str]()
         self._wires = wires
         wires[name] = self
@@ -34,44 +34,44 @@ class Wire:
         raw = m.encode(message)
         self.sent[type(message).__name__] += 1
         if self.connected(peer):
-            asyncio.get_running_loop().call_soon(self._arrive, peer, raw)
+            asyncio.get_running_loop().call_soon(self._deliver, peer, raw)
 
-    def _arrive(self, peer: str, raw: bytes) -> None:
+    def _deliver(self, peer: str, raw: bytes) -> None:
         if self.connected(peer):
             self._wires[peer].on.message(self.name, m.decode(raw))
 
     def connected(self, peer: str) -> bool:
-        return not self.cut and peer in self._wires and not self._wires[peer].cut
+        return not self.is_isolated and peer in self._wires and not self._wires[peer].is_isolated
 
-    def refusal(self, peer: str) -> str | None:
+    def rejection_reason(self, peer: str) -> str | None:
         return None
 
     def clone_host(self, peer: str) -> str | None:
         return None
 
-    def outage(self, peer: str) -> str | None:
+    def outage_reason(self, peer: str) -> str | None:
         return None if self.connected(peer) else "cut off"
 
     def entry_budget_bytes(self, peer: str) -> int:
         return 2**30
 
-    def set_cut(self, cut: bool) -> None:
+    def set_isolated(self, isolated: bool) -> None:
         """Isolate or reconnect this node, and notify all nodes."""
-        if cut == self.cut:
+        if isolated == self.is_isolated:
             return
-        self.cut = cut
+        self.is_isolated = isolated
         for peer, wire in self._wires.items():
             if peer != self.name:
                 for end, other in ((self, peer), (wire, self.name)):
-                    (end.on.disconnected if cut else end.on.connected)(other)
+                    (end.on.disconnected if isolated else end.on.connected)(other)
 
 
-class Echo:
+class EchoStateMachine:
     """A state machine that records each command and returns it as the result. With ``raises``, applying fails. With
     ``full``, checkpoints fail for lack of space."""
 
     applied_index = time_ms = 0
-    is_untidy = False
+    needs_maintenance = False
 
     def __init__(self) -> None:
         self.commands: list[bytes] = []
@@ -80,7 +80,7 @@ class Echo:
         self.raised = 0
         self.full = False
 
-    def apply(self, entries: Sequence[Entry]) -> list[list[Any]]:
+    def apply(self, entries: Sequence[CommittedEntry]) -> list[list[Any]]:
         for entry in entries:
             if self.raises and entry.commands:
                 self.raised += 1
@@ -94,21 +94,26 @@ class Echo:
             raise StorageFull("no room for the state")
 
 
-class Members:
+class MemberGroup:
     def __init__(
-        self, directory: Path, names: str, sizes: LogSizes, parts: Components, environment: Environment | None
+        self,
+        directory: Path,
+        names: str,
+        sizes: LogSizes,
+        parts: MemberComponents,
+        environment: MemberEnvironment | None,
     ) -> None:
-        self.wires: dict[str, Wire] = {}
-        self.states = {name: Echo() for name in names}
+        self.transports: dict[str, InProcessTransport] = {}
+        self.states = {name: EchoStateMachine() for name in names}
         self.nodes: dict[str, Consensus] = {}
         for name in names:
             (directory / name).mkdir()
             self.nodes[name] = Consensus(
-                roster=Roster(me=name, uuid="", configuration=Configuration.of(names)),
+                roster=Roster(me=name, uuid="", configuration=Configuration.from_ids(names)),
                 data_dir=directory / name,
                 applier=self.states[name],
-                times=QUICK,
-                transport=Wire(name, self.wires),  # type: ignore[arg-type]
+                times=FAST_TIMES,
+                transport=InProcessTransport(name, self.transports),  # type: ignore[arg-type]
                 sizes=sizes,
                 parts=parts,
                 environment=environment,
@@ -121,8 +126,8 @@ class Members:
     async def leader(self, *, among: str | None = None) -> str:
         """Wait until one node is the leader and the others know it."""
         names = among or "".join(self.nodes)
-        await self.until(lambda: self._leader(names))
-        return self._leader(names) or await self.leader(among=among)
+        await self.until(lambda: self._agreed_leader(names))
+        return self._agreed_leader(names) or await self.leader(among=among)
 
     async def propose(self, command: bytes, *, among: str | None = None) -> str:
         """Propose on the leader, retrying if it has lost the leadership. Return the leader that accepted the
@@ -133,7 +138,7 @@ class Members:
                 assert await self.nodes[name].propose(command, timeout_s=30) == command
                 return name
 
-    def _leader(self, names: str) -> str | None:
+    def _agreed_leader(self, names: str) -> str | None:
         for name in names:
             if self.nodes[name].is_leader and all(self.nodes[other].leader_id == name for other in names):
                 return name
@@ -141,16 +146,16 @@ class Members:
 
 
 @asynccontextmanager
-async def members(
-    directory: Path, names: str = "abc", sizes: LogSizes = LogSizes(), parts: Components = Components(),
-    environment: Environment | None = None,
-) -> AsyncIterator[Members]:  # fmt: skip
+async def running_members(
+    directory: Path, names: str = "abc", sizes: LogSizes = LogSizes(), parts: MemberComponents = MemberComponents(),
+    environment: MemberEnvironment | None = None,
+) -> AsyncIterator[MemberGroup]:  # fmt: skip
     """Yield a group of running, connected members."""
-    group = Members(directory, names, sizes, parts, environment)
+    group = MemberGroup(directory, names, sizes, parts, environment)
     for node in group.nodes.values():
         await node.start()
-    for name, wire in group.wires.items():
-        for peer in group.wires:
+    for name, wire in group.transports.items():
+        for peer in group.transports:
             if peer != name:
                 wire.on.connected(peer)
     try:

@@ -21,17 +21,17 @@ from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
 from raftfs.fault_injection.checkers.invariants import LogEntry
-from raftfs.fault_injection.in_memory.virtual_time import Clock, Network
-from raftfs.server.consensus.core.engine import engine_time
-from tests.server.consensus.harness.cluster import Cluster
+from raftfs.fault_injection.in_memory.virtual_time import VirtualClock, VirtualNetwork
+from raftfs.server.consensus.core.engine import patch_engine_clock
+from tests.server.consensus.harness.cluster import VirtualCluster
 
-LEADER = 2  # of getStatus()["state"]
+LEADER_STATE = 2  # of getStatus()["state"]
 
 type_byte = {"regular": b"\x00", "no-op": b"\x01", "membership": b"\x02"}
 
 
 @dataclass
-class Image:
+class JournalImage:
     """The contents of a journal and its .meta file."""
 
     entries: list[tuple[bytes, int, int]] = field(default_factory=list)  # command, index, term
@@ -40,15 +40,15 @@ class Image:
     commit: int = 1
 
 
-class Disk:
+class ModelDisk:
     """A disk with a page cache: ``written`` survives a crash of the process, ``durable`` a power failure.
 
     PySyncObj never calls fsync, so only the kernel's :meth:`write_back` makes data durable.
     """
 
     def __init__(self) -> None:
-        self.written = Image()
-        self.durable = Image()
+        self.written = JournalImage()
+        self.durable = JournalImage()
 
     def write_back(self) -> None:
         self.durable = copy.deepcopy(self.written)
@@ -65,7 +65,7 @@ class DiskJournal(Journal):
     """Writes the same data to a :class:`ModelDisk`, at the same moments, as PySyncObj's FileJournal does to its
     files."""
 
-    def __init__(self, disk: Disk) -> None:
+    def __init__(self, disk: ModelDisk) -> None:
         self.disk = disk
         self.commit = disk.written.commit
         self.largest_slice = 0
@@ -114,10 +114,10 @@ class DiskJournal(Journal):
         self.disk.written.commit = self.commit
 
 
-class Wire(Transport):
+class VirtualTransport(Transport):
     """A node's end of the virtual network."""
 
-    def __init__(self, name: str, network: Network[Any]) -> None:
+    def __init__(self, name: str, network: VirtualNetwork[Any]) -> None:
         super().__init__(None, None, [])
         self.name = name
         self.network = network
@@ -128,10 +128,10 @@ class Wire(Transport):
         return self.network.send(self.name, node.id, copy.deepcopy(message))
 
 
-class Replica(SyncObj):
+class ReplicatedLog(SyncObj):
     """Records each value with the index of its log entry."""
 
-    def __init__(self, name: str, others: Iterable[str], conf: SyncObjConf, wire: Wire) -> None:
+    def __init__(self, name: str, others: Iterable[str], conf: SyncObjConf, wire: VirtualTransport) -> None:
         super().__init__(Node(name), [Node(other) for other in others], conf=conf, transport=wire)
         self.applied: list[tuple[int, Any]] = []
 
@@ -148,50 +148,50 @@ class Replica(SyncObj):
 @dataclass
 class Proposal:
     value: Any
-    answers: list[tuple[Any, int]] = field(default_factory=list)
+    results: list[tuple[Any, int]] = field(default_factory=list)
 
     def __call__(self, result: Any, reason: int) -> None:
-        self.answers.append((result, reason))
+        self.results.append((result, reason))
 
     @property
     def acknowledged(self) -> bool:
-        return any(reason == FAIL_REASON.SUCCESS for _, reason in self.answers)
+        return any(reason == FAIL_REASON.SUCCESS for _, reason in self.results)
 
     @property
-    def refused(self) -> bool:
-        return any(reason != FAIL_REASON.SUCCESS for _, reason in self.answers)
+    def rejected(self) -> bool:
+        return any(reason != FAIL_REASON.SUCCESS for _, reason in self.results)
 
     @property
     def lost(self) -> bool:
-        return self.refused
+        return self.rejected
 
 
-class PlainCluster(Cluster):
+class PySyncObjCluster(VirtualCluster):
     """A cluster of unmodified PySyncObj. ``configuration`` is passed to ``SyncObjConf``."""
 
-    def __init__(self, names: Iterable[str], clock: Clock, **configuration: Any) -> None:
+    def __init__(self, names: Iterable[str], clock: VirtualClock, **configuration: Any) -> None:
         super().__init__(names, clock)
         self.configuration = configuration
-        self.disks = {name: Disk() for name in self.names}
-        self.wires: dict[str, Wire] = {}
+        self.disks = {name: ModelDisk() for name in self.names}
+        self.transports: dict[str, VirtualTransport] = {}
         self.start_all()
 
     def _deliver(self, source: str, target: str, message: Any) -> None:
         if target in self.nodes:
-            self.wires[target]._onMessageReceived(Node(source), message)
+            self.transports[target]._onMessageReceived(Node(source), message)
 
-    def _announce(self, name: str, peer: str, up: bool) -> None:
+    def _on_connection_change(self, name: str, peer: str, up: bool) -> None:
         if name in self.nodes:
-            wire = self.wires[name]
+            wire = self.transports[name]
             (wire._onNodeConnected if up else wire._onNodeDisconnected)(Node(peer))
 
     def start(self, name: str) -> None:
         journal = DiskJournal(self.disks[name])
-        wire = self.wires[name] = Wire(name, self.network)
+        wire = self.transports[name] = VirtualTransport(name, self.network)
         conf = SyncObjConf(autoTick=False, **self.configuration)
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(pysyncobj.syncobj, "createJournal", lambda path: journal)
-            self.nodes[name] = Replica(name, [n for n in self.names if n != name], conf, wire)
+            self.nodes[name] = ReplicatedLog(name, [n for n in self.names if n != name], conf, wire)
 
     def crash(self, name: str, *, power: bool = False) -> None:
         node = self.nodes.pop(name)
@@ -211,7 +211,7 @@ class PlainCluster(Cluster):
         return proposal
 
     def is_leader(self, name: str) -> bool:
-        return bool(self.nodes[name].getStatus()["state"] == LEADER)
+        return bool(self.nodes[name].getStatus()["state"] == LEADER_STATE)
 
     def term(self, name: str) -> int:
         return int(self.nodes[name].raftCurrentTerm)
@@ -244,12 +244,12 @@ def close_notifier(engine: Any) -> None:
 
 
 @contextmanager
-def virtual_engine(seed: int = 1) -> Iterator[Clock]:
+def virtual_engine(seed: int = 1) -> Iterator[VirtualClock]:
     """Run PySyncObj on virtual time and seeded random numbers within the context."""
-    clock = Clock()
-    with engine_time(clock), pytest.MonkeyPatch.context() as patch:
+    clock = VirtualClock()
+    with patch_engine_clock(clock), pytest.MonkeyPatch.context() as patch:
         patch.setattr(pysyncobj.syncobj, "random", random.Random(seed))
         yield clock
 
 
-PlainMaker = Callable[..., PlainCluster]
+PySyncObjFactory = Callable[..., PySyncObjCluster]

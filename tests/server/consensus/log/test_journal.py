@@ -15,7 +15,7 @@ from raftfs.disk import fsync
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.consensus.log import segments
-from raftfs.server.consensus.log.journal import BEGUN, Journal
+from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal
 
 
 def open_journal(path: Path, **options: int) -> Journal:
@@ -38,12 +38,12 @@ def segment(path: Path, number: int = 1) -> Path:
     return segments.segment_path(path / "journal", number)
 
 
-def end_of(path: Path) -> int:
+def records_end(path: Path) -> int:
     """Return the offset where a segment's last record ends, ignoring the padding."""
     return len(path.read_bytes().rstrip(b"\0"))
 
 
-def test_entries_come_back_after_a_restart(tmp_path: Path) -> None:
+def test_entries_survive_a_restart(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 5)
     fill(journal, 5, term=3)
@@ -58,7 +58,7 @@ def test_entries_come_back_after_a_restart(tmp_path: Path) -> None:
     journal.close()
 
 
-def test_small_entries_are_written_over_zeros_which_are_no_part_of_the_log(tmp_path: Path) -> None:
+def test_small_entries_overwrite_padding_that_is_not_part_of_the_log(tmp_path: Path) -> None:
     journal = open_journal(tmp_path, segment_bytes=8 * 1024)
     fill(journal, 1)
     journal.flush()
@@ -70,15 +70,15 @@ def test_small_entries_are_written_over_zeros_which_are_no_part_of_the_log(tmp_p
     journal.flush()
     shutil.copytree(tmp_path / "journal", tmp_path / "killed" / "journal")
     *closed, newest = sorted((tmp_path / "killed" / "journal").glob("*.segment"))
-    assert [path.stat().st_size - end_of(path) for path in closed] == [0] * len(closed)
-    assert newest.stat().st_size > end_of(newest)
+    assert [path.stat().st_size - records_end(path) for path in closed] == [0] * len(closed)
+    assert newest.stat().st_size > records_end(newest)
     again = open_journal(tmp_path / "killed")
     assert contents(again) == contents(journal)
     again.close()
     journal.close()
 
 
-def test_what_may_not_be_on_the_disk_is_written_again(tmp_path: Path) -> None:
+def test_records_that_may_not_be_durable_are_rewritten_on_open(tmp_path: Path) -> None:
     """A successful fsync after a failed one proves nothing about the data written earlier."""
 
     def written_bytes() -> int:
@@ -87,18 +87,18 @@ def test_what_may_not_be_on_the_disk_is_written_again(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 100)
     journal.flush()
-    proved = end_of(segment(tmp_path))
+    durable_end = records_end(segment(tmp_path))
     fill(journal, 50)
     journal.flush()
     journal.close()
-    tail, before = end_of(segment(tmp_path)) - proved, written_bytes()
+    tail, before = records_end(segment(tmp_path)) - durable_end, written_bytes()
     journal = open_journal(tmp_path)
-    assert tail <= written_bytes() - before < proved
+    assert tail <= written_bytes() - before < durable_end
     assert journal.durable_index == 150
     journal.close()
 
 
-def test_nothing_counts_as_durable_before_complete(tmp_path: Path) -> None:
+def test_entries_count_as_durable_only_after_their_write_is_completed(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 3)
     assert journal.durable_index == 0
@@ -108,14 +108,14 @@ def test_nothing_counts_as_durable_before_complete(tmp_path: Path) -> None:
     fill(journal, 2)
     journal.write(flush)
     assert journal.durable_index == 0
-    journal.complete(flush)
+    journal.mark_durable(flush)
     assert journal.durable_index == 3, "what came during the write waits for the next one"
     journal.flush()
     assert journal.durable_index == 5
     journal.close()
 
 
-def test_a_removed_suffix_does_not_count_when_its_write_ends(tmp_path: Path) -> None:
+def test_entries_truncated_during_a_write_do_not_become_durable(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 10)
     flush = journal.take()
@@ -123,7 +123,7 @@ def test_a_removed_suffix_does_not_count_when_its_write_ends(tmp_path: Path) -> 
     journal.deleteEntriesFrom(4)  # position 4 is index 5
     fill(journal, 2, term=2)
     journal.write(flush)
-    journal.complete(flush)
+    journal.mark_durable(flush)
     assert journal.durable_index == 4, "entries 5 and 6 of term 2 are not on the disk yet"
     journal.flush()
     assert journal.durable_index == 6
@@ -150,7 +150,7 @@ def test_old_entries_are_read_from_disk_and_memory_is_bounded(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("cut", [1, 10, segments.RECORD_HEADER_BYTES, segments.RECORD_HEADER_BYTES + 50])
-def test_a_torn_tail_is_cut(tmp_path: Path, cut: int) -> None:
+def test_torn_tail_is_truncated(tmp_path: Path, cut: int) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 9)
     journal.flush()
@@ -170,23 +170,23 @@ def test_a_torn_tail_is_cut(tmp_path: Path, cut: int) -> None:
     journal.close()
 
 
-def test_an_unfinished_group_commit_is_cut_at_its_first_missing_page(tmp_path: Path) -> None:
+def test_torn_group_commit_is_truncated_at_its_first_missing_page(tmp_path: Path) -> None:
     """Pages reach the disk in any order: a good record may follow a bad one in a write that was never acknowledged."""
     journal = open_journal(tmp_path)
     fill(journal, 3)
     journal.flush()
-    good = end_of(segment(tmp_path))
+    good = records_end(segment(tmp_path))
     before = contents(journal)
     fill(journal, 3)
     journal.flush()
     journal.close()
-    damage(segment(tmp_path), good + 40)
+    flip_byte(segment(tmp_path), good + 40)
     journal = open_journal(tmp_path)
     assert contents(journal) == before
     journal.close()
 
 
-def damage(path: Path, offset: int) -> None:
+def flip_byte(path: Path, offset: int) -> None:
     with path.open("r+b") as file:
         file.seek(offset)
         byte = file.read(1)
@@ -194,19 +194,19 @@ def damage(path: Path, offset: int) -> None:
         file.write(bytes([byte[0] ^ 0xFF]))
 
 
-def test_damage_before_the_tail_is_refused_with_file_and_offset(tmp_path: Path) -> None:
+def test_corruption_before_the_tail_is_reported_with_file_and_offset(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     for _ in range(4):
         fill(journal, 2)
         journal.flush()
     journal.close()
     record = segments.SEGMENT_HEADER_BYTES + segments.RECORD_HEADER_BYTES + 100
-    damage(segment(tmp_path), record + 50)
+    flip_byte(segment(tmp_path), record + 50)
     with pytest.raises(CorruptData, match=rf"{segment(tmp_path).name}: corrupt record at offset {record};"):
         open_journal(tmp_path)
 
 
-def test_a_log_that_is_kept_as_a_file_proves_nothing_about_this_one(tmp_path: Path) -> None:
+def test_records_embedded_in_an_entry_are_not_proof_of_corruption(tmp_path: Path) -> None:
     """The entry holds another log's segment, whose intact records claim that the data before them was durable."""
     stored = open_journal(tmp_path / "stored")
     for _ in range(4):
@@ -216,27 +216,27 @@ def test_a_log_that_is_kept_as_a_file_proves_nothing_about_this_one(tmp_path: Pa
     journal = open_journal(tmp_path)
     fill(journal, 1)
     journal.flush()
-    before, end = contents(journal), end_of(segment(tmp_path))
+    before, end = contents(journal), records_end(segment(tmp_path))
     journal.add(segment(tmp_path / "stored").read_bytes(), 2, 1)
     journal.flush()
     journal.close()
-    damage(segment(tmp_path), end + segments.RECORD_HEADER_BYTES)
+    flip_byte(segment(tmp_path), end + segments.RECORD_HEADER_BYTES)
     journal = open_journal(tmp_path)
     assert contents(journal) == before, "its write was torn"
     journal.close()
 
 
-def test_damage_in_an_old_segment_is_refused(tmp_path: Path) -> None:
+def test_corruption_in_an_old_segment_is_rejected(tmp_path: Path) -> None:
     journal = open_journal(tmp_path, segment_bytes=1024)
     fill(journal, 30)
     journal.flush()
     journal.close()
-    damage(segment(tmp_path, 1), 60)
+    flip_byte(segment(tmp_path, 1), 60)
     with pytest.raises(CorruptData, match="newer segments exist"):
         open_journal(tmp_path)
 
 
-def test_a_missing_segment_is_refused(tmp_path: Path) -> None:
+def test_missing_segment_is_rejected(tmp_path: Path) -> None:
     journal = open_journal(tmp_path, segment_bytes=1024)
     fill(journal, 30)
     journal.flush()
@@ -246,7 +246,7 @@ def test_a_missing_segment_is_refused(tmp_path: Path) -> None:
         open_journal(tmp_path)
 
 
-def test_a_log_that_ends_before_the_applied_state_is_refused(tmp_path: Path) -> None:
+def test_log_that_ends_before_the_applied_index_is_rejected(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 5)
     journal.flush()
@@ -255,22 +255,22 @@ def test_a_log_that_ends_before_the_applied_state_is_refused(tmp_path: Path) -> 
         open_journal(tmp_path, commit_floor=6)
 
 
-def test_damage_while_running_is_found_when_the_entry_is_read(tmp_path: Path) -> None:
+def test_corruption_of_an_open_journal_is_detected_on_read(tmp_path: Path) -> None:
     journal = open_journal(tmp_path, tail_bytes_max=0)
     fill(journal, 3)
     journal.flush()
-    damage(segment(tmp_path), segments.SEGMENT_HEADER_BYTES + segments.RECORD_HEADER_BYTES + 5)
+    flip_byte(segment(tmp_path), segments.SEGMENT_HEADER_BYTES + segments.RECORD_HEADER_BYTES + 5)
     with pytest.raises(CorruptData, match="index 1"):
         journal.data(1)
     journal.close()
 
 
-def test_an_empty_new_segment_is_used_again(tmp_path: Path) -> None:
+def test_segment_with_a_torn_header_is_reused(tmp_path: Path) -> None:
     journal = open_journal(tmp_path, segment_bytes=1024)
     fill(journal, 30)
     journal.flush()
     before = contents(journal)
-    last = journal._segment
+    last = journal._active_segment
     journal.close()
     segment(tmp_path, last + 1).write_bytes(b"RAFT")  # a crash right after the file was created
     journal = open_journal(tmp_path, segment_bytes=1024)
@@ -283,32 +283,32 @@ def test_an_empty_new_segment_is_used_again(tmp_path: Path) -> None:
     journal.close()
 
 
-def test_term_and_vote_survive_one_damaged_copy_and_refuse_two(tmp_path: Path) -> None:
+def test_term_file_survives_one_corrupt_slot_but_not_two(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     journal.setCurrentTerm(7, "n2")
     journal.close()
     term = tmp_path / "journal" / "term"
-    damage(term, 14)
+    flip_byte(term, 14)
     journal = open_journal(tmp_path)
     assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (7, "n2")
     journal.close()
-    damage(term, 14)
-    damage(term, 4096 + 14)
+    flip_byte(term, 14)
+    flip_byte(term, 4096 + 14)
     with pytest.raises(CorruptData, match="both copies of the Raft term and vote are corrupt"):
         open_journal(tmp_path)
 
 
-def test_a_new_journal_is_safe_name_by_name(tmp_path: Path) -> None:
+def test_new_journal_creates_its_directory_and_term_file_durably(tmp_path: Path) -> None:
     """Regression: a power failure during the first start left a term file without a slot, which looked like corruption.
     The directory entry was not synced either, so log and votes could vanish before the first checkpoint."""
     seen: list[tuple[str, Path]] = []
     term = tmp_path / "journal" / "term"
 
-    def look(what: str, path: Path) -> None:
+    def on_disk_operation(what: str, path: Path) -> None:
         seen.append((what, path))
         assert not term.exists() or len(term.read_bytes()) == 2 * 4096
 
-    with fsync.simulated(WatchedKernel(look)):
+    with fsync.simulated(WatchedKernel(on_disk_operation)):
         open_journal(tmp_path).close()
     assert seen[0] == ("directory", tmp_path)
     assert seen[-2:] == [("replace", term), ("directory", term.parent)]
@@ -318,21 +318,21 @@ def test_a_new_journal_is_safe_name_by_name(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("slot", [0, 1])
-def test_whatever_slot_is_damaged_no_older_vote_comes_back(tmp_path: Path, slot: int) -> None:
+def test_corrupt_slot_never_restores_an_older_vote(tmp_path: Path, slot: int) -> None:
     journal = open_journal(tmp_path)
     for term in range(1, 9):
         journal.setCurrentTerm(term, "n1")
     journal.close()
     path = tmp_path / "journal" / "term"
     for offset in range(40):  # every meaningful byte, and some padding
-        damage(path, slot * 4096 + offset)
+        flip_byte(path, slot * 4096 + offset)
         journal = open_journal(tmp_path)
         assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (8, "n1")
         journal.close()
 
 
 @pytest.mark.parametrize("lost", ["missing", "empty"])
-def test_a_term_that_is_lost_beside_a_log_is_refused(tmp_path: Path, lost: str) -> None:
+def test_lost_term_file_is_rejected_if_a_log_exists(tmp_path: Path, lost: str) -> None:
     journal = open_journal(tmp_path)
     fill(journal, 3)
     journal.flush()
@@ -346,7 +346,7 @@ def test_a_term_that_is_lost_beside_a_log_is_refused(tmp_path: Path, lost: str) 
         open_journal(tmp_path)
 
 
-def test_the_term_never_goes_back(tmp_path: Path) -> None:
+def test_term_never_decreases(tmp_path: Path) -> None:
     journal = open_journal(tmp_path)
     journal.setCurrentTerm(7, None)
     with pytest.raises(ValueError, match="go back"):
@@ -367,7 +367,7 @@ def test_the_term_never_goes_back(tmp_path: Path) -> None:
         max_size=30,
     )
 )
-def test_any_sequence_keeps_what_was_durable(
+def test_durable_entries_survive_any_sequence_of_operations(
     tmp_path_factory: pytest.TempPathFactory, steps: list[tuple[str, int]]
 ) -> None:
     """Compare the journal with a model: flushed entries survive, whatever else happens and wherever the tail is
@@ -393,7 +393,7 @@ def test_any_sequence_keeps_what_was_durable(
         else:
             journal.close()
             if step == "tear":
-                tear(path, amount, journal)
+                tear_last_segment(path, amount, journal)
             journal = open_journal(path, segment_bytes=700, tail_bytes_max=500)
             found = contents(journal)
             if step == "restart":
@@ -405,14 +405,14 @@ def test_any_sequence_keeps_what_was_durable(
     journal.close()
 
 
-def tear(path: Path, amount: int, journal: Journal) -> None:
+def tear_last_segment(path: Path, amount: int, journal: Journal) -> None:
     """Simulate a torn write by truncating the newest segment, at most down to its header."""
     paths = sorted((path / "journal").glob("*.segment"))
     if paths:
         size = paths[-1].stat().st_size
         os.truncate(paths[-1], max(min(size, segments.SEGMENT_HEADER_BYTES), size - amount))
         if len(paths) == 1:
-            (path / "journal" / BEGUN).unlink(missing_ok=True)  # it is created only after the first write
+            (path / "journal" / BEGUN_FILE_NAME).unlink(missing_ok=True)  # it is created only after the first write
 
 
 def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
@@ -423,17 +423,17 @@ def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
     assert verify() == 0
     fill(journal, 20)
     journal.flush()
-    size = sum(end_of(path) for path in (tmp_path / "journal").glob("*.segment"))
+    size = sum(records_end(path) for path in (tmp_path / "journal").glob("*.segment"))
     assert verify() == size
     fill(journal, 3)
     assert verify() == size, "what waits to be written is not looked at"
     journal.flush()
     for path, last in journal.durable_files:
-        whole, end = path.read_bytes(), end_of(path)
+        whole, end = path.read_bytes(), records_end(path)
         for at in (3, 40, 90, end - 1):  # the segment header; a record's header, data and last byte
-            damaged = bytearray(whole)
-            damaged[at] ^= 4
-            path.write_bytes(damaged)
+            corrupt = bytearray(whole)
+            corrupt[at] ^= 4
+            path.write_bytes(corrupt)
             with pytest.raises(CorruptData, match="at offset"):
                 segments.verify_segment(path, last)
         path.write_bytes(whole[: end - 5])
@@ -443,22 +443,22 @@ def test_segments_are_verified_while_the_log_is_written(tmp_path: Path) -> None:
     journal.close()
 
 
-def test_a_vote_that_finds_no_room_gets_some(tmp_path: Path) -> None:
+def test_vote_on_a_full_disk_reclaims_space(tmp_path: Path) -> None:
     """btrfs and ZFS need free space even to overwrite data. A file size limit simulates the full disk."""
     journal = open_journal(tmp_path)
     before = resource.getrlimit(resource.RLIMIT_FSIZE)
 
-    def find_room() -> bool:
+    def reclaim_space() -> bool:
         resource.setrlimit(resource.RLIMIT_FSIZE, before)
         return True
 
-    journal.find_room = find_room
+    journal.reclaim_space = reclaim_space
     resource.setrlimit(resource.RLIMIT_FSIZE, (4096, before[1]))
     try:
         journal.setCurrentTerm(1, "a")
         assert resource.getrlimit(resource.RLIMIT_FSIZE) == before, "it must have been asked"
     finally:
-        find_room()
+        reclaim_space()
     journal.close()
     again = open_journal(tmp_path)
     assert (again.getCurrentTerm(), again.getVotedForNodeId()) == (1, "a")

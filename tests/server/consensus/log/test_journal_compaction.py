@@ -14,36 +14,36 @@ from raftfs.server.consensus.log import segments
 from raftfs.server.consensus.log.journal import Journal
 from tests.server.consensus.log.test_journal import contents, fill, open_journal, segment
 
-SEGMENT = 1024
+SEGMENT_BYTES = 1024
 
 
 def long_journal(path: Path, entries: int = 60) -> Journal:
-    journal = open_journal(path, segment_bytes=SEGMENT)
+    journal = open_journal(path, segment_bytes=SEGMENT_BYTES)
     for _ in range(entries // 5):
         fill(journal, 5)
         journal.flush()
     return journal
 
 
-def test_a_cut_keeps_whole_segments_and_what_is_not_below(tmp_path: Path) -> None:
+def test_compaction_deletes_whole_segments_and_retains_the_newest(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
     before = contents(journal)
     count = journal.segment_count
-    assert journal.can_cut(keep_segments=2, below=60)
-    assert not journal.can_cut(keep_segments=count, below=60)
-    assert not journal.can_cut(keep_segments=2, below=1)
-    gone = journal.cut(keep_segments=2, below=60)
-    assert len(gone) == count - 2
-    assert not journal.can_cut(keep_segments=2, below=60)
-    journal.unlink(gone)
-    kept = contents(journal)
-    assert kept == before[-len(kept) :]
+    assert journal.can_compact(keep_segments=2, below=60)
+    assert not journal.can_compact(keep_segments=count, below=60)
+    assert not journal.can_compact(keep_segments=2, below=1)
+    dropped = journal.compact(keep_segments=2, below=60)
+    assert len(dropped) == count - 2
+    assert not journal.can_compact(keep_segments=2, below=60)
+    journal.delete_segments(dropped)
+    retained = contents(journal)
+    assert retained == before[-len(retained) :]
     assert journal.segment_count == 2
     fill(journal, 3, term=4)
     journal.flush()
     after = contents(journal)
     journal.close()
-    journal = open_journal(tmp_path, segment_bytes=SEGMENT, commit_floor=60)
+    journal = open_journal(tmp_path, segment_bytes=SEGMENT_BYTES, commit_floor=60)
     assert contents(journal) == after
     assert journal.first_index_of_term(journal.first_index) == journal.first_index
     journal.close()
@@ -53,36 +53,36 @@ def test_segments_are_deleted_one_by_one(tmp_path: Path) -> None:
     """A disk may reorder deletions that are synced together. A power failure could then leave the first segment but not
     the second, and a log with a gap is rejected."""
     journal = long_journal(tmp_path)
-    gone = journal.cut(keep_segments=2, below=60)
+    dropped = journal.compact(keep_segments=2, below=60)
     deleted: list[int] = []
-    with fsync.simulated(WatchedKernel(lambda what, path: deleted.append(sum(not one.exists() for one in gone)))):
-        journal.unlink(gone)
-    assert deleted == list(range(1, len(gone) + 1))
+    with fsync.simulated(WatchedKernel(lambda what, path: deleted.append(sum(not one.exists() for one in dropped)))):
+        journal.delete_segments(dropped)
+    assert deleted == list(range(1, len(dropped) + 1))
     journal.close()
 
 
-def test_a_cut_never_takes_what_the_state_does_not_hold(tmp_path: Path) -> None:
+def test_compaction_retains_entries_that_the_state_machine_lacks(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
-    journal.unlink(journal.cut(keep_segments=1, below=20))
+    journal.delete_segments(journal.compact(keep_segments=1, below=20))
     assert journal.first_index <= 20
     assert journal.data(20).startswith(b"20/1 ")
     journal.close()
 
 
-def test_a_crash_while_segments_are_deleted_leaves_a_log(tmp_path: Path) -> None:
+def test_crash_while_deleting_segments_leaves_a_valid_log(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
-    gone = journal.cut(keep_segments=2, below=60)
-    kept = contents(journal)
-    journal.unlink(gone[:2])  # crash before the other segments are deleted
+    dropped = journal.compact(keep_segments=2, below=60)
+    retained = contents(journal)
+    journal.delete_segments(dropped[:2])  # crash before the other segments are deleted
     journal.close()
-    journal = open_journal(tmp_path, segment_bytes=SEGMENT, commit_floor=60)
-    assert contents(journal)[-len(kept) :] == kept
+    journal = open_journal(tmp_path, segment_bytes=SEGMENT_BYTES, commit_floor=60)
+    assert contents(journal)[-len(retained) :] == retained
     journal.close()
 
 
-def test_a_state_that_lacks_what_was_cut_is_refused(tmp_path: Path) -> None:
+def test_state_that_lacks_compacted_entries_is_rejected(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
-    journal.unlink(journal.cut(keep_segments=2, below=60))
+    journal.delete_segments(journal.compact(keep_segments=2, below=60))
     first = journal.first_index
     journal.close()
     with pytest.raises(
@@ -91,8 +91,8 @@ def test_a_state_that_lacks_what_was_cut_is_refused(tmp_path: Path) -> None:
         open_journal(tmp_path, commit_floor=3)
 
 
-def test_the_oldest_segment_may_begin_with_replaced_entries(tmp_path: Path) -> None:
-    journal = open_journal(tmp_path, segment_bytes=SEGMENT)
+def test_oldest_segment_may_start_with_superseded_entries(tmp_path: Path) -> None:
+    journal = open_journal(tmp_path, segment_bytes=SEGMENT_BYTES)
     fill(journal, 40)
     journal.deleteEntriesFrom(35)
     fill(journal, 40, term=2)
@@ -100,21 +100,21 @@ def test_the_oldest_segment_may_begin_with_replaced_entries(tmp_path: Path) -> N
     for below in range(20, 60, 5):
         copy = tmp_path / f"copy{below}"
         shutil.copytree(tmp_path / "journal", copy / "journal")
-        other = open_journal(copy, segment_bytes=SEGMENT)
-        other.unlink(other.cut(keep_segments=1, below=below))
-        kept = contents(other)
+        other = open_journal(copy, segment_bytes=SEGMENT_BYTES)
+        other.delete_segments(other.compact(keep_segments=1, below=below))
+        retained = contents(other)
         other.close()
-        other = open_journal(copy, segment_bytes=SEGMENT, commit_floor=below)
-        assert contents(other) == kept
+        other = open_journal(copy, segment_bytes=SEGMENT_BYTES, commit_floor=below)
+        assert contents(other) == retained
         other.close()
     journal.close()
 
 
-def test_a_log_begins_anew_and_keeps_term_and_vote(tmp_path: Path) -> None:
+def test_resetting_the_log_preserves_term_and_vote(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
     journal.setCurrentTerm(9, "b")
     journal.close()
-    Journal.begin_at(tmp_path / "journal", 500, 7, b"\x01")
+    Journal.reset_to_entry(tmp_path / "journal", 500, 7, b"\x01")
     journal = open_journal(tmp_path, commit_floor=500)
     assert contents(journal) == [(500, 7, b"\x01")]
     assert (journal.getCurrentTerm(), journal.getVotedForNodeId()) == (9, "b")
@@ -127,31 +127,31 @@ def test_a_log_begins_anew_and_keeps_term_and_vote(tmp_path: Path) -> None:
     journal.close()
 
 
-def test_a_beginning_that_was_not_finished_changes_nothing(tmp_path: Path) -> None:
+def test_interrupted_reset_leaves_the_log_unchanged(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
     before = contents(journal)
-    last = journal._segment
+    last = journal._active_segment
     journal.close()
     segment(tmp_path, last + 1).with_suffix(".segment.new").write_bytes(segments.encode_header(last + 1, base=True))
-    journal = open_journal(tmp_path, segment_bytes=SEGMENT)
+    journal = open_journal(tmp_path, segment_bytes=SEGMENT_BYTES)
     assert contents(journal) == before
     journal.close()
 
 
-def test_a_damaged_segment_goes_as_soon_as_nothing_in_it_is_needed(tmp_path: Path) -> None:
+def test_corrupt_segment_is_deleted_once_all_its_entries_are_applied(tmp_path: Path) -> None:
     journal = long_journal(tmp_path)
     (newest, _) = journal.durable_files[-1]
     last = journal.last_index
-    journal.discard(newest)
-    assert journal.is_damaged
+    journal.discard_corrupt_segment(newest)
+    assert journal.has_corrupt_segments
     fill(journal, 1, term=4)
     journal.flush()
-    journal.unlink(journal.cut(keep_segments=100, below=last))
-    assert journal.is_damaged, "the last entry in it is not applied yet"
-    gone = journal.cut(keep_segments=100, below=last + 1)
-    assert (gone[-1], journal.first_index, journal.is_damaged) == (newest, last + 1, False)
-    journal.unlink(gone)
+    journal.delete_segments(journal.compact(keep_segments=100, below=last))
+    assert journal.has_corrupt_segments, "the last entry in it is not applied yet"
+    dropped = journal.compact(keep_segments=100, below=last + 1)
+    assert (dropped[-1], journal.first_index, journal.has_corrupt_segments) == (newest, last + 1, False)
+    journal.delete_segments(dropped)
     journal.close()
-    journal = open_journal(tmp_path, segment_bytes=SEGMENT, commit_floor=last + 1)
+    journal = open_journal(tmp_path, segment_bytes=SEGMENT_BYTES, commit_floor=last + 1)
     assert journal.last_index == last + 1
     journal.close()

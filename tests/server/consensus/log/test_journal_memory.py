@@ -17,7 +17,7 @@ ENTRIES = 1_000_000
 SEGMENT_BYTES = 2 * MIB
 SLACK_BYTES = 8 * MIB  # for 2 MiB huge pages and memory that the allocator retains
 
-BEGINNING = f"""
+SCRIPT_PRELUDE = f"""
 import json, re, sys
 from pathlib import Path
 from raftfs.server.consensus.log.journal import Journal
@@ -35,7 +35,7 @@ journal().close()  # what is needed once is there
 before = memory("VmRSS")
 """
 
-WRITE = f"""
+WRITE_SCRIPT = f"""
 log = journal()
 for index in range(1, {ENTRIES} + 1):
     log.add(entry(index), index, 1)
@@ -45,7 +45,7 @@ print(json.dumps({{"held": memory("VmRSS") - before, "peak": memory("VmHWM") - b
 log.close()
 """
 
-LOAD = f"""
+LOAD_SCRIPT = f"""
 log = journal()
 found = {{"held": memory("VmRSS") - before, "peak": memory("VmHWM") - before}}
 assert log.last_index == {ENTRIES}
@@ -55,9 +55,9 @@ log.close()
 """
 
 
-def run(code: str, directory: Path) -> dict[str, int]:
+def measure_memory(code: str, directory: Path) -> dict[str, int]:
     done = subprocess.run(
-        [sys.executable, "-c", BEGINNING + code, str(directory)],
+        [sys.executable, "-c", SCRIPT_PRELUDE + code, str(directory)],
         env={"PYTHONPATH": ":".join(sys.path)}, capture_output=True, text=True, check=False,
     )  # fmt: skip
     assert done.returncode == 0, done.stderr
@@ -67,6 +67,6 @@ def run(code: str, directory: Path) -> dict[str, int]:
 
 
 @pytest.mark.deep
-def test_a_million_entries_cost_no_more_than_the_tail_cache(tmp_path: Path) -> None:
-    for code in (WRITE, LOAD):
-        assert run(code, tmp_path)["peak"] < JOURNAL_TAIL_BYTES_MAX + SLACK_BYTES
+def test_million_entries_use_no_more_memory_than_the_tail_cache_limit(tmp_path: Path) -> None:
+    for code in (WRITE_SCRIPT, LOAD_SCRIPT):
+        assert measure_memory(code, tmp_path)["peak"] < JOURNAL_TAIL_BYTES_MAX + SLACK_BYTES

@@ -5,19 +5,19 @@ from __future__ import annotations
 from pathlib import Path
 
 from raftfs.server.consensus.interfaces import LogSizes
-from tests.server.consensus.harness.members import Members, members
+from tests.server.consensus.harness.members import MemberGroup, running_members
 
-SHORT = LogSizes(segment_bytes=512, segments_kept=2)
+SHORT_LOG = LogSizes(segment_bytes=512, segments_kept=2)
 
 
-async def write(group: Members, count: int) -> None:
+async def write(group: MemberGroup, count: int) -> None:
     for number in range(count):
         await group.propose(f"write {number}".ljust(100).encode())
 
 
-async def test_a_log_that_is_held_is_not_made_durable_again_and_again(tmp_path: Path) -> None:
+async def test_retained_log_causes_no_repeated_checkpoints(tmp_path: Path) -> None:
     """A checkpoint syncs the whole state database. With one after each entry, writes took a second."""
-    async with members(tmp_path, "a", SHORT) as group:
+    async with running_members(tmp_path, "a", SHORT_LOG) as group:
         node, state = group.nodes["a"], group.states["a"]
         await write(group, 30)
         await group.until(lambda: state.checkpoints)
@@ -33,8 +33,8 @@ async def test_a_log_that_is_held_is_not_made_durable_again_and_again(tmp_path: 
         assert state.checkpoints - before < 10
 
 
-async def test_a_short_log_is_cut_when_space_is_short(tmp_path: Path) -> None:
-    async with members(tmp_path, "a", LogSizes(segment_bytes=2**20)) as group:
+async def test_short_log_is_compacted_when_disk_space_is_low(tmp_path: Path) -> None:
+    async with running_members(tmp_path, "a", LogSizes(segment_bytes=2**20)) as group:
         node = group.nodes["a"]
         await write(group, 20)
         ((first, _),) = node.log_files
@@ -46,8 +46,8 @@ async def test_a_short_log_is_cut_when_space_is_short(tmp_path: Path) -> None:
         assert len(node.log_files) == 1
 
 
-async def test_a_log_that_finds_no_room_to_be_cut_gets_longer(tmp_path: Path) -> None:
-    async with members(tmp_path, "a", SHORT) as group:
+async def test_log_grows_while_there_is_no_space_for_a_checkpoint(tmp_path: Path) -> None:
+    async with running_members(tmp_path, "a", SHORT_LOG) as group:
         node, state = group.nodes["a"], group.states["a"]
         state.full = True
         await write(group, 30)

@@ -10,24 +10,26 @@ import asyncio
 import pytest
 
 from raftfs.server.consensus import Configuration, MemberRecord, PeerTransport, Roster
-from raftfs.server.consensus.transport.peer_port import Callbacks
+from raftfs.server.consensus.transport.peer_port import PeerCallbacks
 from tests.support.ports import free_address
 
 
-class Peer:
+class RecordingPeer:
     """A node's peer port, which records the members that it connects to or receives messages from."""
 
     def __init__(self, me: str, uuid: str, members: Configuration, index: int, listen: str) -> None:
         roster = Roster(me=me, uuid=uuid, configuration=members, index=index)
         self.roster, self.heard = roster, set[str]()
         self.port = PeerTransport(roster=roster, cluster_id="c", listen=listen)
-        self.port.on = Callbacks(connected=self.heard.add, message=lambda peer, _message: self.heard.add(peer))
+        self.port.on = PeerCallbacks(connected=self.heard.add, message=lambda peer, _message: self.heard.add(peer))
 
 
-async def meet(recovered: tuple[str, Configuration], old: Configuration, at: dict[str, str]) -> list[Peer]:
+async def connect_old_and_recovered(
+    recovered: tuple[str, Configuration], old: Configuration, at: dict[str, str]
+) -> list[RecordingPeer]:
     """Let the old members n1 and n2 and the recovered n3 try to connect to each other. Return all three."""
-    peers = [Peer(name, f"uuid-{name[1]}", old, 2, at[name]) for name in ("n1", "n2")]
-    peers.append(Peer("n3", recovered[0], recovered[1], 20, at["n3"]))
+    peers = [RecordingPeer(name, f"uuid-{name[1]}", old, 2, at[name]) for name in ("n1", "n2")]
+    peers.append(RecordingPeer("n3", recovered[0], recovered[1], 20, at["n3"]))
     for peer in peers:
         await peer.port.start()
     try:
@@ -35,7 +37,7 @@ async def meet(recovered: tuple[str, Configuration], old: Configuration, at: dic
             while not all(peer.port.connected(other) for peer, other in ((peers[0], "n2"), (peers[1], "n1"))):  # noqa: ASYNC110
                 await asyncio.sleep(0.01)
             for peer in peers[:2]:
-                while not (peer.port.refusal("n3") or peer.port.connected("n3")):  # noqa: ASYNC110
+                while not (peer.port.rejection_reason("n3") or peer.port.connected("n3")):  # noqa: ASYNC110
                     await asyncio.sleep(0.01)
         await asyncio.sleep(0.2)  # give unwanted connections time to appear
     finally:
@@ -44,7 +46,7 @@ async def meet(recovered: tuple[str, Configuration], old: Configuration, at: dic
     return peers
 
 
-def placed(*members: tuple[str, str, str, bool]) -> Configuration:
+def make_configuration(*members: tuple[str, str, str, bool]) -> Configuration:
     """Build a configuration from (name, address, UUID, is voter) tuples."""
     return Configuration(
         tuple(MemberRecord(name, at, f"http://{at}", uuid, votes) for name, at, uuid, votes in members)
@@ -56,22 +58,24 @@ def at() -> dict[str, str]:
     return {name: free_address() for name in ("n1", "n2", "n3")}
 
 
-async def test_old_members_and_the_recovered_one_refuse_each_other(at: dict[str, str]) -> None:
-    old = placed(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
-    n1, n2, n3 = await meet(("new", placed(("n3", at["n3"], "new", True))), old, at)
+async def test_old_members_and_the_recovered_member_reject_each_other(at: dict[str, str]) -> None:
+    old = make_configuration(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
+    n1, n2, n3 = await connect_old_and_recovered(("new", make_configuration(("n3", at["n3"], "new", True))), old, at)
     assert (n1.heard, n2.heard, n3.heard) == ({"n2"}, {"n1"}, set())
     for peer in (n1, n2):
-        assert "not a member of this cluster" in str(peer.port.refusal("n3"))
+        assert "not a member of this cluster" in str(peer.port.rejection_reason("n3"))
 
 
-async def test_not_even_where_new_members_have_their_names_and_addresses(at: dict[str, str]) -> None:
+async def test_old_members_are_rejected_when_new_members_reuse_their_names(at: dict[str, str]) -> None:
     """n1 and n2 were added again, but their machines started with the old data, and the recovered node dials them."""
-    old = placed(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
-    grown = placed(("n3", at["n3"], "new", True), ("n1", at["n1"], "new-1", True), ("n2", at["n2"], "", False))
-    n1, n2, n3 = await meet(("new", grown), old, at)
+    old = make_configuration(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
+    grown = make_configuration(
+        ("n3", at["n3"], "new", True), ("n1", at["n1"], "new-1", True), ("n2", at["n2"], "", False)
+    )
+    n1, n2, n3 = await connect_old_and_recovered(("new", grown), old, at)
     assert (n1.heard, n2.heard, n3.heard) == ({"n2"}, {"n1"}, set())
     for name in ("n1", "n2"):
-        assert "a different data directory" in str(n3.port.refusal(name))
+        assert "a different data directory" in str(n3.port.rejection_reason(name))
     assert n3.roster.configuration == grown
     assert n1.roster.configuration == old
     assert (n1.roster.other_members["n3"].uuid, n3.roster.other_members["n1"].uuid) == ("uuid-3", "new-1"), (
@@ -79,11 +83,13 @@ async def test_not_even_where_new_members_have_their_names_and_addresses(at: dic
     )
 
 
-async def test_with_the_old_uuid_the_old_members_would_take_it_for_theirs(at: dict[str, str]) -> None:
+async def test_old_members_would_admit_the_recovered_member_with_its_old_uuid(at: dict[str, str]) -> None:
     """This is why recovery assigns a new UUID: with the old one, they would admit the node as soon as it dials them."""
-    old = placed(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
-    grown = placed(("n3", at["n3"], "uuid-3", True), ("n1", at["n1"], "new-1", True), ("n2", at["n2"], "", False))
-    n1, _, _ = await meet(("uuid-3", grown), old, at)
+    old = make_configuration(*((name, at[name], f"uuid-{name[1]}", True) for name in at))
+    grown = make_configuration(
+        ("n3", at["n3"], "uuid-3", True), ("n1", at["n1"], "new-1", True), ("n2", at["n2"], "", False)
+    )
+    n1, _, _ = await connect_old_and_recovered(("uuid-3", grown), old, at)
     hello = n1.roster.admit("n3", "uuid-3", fresh=False)
     assert hello is None
     assert n1.roster.admit("n3", "new", fresh=False) is not None

@@ -13,60 +13,60 @@ from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.core.read_index import ReadIndex
-from raftfs.server.consensus.raft_state import Context
+from raftfs.server.consensus.raft_state import RaftContext
 from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
-from tests.server.consensus.core.test_random_schedules import ours, quiet, run_ours
-from tests.server.consensus.harness.cluster import ELECTION_S
-from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedMaker, Proposal
-from tests.support.stages import batches
+from tests.server.consensus.core.test_random_schedules import ours, quiet, run_raftfs_schedule
+from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
+from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory, Proposal
+from tests.support.stages import seed_batches
 
 __all__ = ["quiet"]  # an autouse fixture
 
 
-class Votes(Rejoin):
+class VotesWhileRejoining(Rejoin):
     """Disables the rule that a rejoining member grants no vote."""
 
     def ignores(self, message: m.Message) -> bool:
         return self.stage == "terms" and super().ignores(message)
 
 
-class Hears(Rejoin):
+class ListensBeforeTermsKnown(Rejoin):
     """Disables the rule that a member ignores all messages until it knows the terms."""
 
     def ignores(self, message: m.Message) -> bool:
-        return not self.takes_part and isinstance(message, m.VoteRequest | m.PreVote | m.TimeoutNow)
+        return not self.may_participate and isinstance(message, m.VoteRequest | m.PreVote | m.TimeoutNow)
 
 
-class AsksFew(Rejoin):
+class AcceptsAnyTermReport(Rejoin):
     """Disables the rule that every other member must report its term."""
 
-    def _terms_suffice(self) -> bool:
-        return bool(self._terms)
+    def _has_enough_terms(self) -> bool:
+        return bool(self._responses)
 
 
-class StopsAtCommit(Rejoin):
+class StopsAtCommitIndex(Rejoin):
     """Disables the rule that the log must reach the leader's last index, not just its commit index."""
 
-    def _log_target(self, target: Any) -> int:
+    def _log_target_index(self, target: Any) -> int:
         return target.commit_index or 0
 
 
-class ForgetsDamage(Rejoin):
+class SkipsRejoin(Rejoin):
     """Disables all rejoin rules."""
 
-    def __init__(self, context: Context, mark: RejoinMark, **options: Any) -> None:
+    def __init__(self, context: RaftContext, mark: RejoinMark, **options: Any) -> None:
         mark.set_stage(None)
         super().__init__(context, mark, **options)
 
 
-class Counts(Raft):
+class CountsRejoiningAcks(Raft):
     """Disables the rule that a rejoining member's acknowledgements do not count."""
 
     def _emit_ack(self, peer: str, term: int, seq: int, index: int, *, reset: bool = False) -> None:
         self._emit(peer, m.AppendAck(term, seq, index, reset))
 
 
-class Confirms(ReadIndex):
+class ConfirmsWhileRejoining(ReadIndex):
     """Disables the rule that a rejoining member confirms no ReadIndex probe."""
 
     def receive_probe(self, peer: str, message: m.Probe) -> None:
@@ -78,31 +78,31 @@ class Confirms(ReadIndex):
 
 
 @pytest.mark.parametrize("seeds", ours(200))
-def test_damaged_members_come_back_and_no_promise_is_broken(seeds: range) -> None:
+def test_guarantees_hold_while_corrupt_members_rejoin(seeds: range) -> None:
     acknowledged = 0
     for seed in seeds:
         try:
-            acknowledged += run_ours(seed, damages=True)
+            acknowledged += run_raftfs_schedule(seed, damages=True)
         except Exception as error:
             raise AssertionError(f"seed {seed}: {error}") from error
     assert acknowledged > 5 * len(seeds)
 
 
-@pytest.mark.parametrize("seeds", batches(range(20_000, 20_030), 3))
-def test_two_damaged_members_of_five_come_back(seeds: range) -> None:
+@pytest.mark.parametrize("seeds", seed_batches(range(20_000, 20_030), 3))
+def test_two_corrupt_members_of_five_rejoin(seeds: range) -> None:
     for seed in seeds:
         try:
-            run_ours(seed, "abcde", damages=True)
+            run_raftfs_schedule(seed, "abcde", damages=True)
         except Exception as error:
             raise AssertionError(f"seed {seed}: {error}") from error
 
 
 @pytest.mark.deep
-@pytest.mark.parametrize("rejoin", [ForgetsDamage, Votes])
-def test_schedules_miss_the_votes_that_are_not_withheld(rejoin: type[Rejoin]) -> None:
+@pytest.mark.parametrize("rejoin", [SkipsRejoin, VotesWhileRejoining])
+def test_schedules_detect_votes_by_rejoining_members(rejoin: type[Rejoin]) -> None:
     for seed in range(400):
         try:
-            run_ours(seed, damages=True, rejoin=rejoin)
+            run_raftfs_schedule(seed, damages=True, rejoin=rejoin)
         except (Violation, SafetyViolation) as error:
             if not (isinstance(error, Violation) and error.rule == "liveness"):
                 return
@@ -112,32 +112,32 @@ def test_schedules_miss_the_votes_that_are_not_withheld(rejoin: type[Rejoin]) ->
 # --- votes -----------------------------------------------------------------------------------------------------------
 
 
-def stand(cluster: GuardedCluster, name: str) -> None:
+def campaign(cluster: GuardedCluster, name: str) -> None:
     """Let a node campaign after an election timeout: pre-votes, then votes."""
-    cluster.clock.advance(ELECTION_S)
+    cluster.clock.advance(ELECTION_WAIT_S)
     for _ in range(2):
         cluster.tick(name)
         cluster.network.drain()
 
 
-def a_member_loses_an_acknowledged_write_and_is_asked_for_its_vote(cluster: GuardedCluster) -> Proposal:
+def lose_write_then_request_vote(cluster: GuardedCluster) -> Proposal:
     cluster.elect("a")
     cluster.run(0.5)
     cluster.network.isolate("c")
     write = cluster.put("a", "held by a and b")
     cluster.run(0.2)
     cluster.crash("b")
-    cluster.damage("b", log=True, state=True)
+    cluster.corrupt_and_repair("b", log=True, state=True)
     cluster.network.isolate("a")
     cluster.start("b")
     cluster.network.connect("b", "c")
-    stand(cluster, "c")
+    campaign(cluster, "c")
     return write
 
 
-def test_a_damaged_member_gives_no_vote(guarded: GuardedMaker) -> None:
+def test_rejoining_member_grants_no_vote(guarded: GuardedFactory) -> None:
     cluster = guarded()
-    write = a_member_loses_an_acknowledged_write_and_is_asked_for_its_vote(cluster)
+    write = lose_write_then_request_vote(cluster)
     assert write.acknowledged
     assert not cluster.is_leader("c")
     cluster.network.connect_all()
@@ -146,32 +146,32 @@ def test_a_damaged_member_gives_no_vote(guarded: GuardedMaker) -> None:
     assert cluster.values("a") == cluster.values("b") == cluster.values("c") == ["held by a and b"]
 
 
-def test_with_its_vote_an_acknowledged_write_is_lost(guarded: GuardedMaker) -> None:
-    cluster = guarded(rejoin=Votes)
-    write = a_member_loses_an_acknowledged_write_and_is_asked_for_its_vote(cluster)
+def test_vote_of_a_rejoining_member_would_lose_an_acknowledged_write(guarded: GuardedFactory) -> None:
+    cluster = guarded(rejoin=VotesWhileRejoining)
+    write = lose_write_then_request_vote(cluster)
     assert write.acknowledged
     assert cluster.is_leader("c")
     assert cluster.values("c") == []
 
 
-def test_a_damaged_member_stands_for_no_election(guarded: GuardedMaker) -> None:
+def test_rejoining_member_does_not_campaign(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
     cluster.crash("b")
-    cluster.damage("b", log=True)
+    cluster.corrupt_and_repair("b", log=True)
     cluster.restart("b")
     cluster.crash("a")
     term = cluster.term("b")
     cluster.inject("c", "b", m.TimeoutNow(term))
-    stand(cluster, "b")
+    campaign(cluster, "b")
     assert (cluster.is_leader("b"), cluster.term("b")) == (False, term)
 
 
 # --- acknowledgements, reads and terms -------------------------------------------------------------------------------
 
 
-def a_member_forgets_the_term_in_which_it_voted(cluster: GuardedCluster) -> Proposal:
+def lose_term_after_voting(cluster: GuardedCluster) -> Proposal:
     """The partitioned leader ``a`` does not know that ``b`` has elected ``c``, which has acknowledged a write. Then
     ``b`` loses its term and is connected only to ``a``."""
     cluster.elect("a")
@@ -189,16 +189,16 @@ def a_member_forgets_the_term_in_which_it_voted(cluster: GuardedCluster) -> Prop
     assert write.acknowledged
     cluster.crash("b")
     cluster.network.isolate("c")
-    cluster.damage("b", term=True, log=True, state=True)
+    cluster.corrupt_and_repair("b", term=True, log=True, state=True)
     cluster.start("b")
     cluster.network.connect("a", "b")
     assert cluster.is_leader("a")
     return write
 
 
-def test_nobody_is_heard_before_the_terms_are_known(guarded: GuardedMaker) -> None:
+def test_messages_are_ignored_until_all_terms_are_known(guarded: GuardedFactory) -> None:
     cluster = guarded()
-    a_member_forgets_the_term_in_which_it_voted(cluster)
+    lose_term_after_voting(cluster)
     write = cluster.put("a", "old")
     cluster.run(0.3)
     assert not write.acknowledged
@@ -210,18 +210,18 @@ def test_nobody_is_heard_before_the_terms_are_known(guarded: GuardedMaker) -> No
     assert cluster.values("a") == cluster.values("b") == cluster.values("c") == ["new"]
 
 
-def test_a_deposed_leader_would_count_it(guarded: GuardedMaker) -> None:
-    cluster = guarded(rejoin=Hears, raft=Counts)
-    a_member_forgets_the_term_in_which_it_voted(cluster)
+def test_without_rejoin_rules_a_deposed_leader_commits_a_write(guarded: GuardedFactory) -> None:
+    cluster = guarded(rejoin=ListensBeforeTermsKnown, raft=CountsRejoiningAcks)
+    lose_term_after_voting(cluster)
     write = cluster.put("a", "old")
     cluster.run(0.3)
     assert write.acknowledged  # although c leads with a different entry at that index
     assert cluster.log("a")[:3] != cluster.log("c")[:3]
 
 
-def test_acknowledgements_that_do_not_count_are_a_second_line(guarded: GuardedMaker) -> None:
-    cluster = guarded(rejoin=Hears)
-    a_member_forgets_the_term_in_which_it_voted(cluster)
+def test_uncounted_acknowledgements_are_a_second_line_of_defence(guarded: GuardedFactory) -> None:
+    cluster = guarded(rejoin=ListensBeforeTermsKnown)
+    lose_term_after_voting(cluster)
     write = cluster.put("a", "old")
     cluster.run(0.3)
     assert not write.acknowledged
@@ -229,23 +229,27 @@ def test_acknowledgements_that_do_not_count_are_a_second_line(guarded: GuardedMa
 
 @pytest.mark.parametrize(
     ("options", "answered"),
-    [({}, False), ({"rejoin": Hears}, False), ({"rejoin": Hears, "reads": Confirms}, True)],
+    [
+        ({}, False),
+        ({"rejoin": ListensBeforeTermsKnown}, False),
+        ({"rejoin": ListensBeforeTermsKnown, "reads": ConfirmsWhileRejoining}, True),
+    ],
     ids=["both rules", "it hears", "it hears and confirms"],
 )
-def test_a_deposed_leader_reads_stale_only_if_it_is_confirmed(
-    guarded: GuardedMaker, options: dict[str, Any], *, answered: bool
+def test_deposed_leader_reads_stale_data_only_if_a_rejoining_member_confirms_it(
+    guarded: GuardedFactory, options: dict[str, Any], *, answered: bool
 ) -> None:
     cluster = guarded(**options)
-    a_member_forgets_the_term_in_which_it_voted(cluster)
-    read = cluster.ask("a", ["new"])
+    lose_term_after_voting(cluster)
+    read = cluster.start_read("a", ["new"])
     cluster.run(0.3)
     assert (read.index is not None) is answered
     if answered:
         assert "new" not in cluster.values("a")
 
 
-def a_member_forgets_its_vote_and_is_asked_for_another(cluster: GuardedCluster) -> None:
-    a_member_forgets_the_term_in_which_it_voted(cluster)
+def lose_vote_then_request_another(cluster: GuardedCluster) -> None:
+    lose_term_after_voting(cluster)
     for _ in range(10):
         cluster.clock.advance(0.05)
         cluster.tick("a", "b")
@@ -253,19 +257,19 @@ def a_member_forgets_its_vote_and_is_asked_for_another(cluster: GuardedCluster) 
     cluster.crash("a")
     cluster.start("a")
     cluster.network.connect("a", "b")
-    stand(cluster, "a")
+    campaign(cluster, "a")
 
 
-def test_no_second_vote_is_given_in_a_forgotten_term(guarded: GuardedMaker) -> None:
+def test_no_second_vote_is_granted_in_a_forgotten_term(guarded: GuardedFactory) -> None:
     cluster = guarded()
-    a_member_forgets_its_vote_and_is_asked_for_another(cluster)
+    lose_vote_then_request_another(cluster)
     assert cluster.is_leader("c")
     assert not (cluster.is_leader("a") and cluster.term("a") == cluster.term("c"))
 
 
-def test_with_the_terms_of_a_few_two_lead_one_term(guarded: GuardedMaker) -> None:
-    cluster = guarded(rejoin=AsksFew)
-    a_member_forgets_its_vote_and_is_asked_for_another(cluster)
+def test_without_all_term_reports_a_term_has_two_leaders(guarded: GuardedFactory) -> None:
+    cluster = guarded(rejoin=AcceptsAnyTermReport)
+    lose_vote_then_request_another(cluster)
     assert cluster.is_leader("a")
     assert cluster.is_leader("c")
     assert cluster.term("a") == cluster.term("c")
@@ -274,7 +278,7 @@ def test_with_the_terms_of_a_few_two_lead_one_term(guarded: GuardedMaker) -> Non
 # --- how far the log must reach --------------------------------------------------------------------------------------
 
 
-def an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster: GuardedCluster) -> Proposal:
+def lose_acknowledged_entry_before_commit(cluster: GuardedCluster) -> Proposal:
     """In a cluster of five, ``b`` acknowledges an entry that only the leader ``a`` also has. ``b`` loses the entry, and
     is killed before it has written it again. Then a third member acknowledges the entry, which commits it."""
     cluster.elect("a")
@@ -284,8 +288,8 @@ def an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster: GuardedClu
     write = cluster.put("a", "held by a and d")
     cluster.network.drain()
     cluster.crash("b")
-    cluster.damage("b", log=True)
-    cluster.held_disks = {"b"}
+    cluster.corrupt_and_repair("b", log=True)
+    cluster.stalled_disks = {"b"}
     cluster.restart("b")
     for name in "cde":
         cluster.network.isolate(name)
@@ -294,7 +298,7 @@ def an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster: GuardedClu
         cluster.tick("a", "b")
         cluster.network.drain()
     cluster.crash("b", power=True)
-    cluster.held_disks = set()
+    cluster.stalled_disks = set()
     cluster.start("b")
     cluster.network.connect("a", "d")
     for _ in range(6):
@@ -304,53 +308,55 @@ def an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster: GuardedClu
     return write
 
 
-def test_a_log_that_ends_at_the_commit_index_is_not_whole(guarded: GuardedMaker) -> None:
+def test_rejoin_does_not_end_at_the_leaders_commit_index(guarded: GuardedFactory) -> None:
     cluster = guarded("abcde")
-    write = an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster)
+    write = lose_acknowledged_entry_before_commit(cluster)
     assert write.acknowledged
     assert cluster.states["b"].mark.stage == "log"
     for name in "ce":
         cluster.network.connect("b", name)
     cluster.network.connect("c", "e")
-    stand(cluster, "c")
+    campaign(cluster, "c")
     assert not cluster.is_leader("c")
 
 
-def test_if_it_were_an_acknowledged_write_is_lost(guarded: GuardedMaker) -> None:
-    cluster = guarded("abcde", rejoin=StopsAtCommit)
-    write = an_entry_is_acknowledged_and_lost_before_it_is_committed(cluster)
+def test_ending_the_rejoin_at_the_commit_index_would_lose_a_write(guarded: GuardedFactory) -> None:
+    cluster = guarded("abcde", rejoin=StopsAtCommitIndex)
+    write = lose_acknowledged_entry_before_commit(cluster)
     assert write.acknowledged
     assert cluster.states["b"].mark.stage is None
     for name in "ce":
         cluster.network.connect("b", name)
     cluster.network.connect("c", "e")
-    stand(cluster, "c")
+    campaign(cluster, "c")
     assert cluster.is_leader("c")
     assert "held by a and d" not in cluster.values("c")
 
 
-def test_an_answer_to_a_question_of_an_earlier_life_is_not_taken(guarded: GuardedMaker) -> None:
+def test_rejoin_response_from_before_a_restart_is_ignored(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
     cluster.crash("b")
-    cluster.damage("b", term=True)
+    cluster.corrupt_and_repair("b", term=True)
     cluster.start("b")
     for peer in "ac":
-        cluster.inject(peer, "b", m.RejoinAnswer(cluster.term("a"), 1, sure=True, last_index=None, commit_index=None))
+        cluster.inject(
+            peer, "b", m.RejoinAnswer(cluster.term("a"), 1, term_is_certain=True, last_index=None, commit_index=None)
+        )
     cluster.tick("b")
     assert cluster.states["b"].mark.stage == "terms"
 
 
-def test_a_leader_that_has_only_a_damaged_member_left_steps_down(guarded: GuardedMaker) -> None:
+def test_leader_steps_down_when_its_only_follower_is_rejoining(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
     cluster.crash("b")
-    cluster.damage("b", log=True)
+    cluster.corrupt_and_repair("b", log=True)
     before = cluster.put("a", "while b is away")
     cluster.run(0.3)
-    cluster.held_disks = {"b"}  # so that its rejoin cannot finish
+    cluster.stalled_disks = {"b"}  # so that its rejoin cannot finish
     cluster.restart("b")
     cluster.run(0.3)
     cluster.crash("c")
@@ -359,7 +365,7 @@ def test_a_leader_that_has_only_a_damaged_member_left_steps_down(guarded: Guarde
     assert not write.acknowledged
     assert not cluster.is_leader("a")
     assert cluster.states["b"].mark.stage == "log"
-    cluster.held_disks = set()
+    cluster.stalled_disks = set()
     cluster.restart("c")
     cluster.run(5.0)
     assert cluster.states["b"].mark.stage is None
@@ -367,14 +373,14 @@ def test_a_leader_that_has_only_a_damaged_member_left_steps_down(guarded: Guarde
     assert cluster.values("a") == cluster.values("b") == cluster.values("c") == [before.value, write.value]
 
 
-def test_states_are_made_anew_from_whole_logs_even_if_all_are_lost(guarded: GuardedMaker) -> None:
+def test_states_are_rebuilt_from_intact_logs_even_if_all_are_lost(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     writes = [cluster.put("a", f"write {number}") for number in range(5)]
     cluster.run(0.5)
     for name in "abc":
         cluster.crash(name)
-        cluster.damage(name, state=True)
+        cluster.corrupt_and_repair(name, state=True)
     for name in "abc":
         cluster.start(name)
     cluster.network.connect_all()
@@ -385,14 +391,14 @@ def test_states_are_made_anew_from_whole_logs_even_if_all_are_lost(guarded: Guar
         assert cluster.nodes[name].raft.rejoin.progress() is None
 
 
-def test_a_term_that_another_lost_as_well_is_no_hindrance_where_a_majority_knows_its_own(guarded: GuardedMaker) -> None:
+def test_two_members_without_terms_rejoin_if_a_majority_knows_its_term(guarded: GuardedFactory) -> None:
     cluster = guarded("abcde")
     cluster.elect("a")
     cluster.run(0.5)
     term = cluster.term("a")
     for name in "de":
         cluster.crash(name)
-        cluster.damage(name, term=True, log=True, state=True)
+        cluster.corrupt_and_repair(name, term=True, log=True, state=True)
         cluster.restart(name)
     cluster.run(5.0)
     for name in "de":
@@ -400,28 +406,28 @@ def test_a_term_that_another_lost_as_well_is_no_hindrance_where_a_majority_knows
         assert cluster.term(name) >= term
 
 
-def test_of_three_two_without_their_terms_wait_for_each_other(guarded: GuardedMaker) -> None:
+def test_rejoin_stalls_when_two_of_three_members_have_lost_their_terms(guarded: GuardedFactory) -> None:
     """A majority has forgotten its votes, so no reported term is safe to adopt."""
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
     for name in "bc":
         cluster.crash(name)
-        cluster.damage(name, term=True)
+        cluster.corrupt_and_repair(name, term=True)
         cluster.restart(name)
     cluster.run(5.0)
     assert [cluster.states[name].mark.stage for name in "bc"] == ["terms", "terms"]
     assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.progress())
 
 
-def test_the_adopted_term_outlives_a_power_loss(guarded: GuardedMaker) -> None:
+def test_adopted_term_survives_a_power_failure(guarded: GuardedFactory) -> None:
     cluster = guarded()
     cluster.elect("a")
     cluster.run(0.5)
     term = cluster.term("a")
     cluster.network.block("a", "b")
     cluster.crash("b")
-    cluster.damage("b", term=True, log=True, state=True)
+    cluster.corrupt_and_repair("b", term=True, log=True, state=True)
     cluster.restart("b")
     cluster.run_only("b", 0.4)
     assert cluster.states["b"].mark.stage == "terms"

@@ -13,11 +13,11 @@ import pytest
 
 from raftfs.server.consensus import Configuration, PositionFile, RejoinFile
 from raftfs.server.consensus.core.raft import Raft
-from raftfs.server.consensus.messages import Position
-from raftfs.server.consensus.recovery.positions import KnownPositions, is_behind
+from raftfs.server.consensus.messages import LogPosition
+from raftfs.server.consensus.recovery.positions import KnownPositions, is_rolled_back
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 from tests.server.consensus.harness.plain_cluster import virtual_engine
-from tests.server.consensus.recovery.test_rejoin import stand
+from tests.server.consensus.recovery.test_rejoin import campaign
 
 
 class ImagedCluster(GuardedCluster):
@@ -33,10 +33,10 @@ class ImagedCluster(GuardedCluster):
         self.raft = partial(Raft, positions=self.known[name])  # type: ignore[assignment]
         super().start(name)
 
-    def _announce(self, name: str, peer: str, up: bool) -> None:
+    def _on_connection_change(self, name: str, peer: str, up: bool) -> None:
         if up and name in self.nodes and peer in self.nodes:
             self.known[name].merge(self.known[peer].all())
-        super()._announce(name, peer, up)
+        super()._on_connection_change(name, peer, up)
 
     def take_image(self, name: str) -> None:
         shutil.copytree(self.directory / name, self.directory / f"{name}.image")
@@ -63,7 +63,7 @@ class ImagedCluster(GuardedCluster):
         progress: str | None = self.nodes[name].raft.rejoin.progress()
         return progress
 
-    def require_recovered(self, values: list[str]) -> None:
+    def assert_recovered(self, values: list[str]) -> None:
         """Check that all running members finish their rejoin with ``values``, and accept a write."""
         self.run(8.0)
         self.write(self.leader(), "new")
@@ -72,11 +72,11 @@ class ImagedCluster(GuardedCluster):
         )
 
 
-Maker = Callable[..., ImagedCluster]
+ImagedFactory = Callable[..., ImagedCluster]
 
 
 @pytest.fixture
-def imaged(tmp_path: Path) -> Iterator[Maker]:
+def imaged(tmp_path: Path) -> Iterator[ImagedFactory]:
     """A factory for clusters that are led by ``a``."""
     clusters: list[ImagedCluster] = []
     with virtual_engine() as clock:
@@ -94,8 +94,8 @@ def imaged(tmp_path: Path) -> Iterator[Maker]:
 
 
 @pytest.mark.parametrize(("rolled_back", "holder"), [("b", "a"), ("a", "b")], ids=["follower", "leader"])
-def test_it_does_not_vote_for_a_member_that_lacks_an_acknowledged_write(
-    imaged: Maker, rolled_back: str, holder: str
+def test_rolled_back_member_does_not_elect_a_node_missing_an_acknowledged_write(
+    imaged: ImagedFactory, rolled_back: str, holder: str
 ) -> None:
     cluster = imaged()
     cluster.take_image(rolled_back)
@@ -113,33 +113,33 @@ def test_it_does_not_vote_for_a_member_that_lacks_an_acknowledged_write(
         == f"its data directory is an older copy; waiting for {holder} to report the current Raft term"
     )
     cluster.restart(holder)
-    cluster.require_recovered(["on all", "on a and b"])
+    cluster.assert_recovered(["on all", "on a and b"])
 
 
-def test_a_forgotten_vote_is_detected_without_any_write(imaged: Maker) -> None:
+def test_forgotten_vote_is_detected_without_any_write(imaged: ImagedFactory) -> None:
     cluster = imaged()
     cluster.take_image("b")
     cluster.crash("a")
-    stand(cluster, "c")
+    campaign(cluster, "c")
     assert cluster.is_leader("c")
     cluster.roll_back("b")
     cluster.restart("b")
     assert cluster.states["b"].mark.stage == "terms"
 
 
-def test_it_is_detected_after_an_uninformed_member_has_raised_its_term() -> None:
-    acknowledged = Position("b", term=2, index=9, committed=9)
-    assert is_behind(acknowledged, 3, (2, 8))
-    assert not is_behind(acknowledged, 3, (3, 8)), "a later leader has all committed entries"
+def test_rollback_is_detected_after_an_uninformed_member_has_raised_the_term() -> None:
+    acknowledged = LogPosition("b", term=2, index=9, committed=9)
+    assert is_rolled_back(acknowledged, 3, (2, 8))
+    assert not is_rolled_back(acknowledged, 3, (3, 8)), "a later leader has all committed entries"
 
 
-def test_acknowledged_entries_that_a_later_leader_truncates_are_no_rollback() -> None:
-    acknowledged = Position("b", term=3, index=9, committed=5)
-    assert is_behind(acknowledged, 3, (2, 12))
-    assert not is_behind(acknowledged, 4, (2, 6))
+def test_truncation_by_a_later_leader_is_not_a_rollback() -> None:
+    acknowledged = LogPosition("b", term=3, index=9, committed=5)
+    assert is_rolled_back(acknowledged, 3, (2, 12))
+    assert not is_rolled_back(acknowledged, 4, (2, 6))
 
 
-def test_restarts_and_power_failures_are_no_rollback(imaged: Maker) -> None:
+def test_restarts_and_power_failures_are_not_rollbacks(imaged: ImagedFactory) -> None:
     cluster = imaged()
     for name in "abcabc":
         cluster.write(cluster.leader(), name)
@@ -152,7 +152,7 @@ def test_restarts_and_power_failures_are_no_rollback(imaged: Maker) -> None:
 @pytest.mark.parametrize(
     ("names", "order"), [("ab", "b"), ("ab", "a"), ("ab", "ab"), ("abc", "abc"), ("abc", "cba"), ("abcde", "dbeac")]
 )
-def test_a_majority_that_is_rolled_back_continues_from_the_newest_log(imaged: Maker, names: str, order: str) -> None:
+def test_rolled_back_majority_continues_from_the_newest_log(imaged: ImagedFactory, names: str, order: str) -> None:
     """The images are taken in ``order``, with one write after each."""
     cluster = imaged(names)
     for name in order:
@@ -162,11 +162,11 @@ def test_a_majority_that_is_rolled_back_continues_from_the_newest_log(imaged: Ma
         cluster.roll_back(name)
     for name in order:
         cluster.restart(name)
-    kept = order[:-1] if len(order) == len(names) else order
-    cluster.require_recovered([f"after {name}" for name in kept])
+    surviving = order[:-1] if len(order) == len(names) else order
+    cluster.assert_recovered([f"after {name}" for name in surviving])
 
 
-def test_two_rolled_back_members_wait_for_the_third_and_lose_nothing(imaged: Maker) -> None:
+def test_two_rolled_back_members_wait_for_the_third_and_lose_nothing(imaged: ImagedFactory) -> None:
     cluster = imaged()
     cluster.take_image("b")
     cluster.write("a", "first")
@@ -190,10 +190,10 @@ def test_two_rolled_back_members_wait_for_the_third_and_lose_nothing(imaged: Mak
     cluster.network.unblock("a", "b")
     cluster.network.unblock("a", "c")
     cluster.network.connect_all()
-    cluster.require_recovered(["first", "second"])
+    cluster.assert_recovered(["first", "second"])
 
 
-def test_it_does_not_wait_for_a_voter_that_is_removed(imaged: Maker) -> None:
+def test_rolled_back_member_does_not_wait_for_a_removed_voter(imaged: ImagedFactory) -> None:
     cluster = imaged("abcde")
     cluster.take_image("b")
     cluster.write("a", "first")
@@ -202,26 +202,26 @@ def test_it_does_not_wait_for_a_voter_that_is_removed(imaged: Maker) -> None:
     cluster.restart("b")
     cluster.run(3.0)
     assert cluster.progress("b") == "its data directory is an older copy; waiting for e to report the current Raft term"
-    cluster.nodes["a"].raft.change(Configuration.of("abcd"))
-    cluster.require_recovered(["first"])
+    cluster.nodes["a"].raft.change(Configuration.from_ids("abcd"))
+    cluster.assert_recovered(["first"])
 
 
 # --- files -----------------------------------------------------------------------------------------------------------
 
 
-def test_positions_are_read_back_and_a_damaged_file_counts_as_empty(tmp_path: Path) -> None:
+def test_positions_are_read_back_and_a_corrupt_file_counts_as_empty(tmp_path: Path) -> None:
     file = PositionFile(tmp_path, "a")
-    file.known.advance(Position("b", 2, 17, 15))
+    file.known.advance(LogPosition("b", 2, 17, 15))
     file.write(file.encode())
-    assert PositionFile(tmp_path, "a").known.all() == [Position("b", 2, 17, 15)]
+    assert PositionFile(tmp_path, "a").known.all() == [LogPosition("b", 2, 17, 15)]
     path = tmp_path / "positions.json"
     path.write_bytes(path.read_bytes().replace(b",17,", b",97,"))
     assert PositionFile(tmp_path, "a").known.all() == []
 
 
-def test_the_mark_of_a_rollback_survives_a_restart_and_ends_with_damage(tmp_path: Path) -> None:
-    RejoinFile(tmp_path).note_rollback("it had reached index 9")
+def test_rollback_flag_survives_a_restart_and_is_cleared_by_corruption(tmp_path: Path) -> None:
+    RejoinFile(tmp_path).record_rollback("it had reached index 9")
     mark = RejoinFile(tmp_path)
     assert (mark.stage, mark.rolled_back) == ("terms", True)
-    mark.add("log", ["a segment is damaged"], now_ms=0)
+    mark.record_data_loss("log", ["a segment is damaged"], now_ms=0)
     assert not RejoinFile(tmp_path).rolled_back

@@ -7,24 +7,24 @@ import asyncio
 import msgspec
 
 from raftfs.limits import PEER_CONNECTIONS_MAX
-from raftfs.server.consensus.transport.compatibility import our_versions
-from raftfs.server.consensus.transport.peer_port import Hello, Welcome
+from raftfs.server.consensus.transport.compatibility import local_versions
+from raftfs.server.consensus.transport.peer_port import PeerHello, PeerWelcome
 from tests.support.ports import free_address, peer_transport
 
 
-async def greet(port: int) -> tuple[Welcome | None, asyncio.StreamWriter]:
+async def handshake(port: int) -> tuple[PeerWelcome | None, asyncio.StreamWriter]:
     """Connect as member b, and leave the connection open."""
     reader, writer = await asyncio.open_connection("127.0.0.1", port)
-    raw = msgspec.msgpack.encode(Hello("c", "b", "a", "raft", our_versions()))
+    raw = msgspec.msgpack.encode(PeerHello("c", "b", "a", "raft", local_versions()))
     writer.write(len(raw).to_bytes(4, "big") + raw)
     try:
         length = int.from_bytes(await reader.readexactly(4), "big")
-        return msgspec.msgpack.decode(await reader.readexactly(length), type=Welcome), writer
+        return msgspec.msgpack.decode(await reader.readexactly(length), type=PeerWelcome), writer
     except (asyncio.IncompleteReadError, ConnectionResetError):
         return None, writer
 
 
-async def test_a_member_that_comes_again_and_again_is_never_locked_out() -> None:
+async def test_repeatedly_reconnecting_member_is_never_locked_out() -> None:
     address = free_address()
     transport = peer_transport("a", {"a": address, "b": "127.0.0.1:1"})
     await transport.start()
@@ -32,7 +32,7 @@ async def test_a_member_that_comes_again_and_again_is_never_locked_out() -> None
     try:
         async with asyncio.timeout(20):
             for life in range(PEER_CONNECTIONS_MAX + 10):
-                welcome, writer = await greet(int(address.rsplit(":", 1)[1]))
+                welcome, writer = await handshake(int(address.rsplit(":", 1)[1]))
                 writers.append(writer)
                 assert welcome is not None, f"locked out in life {life}"
                 assert welcome.refused is None

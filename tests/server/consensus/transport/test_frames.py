@@ -18,16 +18,16 @@ LENGTHS = (0, 1, 4, SHORT - 5, SHORT - 4, SHORT - 3, SHORT, 3 * SHORT + 7)
 
 def receive(connection: Connection, data: bytes, rng: random.Random) -> None:
     while data:
-        room = connection.get_buffer(-1)
-        assert len(room) > 0
-        size = min(rng.choice((1, 3, 4, 5, 1000, SHORT, 10 * SHORT)), len(data), len(room))
-        room[:size] = data[:size]
+        buffer = connection.get_buffer(-1)
+        assert len(buffer) > 0
+        size = min(rng.choice((1, 3, 4, 5, 1000, SHORT, 10 * SHORT)), len(data), len(buffer))
+        buffer[:size] = data[:size]
         connection.buffer_updated(size)
         data = data[size:]
 
 
 @pytest.mark.parametrize("seed", range(50))
-def test_frames_come_out_as_they_went_in(seed: int) -> None:
+def test_frames_arrive_intact(seed: int) -> None:
     rng = random.Random(seed)
     frames = [rng.randbytes(rng.choice(LENGTHS)) for _ in range(20)]
     got: list[memoryview] = []
@@ -39,14 +39,14 @@ def test_frames_come_out_as_they_went_in(seed: int) -> None:
     assert got == frames  # compared at the end, to show that later data overwrote no frame
 
 
-def test_a_frame_over_the_limit_is_not_waited_for() -> None:
+def test_oversized_frame_closes_the_connection_immediately() -> None:
     connection = Connection(frame_bytes_max=SHORT, on_frame=lambda *_: None, on_lost=lambda _: None)
     receive(connection, struct.pack(">I", SHORT + 1), random.Random(0))
     assert connection.closed
 
 
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, uvloop.new_event_loop])
-def test_what_is_queued_when_the_other_process_dies_leaves_no_error(new_loop) -> None:
+def test_sending_to_a_dead_process_raises_no_error_on_the_loop(new_loop) -> None:
     errors: list[object] = []
 
     async def talk() -> None:

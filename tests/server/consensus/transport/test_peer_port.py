@@ -19,13 +19,13 @@ from raftfs.config import PeerTLS
 from raftfs.limits import PEER_FRAME_BYTES_MAX, PEER_REFUSALS_NOTED_MAX
 from raftfs.net.tls import Contexts, peer_credentials
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.transport.compatibility import our_versions
-from raftfs.server.consensus.transport.peer_port import Callbacks, Hello, PeerTransport, Welcome
+from raftfs.server.consensus.transport.compatibility import local_versions
+from raftfs.server.consensus.transport.peer_port import PeerCallbacks, PeerHello, PeerTransport, PeerWelcome
 from tests.support.ports import free_address, peer_transport
 
 
 @asynccontextmanager
-async def pair(
+async def transport_pair(
     *,
     cluster_ids: tuple[str, str] = ("c", "c"),
     tls: Callable[[str], Contexts] | None = None,
@@ -51,11 +51,11 @@ async def until(condition: Callable[[], bool]) -> None:
 
 
 async def test_messages_arrive_in_order_and_connections_are_reported() -> None:
-    async with pair() as (a, b):
+    async with transport_pair() as (a, b):
         heard: list[tuple[str, m.Message]] = []
         events: list[str] = []
-        b.on = Callbacks(message=lambda peer, message: heard.append((peer, message)))
-        a.on = Callbacks(connected=lambda p: events.append(f"+{p}"), disconnected=lambda p: events.append(f"-{p}"))
+        b.on = PeerCallbacks(message=lambda peer, message: heard.append((peer, message)))
+        a.on = PeerCallbacks(connected=lambda p: events.append(f"+{p}"), disconnected=lambda p: events.append(f"-{p}"))
         await until(lambda: a.connected("b"))
         sent = [m.Probe(1, number) for number in range(200)]
         for message in sent:
@@ -67,17 +67,17 @@ async def test_messages_arrive_in_order_and_connections_are_reported() -> None:
         assert events in (["+b", "-b"], ["-b"])
 
 
-async def test_who_was_away_is_dialed_as_soon_as_it_greets(caplog: pytest.LogCaptureFixture) -> None:
+async def test_returning_member_is_dialed_as_soon_as_it_connects(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.DEBUG, "raftfs.server.consensus")
     members = {"a": free_address(), "b": free_address()}
     a, b = peer_transport("a", members, redial_s=(3600.0, 3600.0)), peer_transport("b", members)
     await a.start()
     try:
         await until(lambda: caplog.text.count("cannot connect to member b") == 2)  # for both channels
-        b.handle("echo", echo)
+        b.set_handler("echo", echo)
         await b.start()
         await until(lambda: a.connected("b"))
-        assert await retried(lambda: a.request("b", "echo", b"x", timeout_s=20)) == b"x"
+        assert await retry_until_available(lambda: a.request("b", "echo", b"x", timeout_s=20)) == b"x"
     finally:
         await a.stop()
         await b.stop()
@@ -87,18 +87,21 @@ async def echo(_peer: str, payload: bytes) -> bytes:
     return payload
 
 
-async def test_requests_carry_megabytes_both_ways_many_at_once() -> None:
-    async with pair() as (a, b):
-        b.handle("echo", echo)
+async def test_concurrent_requests_carry_megabytes_in_both_directions() -> None:
+    async with transport_pair() as (a, b):
+        b.set_handler("echo", echo)
         await until(lambda: a.connected("b"))
         payloads = [os.urandom(1024 * 1024) for _ in range(30)]
-        answers = await asyncio.gather(
-            *(retried(lambda p=p: a.request("b", "echo", [p[:10], p[10:]], timeout_s=20)) for p in payloads)  # type: ignore[misc]
+        responses = await asyncio.gather(
+            *(
+                retry_until_available(lambda p=p: a.request("b", "echo", [p[:10], p[10:]], timeout_s=20))
+                for p in payloads
+            )  # type: ignore[misc]
         )
-        assert answers == payloads
+        assert responses == payloads
 
 
-async def retried(call: Callable[[], Awaitable[bytes]]) -> bytes:
+async def retry_until_available(call: Callable[[], Awaitable[bytes]]) -> bytes:
     """Retry ``call``, because the bulk connection may be established a moment after the Raft connection."""
     async with asyncio.timeout(20):
         while True:
@@ -108,18 +111,18 @@ async def retried(call: Callable[[], Awaitable[bytes]]) -> bytes:
                 await asyncio.sleep(0.01)
 
 
-async def test_a_handlers_error_reaches_the_asker_as_its_class() -> None:
-    async def refuse(_peer: str, _payload: bytes) -> bytes:
+async def test_handler_error_reaches_the_requester_with_its_class() -> None:
+    async def raise_storage_full(_peer: str, _payload: bytes) -> bytes:
         raise errors.StorageFull("no room on b")
 
-    async def break_down(_peer: str, _payload: bytes) -> bytes:
+    async def raise_unexpected(_peer: str, _payload: bytes) -> bytes:
         raise RuntimeError("secret detail")
 
-    async with pair() as (a, b):
-        b.handle("refuse", refuse)
-        b.handle("break", break_down)
-        b.handle("echo", echo)
-        await retried(lambda: a.request("b", "echo", b"", timeout_s=5))
+    async with transport_pair() as (a, b):
+        b.set_handler("refuse", raise_storage_full)
+        b.set_handler("break", raise_unexpected)
+        b.set_handler("echo", echo)
+        await retry_until_available(lambda: a.request("b", "echo", b"", timeout_s=5))
         with pytest.raises(errors.StorageFull, match="no room on b"):
             await a.request("b", "refuse", b"", timeout_s=5)
         with pytest.raises(errors.RaftfsError, match="see that node's log"):
@@ -128,15 +131,15 @@ async def test_a_handlers_error_reaches_the_asker_as_its_class() -> None:
             await a.request("b", "no such kind", b"", timeout_s=5)
 
 
-async def test_a_request_without_an_answer_ends_and_a_broken_connection_ends_all() -> None:
-    async def never(_peer: str, _payload: bytes) -> bytes:
+async def test_request_fails_on_timeout_and_when_the_connection_breaks() -> None:
+    async def never_respond(_peer: str, _payload: bytes) -> bytes:
         await asyncio.Event().wait()
         return b""
 
-    async with pair() as (a, b):
-        b.handle("never", never)
-        b.handle("echo", echo)
-        await retried(lambda: a.request("b", "echo", b"", timeout_s=5))
+    async with transport_pair() as (a, b):
+        b.set_handler("never", never_respond)
+        b.set_handler("echo", echo)
+        await retry_until_available(lambda: a.request("b", "echo", b"", timeout_s=5))
         with pytest.raises(errors.Unavailable, match="did not respond"):
             await a.request("b", "never", b"", timeout_s=0.05)
         waiting = asyncio.create_task(a.request("b", "never", b"", timeout_s=60))
@@ -154,11 +157,17 @@ def frame(body: bytes) -> bytes:
     return struct.pack(">I", len(body)) + body
 
 
-SAID = msgspec.to_builtins(our_versions())
+LOCAL_VERSIONS = msgspec.to_builtins(local_versions())
 
 
 def hello(**changes: object) -> bytes:
-    values: dict[str, object] = {"cluster_id": "c", "sender": "b", "receiver": "a", "channel": "raft", "versions": SAID}
+    values: dict[str, object] = {
+        "cluster_id": "c",
+        "sender": "b",
+        "receiver": "a",
+        "channel": "raft",
+        "versions": LOCAL_VERSIONS,
+    }
     return frame(msgspec.msgpack.encode({**values, **changes}))
 
 
@@ -174,10 +183,10 @@ def hello(**changes: object) -> bytes:
         os.urandom(4096),
     ],
 )
-async def test_garbage_closes_the_connection_without_an_answer(garbage: bytes) -> None:
-    async with pair() as (a, _):
+async def test_garbage_closes_the_connection_without_a_response(garbage: bytes) -> None:
+    async with transport_pair() as (a, _):
         heard: list[object] = []
-        a.on = Callbacks(message=lambda peer, message: heard.append(message))
+        a.on = PeerCallbacks(message=lambda peer, message: heard.append(message))
         reader, writer = await raw_connection(a)
         writer.write(garbage)
         async with asyncio.timeout(20):
@@ -194,54 +203,57 @@ async def test_garbage_closes_the_connection_without_an_answer(garbage: bytes) -
         ({"sender": "stranger"}, "'stranger' is not a member"),
         ({"sender": "a"}, "'a' is not a member"),
         ({"receiver": "n7"}, "this is member 'a', not 'n7'"),
-        ({"versions": {**SAID, "protocol_min": 98, "protocol_max": 99}}, "b supports 98 to 99: upgrade a"),
-        ({"versions": {**SAID, "format_min": 97, "format_max": 98, "format": 98}}, "install a release there that"),
+        ({"versions": {**LOCAL_VERSIONS, "protocol_min": 98, "protocol_max": 99}}, "b supports 98 to 99: upgrade a"),
+        (
+            {"versions": {**LOCAL_VERSIONS, "format_min": 97, "format_max": 98, "format": 98}},
+            "install a release there that",
+        ),
     ],
 )
-async def test_a_wrong_greeting_is_refused_with_the_reason(changes: dict[str, object], reason: str) -> None:
-    async with pair() as (a, _):
+async def test_invalid_handshake_is_rejected_with_the_reason(changes: dict[str, object], reason: str) -> None:
+    async with transport_pair() as (a, _):
         reader, writer = await raw_connection(a)
         writer.write(hello(**changes))
         async with asyncio.timeout(20):
-            answer = await reader.read()
-        refused = msgspec.msgpack.decode(answer[4:], type=Welcome).refused
-        assert refused is not None
-        assert reason in refused
+            response = await reader.read()
+        rejection = msgspec.msgpack.decode(response[4:], type=PeerWelcome).refused
+        assert rejection is not None
+        assert reason in rejection
         writer.close()
 
 
-async def greet(port_of: PeerTransport, **changes: object) -> None:
-    reader, writer = await raw_connection(port_of)
+async def send_hello(transport: PeerTransport, **changes: object) -> None:
+    reader, writer = await raw_connection(transport)
     writer.write(hello(**changes))
     async with asyncio.timeout(20):
         await reader.read()
     writer.close()
 
 
-async def test_a_refusal_is_told_of_once_for_each_name_and_reason(caplog: pytest.LogCaptureFixture) -> None:
+async def test_rejection_is_logged_once_per_name_and_reason(caplog: pytest.LogCaptureFixture) -> None:
     """A removed member dials forever and would flood the other members' logs."""
     transport = peer_transport("a", {"a": free_address(), "b": "127.0.0.1:1"})
     await transport.start()
     try:
         for _ in range(3):
-            await greet(transport, sender="removed")
-            await greet(transport, cluster_id="other")
-        told = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
-        assert ["not a member" in line for line in told] == [True, False], told
+            await send_hello(transport, sender="removed")
+            await send_hello(transport, cluster_id="other")
+        warnings = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
+        assert ["not a member" in line for line in warnings] == [True, False], warnings
         for number in range(PEER_REFUSALS_NOTED_MAX):
-            await greet(transport, sender=f"removed-{number}")
+            await send_hello(transport, sender=f"removed-{number}")
         assert len(caplog.records) == 2 + PEER_REFUSALS_NOTED_MAX
-        await greet(transport, sender="removed")
+        await send_hello(transport, sender="removed")
         assert len(caplog.records) == 3 + PEER_REFUSALS_NOTED_MAX, "what is remembered is bounded"
     finally:
         await transport.stop()
 
 
 @pytest.mark.parametrize("body", [b"\x00garbage", msgspec.msgpack.encode(["Append", 1]), b"\xff" * 3000])
-async def test_garbage_after_the_greeting_closes_the_connection(body: bytes) -> None:
-    async with pair() as (a, _):
+async def test_garbage_after_the_handshake_closes_the_connection(body: bytes) -> None:
+    async with transport_pair() as (a, _):
         heard: list[object] = []
-        a.on = Callbacks(message=lambda peer, message: heard.append(message))
+        a.on = PeerCallbacks(message=lambda peer, message: heard.append(message))
         reader, writer = await raw_connection(a)
         writer.write(hello() + frame(body))
         async with asyncio.timeout(20):
@@ -251,10 +263,10 @@ async def test_garbage_after_the_greeting_closes_the_connection(body: bytes) -> 
         assert heard == []
 
 
-async def test_a_refused_member_can_say_why() -> None:
-    async with pair(cluster_ids=("c", "other")) as (a, _):
-        await until(lambda: a.refusal("b") is not None)
-        assert "this is cluster 'other'" in (a.refusal("b") or "")
+async def test_rejected_member_reports_the_reason() -> None:
+    async with transport_pair(cluster_ids=("c", "other")) as (a, _):
+        await until(lambda: a.rejection_reason("b") is not None)
+        assert "this is cluster 'other'" in (a.rejection_reason("b") or "")
         assert not a.connected("b")
         with pytest.raises(errors.Unavailable, match="not connected"):
             await a.request("b", "echo", b"", timeout_s=1)
@@ -275,30 +287,30 @@ def contexts(authority: trustme.CA, directory: Path, name: str) -> Contexts:
 
 
 async def test_mutual_tls_connects_members(tmp_path: Path, authority: trustme.CA) -> None:
-    async with pair(tls=lambda me: contexts(authority, tmp_path, me)) as (a, b):
-        b.handle("echo", echo)
-        assert await retried(lambda: a.request("b", "echo", b"secret", timeout_s=5)) == b"secret"
+    async with transport_pair(tls=lambda me: contexts(authority, tmp_path, me)) as (a, b):
+        b.set_handler("echo", echo)
+        assert await retry_until_available(lambda: a.request("b", "echo", b"secret", timeout_s=5)) == b"secret"
 
 
-async def test_a_certificate_for_another_name_is_refused(tmp_path: Path, authority: trustme.CA) -> None:
-    async with pair(tls=lambda me: contexts(authority, tmp_path, "a" if me == "a" else "mallory")) as (a, b):
-        await until(lambda: b.refusal("a") is not None)
-        assert "is not issued for 'b'" in (b.refusal("a") or "")
+async def test_certificate_for_another_name_is_rejected(tmp_path: Path, authority: trustme.CA) -> None:
+    async with transport_pair(tls=lambda me: contexts(authority, tmp_path, "a" if me == "a" else "mallory")) as (a, b):
+        await until(lambda: b.rejection_reason("a") is not None)
+        assert "is not issued for 'b'" in (b.rejection_reason("a") or "")
         assert not a.connected("b"), "a checks b's name, too"
 
 
-async def test_a_stranger_without_a_certificate_is_not_heard(tmp_path: Path, authority: trustme.CA) -> None:
-    async with pair(tls=lambda me: contexts(authority, tmp_path, me)) as (a, _):
+async def test_client_without_a_certificate_gets_no_handshake_response(tmp_path: Path, authority: trustme.CA) -> None:
+    async with transport_pair(tls=lambda me: contexts(authority, tmp_path, me)) as (a, _):
         reader, writer = await raw_connection(a)
         writer.write(hello())
         async with asyncio.timeout(20):
             try:
-                answer = await reader.read()
+                response = await reader.read()
             except ConnectionResetError:
-                answer = b""
-        assert b"refused" not in answer
+                response = b""
+        assert b"refused" not in response
         writer.close()
 
 
-def test_hello_is_a_plain_structure() -> None:
-    assert msgspec.msgpack.decode(hello()[4:], type=Hello).sender == "b"
+def test_hello_is_decoded_from_a_messagepack_map() -> None:
+    assert msgspec.msgpack.decode(hello()[4:], type=PeerHello).sender == "b"

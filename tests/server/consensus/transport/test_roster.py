@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raftfs.server.consensus import Configuration, MemberRecord, Roster, decode_configuration
-from raftfs.server.consensus.log.membership import check_step, encode_configuration
+from raftfs.server.consensus.log.membership import check_transition, encode_configuration
 
 
 def records(**uuids: str) -> Configuration:
@@ -13,7 +13,7 @@ def records(**uuids: str) -> Configuration:
 
 
 def roster(configuration: Configuration, index: int = 5, *, fresh: bool = False) -> Roster:
-    return Roster(me="a", uuid="ua", configuration=configuration, index=index, fresh=lambda: fresh)
+    return Roster(me="a", uuid="ua", configuration=configuration, index=index, is_fresh=lambda: fresh)
 
 
 def learner(name: str, uuid: str = "", former: str = "") -> MemberRecord:
@@ -26,67 +26,67 @@ def test_only_members_are_admitted() -> None:
     assert "raftfs cluster add x" in str(found.admit("x", "ux", True))
 
 
-def test_a_name_stands_for_one_data_directory() -> None:
+def test_name_is_bound_to_one_data_directory() -> None:
     found = roster(records(a="ua", b="ub"))
     assert "raftfs cluster replace b" in str(found.admit("b", "another", True))
     assert "raftfs cluster replace b" in str(found.admit("b", "", False))
 
 
-def test_at_the_formation_the_first_directory_that_comes_is_bound() -> None:
+def test_new_cluster_binds_the_first_directory_that_connects() -> None:
     found = roster(records(a="", b="", c=""), index=0)
     assert found.admit("b", "ub", True) is None
     assert found.admit("b", "another", True) is not None
-    assert found.with_bindings() == records(a="ua", b="ub", c="")
+    assert found.bound_configuration() == records(a="ua", b="ub", c="")
 
 
-def test_a_new_member_comes_empty() -> None:
+def test_new_member_must_be_empty() -> None:
     found = roster(records(a="ua").with_member(learner("b")))
     assert "empty data directory" in str(found.admit("b", "ub", False))
     assert found.admit("b", "ub", True) is None
     assert found.admit("b", "ub", False) is None, "the same one, after it has got its first entries"
 
 
-def test_a_replaced_member_is_another_directory() -> None:
+def test_replaced_member_needs_a_new_data_directory() -> None:
     found = roster(records(a="ua", b="ub"))
     assert found.admit("b", "ub", False) is None
-    found.follow(6, records(a="ua").with_member(learner("b")))
-    found.note_committed(6)
+    found.set_configuration(6, records(a="ua").with_member(learner("b")))
+    found.record_commit_index(6)
     assert found.admit("b", "ub", False) is not None, "the old one"
     assert found.admit("b", "new", True) is None
-    assert found.with_bindings().get("b") == learner("b", "new")
+    assert found.bound_configuration().get("b") == learner("b", "new")
 
 
-def test_who_is_removed_is_heard_until_that_is_committed() -> None:
+def test_removed_member_is_admitted_until_the_removal_is_committed() -> None:
     """If the removal is never committed, that member's log may be the one that replaces ours."""
     found = roster(records(a="ua", b="ub", c="uc"))
-    found.follow(6, records(a="ua", c="uc"))
-    found.note_committed(5)
+    found.set_configuration(6, records(a="ua", c="uc"))
+    found.record_commit_index(5)
     assert found.admit("b", "ub", False) is None
-    found.follow(5, records(a="ua", b="ub", c="uc"))
-    found.note_committed(9)
+    found.set_configuration(5, records(a="ua", b="ub", c="uc"))
+    found.record_commit_index(9)
     assert found.admit("b", "ub", False) is None, "the removal was never committed, and is no part of the log any more"
-    found.follow(10, records(a="ua", c="uc"))
-    found.note_committed(10)
+    found.set_configuration(10, records(a="ua", c="uc"))
+    found.record_commit_index(10)
     assert "raftfs cluster add b" in str(found.admit("b", "ub", False))
 
 
-def test_who_is_replaced_is_heard_until_that_is_committed() -> None:
+def test_replaced_member_is_admitted_until_the_replacement_is_committed() -> None:
     found = roster(records(a="ua", b="ub", c="uc"))
-    found.follow(6, records(a="ua", c="uc").with_member(learner("b")))
+    found.set_configuration(6, records(a="ua", c="uc").with_member(learner("b")))
     assert found.admit("b", "new", True) is not None
     assert found.admit("b", "ub", False) is None
-    assert found.with_bindings().get("b") == learner("b"), "and its old directory is not bound again"
-    found.note_committed(6)
+    assert found.bound_configuration().get("b") == learner("b"), "and its old directory is not bound again"
+    found.record_commit_index(6)
     assert found.admit("b", "ub", False) is not None
     assert found.admit("b", "new", True) is None
-    assert found.with_bindings().get("b") == learner("b", "new")
+    assert found.bound_configuration().get("b") == learner("b", "new")
 
 
-def gone(name: str) -> bool:
+def never_connected(name: str) -> bool:
     return False
 
 
-def newcomers(*uuids: str, fresh: bool = True) -> Roster:
+def roster_with_candidates(*uuids: str, fresh: bool = True) -> Roster:
     """Return a roster whose learner ``b`` is bound to ``ub``, after other directories have tried to use its name."""
     found = roster(records(a="ua").with_member(learner("b", "ub")))
     for uuid in uuids:
@@ -94,144 +94,150 @@ def newcomers(*uuids: str, fresh: bool = True) -> Roster:
     return found
 
 
-def test_a_listener_whose_directory_is_away_may_be_another_one() -> None:
-    found = newcomers("new", "newer")
-    assert found.with_bindings().get("b") == learner("b", "ub"), "the bound one is connected"
-    assert found.with_bindings(gone).get("b") == learner("b", "newer", former="ub")
-    found.follow(6, found.with_bindings(gone))
+def test_disconnected_learners_name_passes_to_an_empty_directory() -> None:
+    found = roster_with_candidates("new", "newer")
+    assert found.bound_configuration().get("b") == learner("b", "ub"), "the bound one is connected"
+    assert found.bound_configuration(never_connected).get("b") == learner("b", "newer", former="ub")
+    found.set_configuration(6, found.bound_configuration(never_connected))
     assert found.admit("b", "newer", True) is None
     assert found.admit("b", "of another time", False) is not None
-    assert found.with_bindings(gone) == found.configuration
+    assert found.bound_configuration(never_connected) == found.configuration
 
 
-def test_a_learner_started_without_its_disk_gets_its_name_back_with_it() -> None:
-    found = newcomers("empty")
-    found.follow(6, found.with_bindings(gone))
-    found.follow(7, found.configuration.with_member(learner("c")))  # later entries keep the former UUID
+def test_learner_started_without_its_disk_regains_its_name_with_the_disk() -> None:
+    found = roster_with_candidates("empty")
+    found.set_configuration(6, found.bound_configuration(never_connected))
+    found.set_configuration(7, found.configuration.with_member(learner("c")))  # later entries keep the former UUID
     assert found.admit("b", "ub", False) is not None
-    assert found.with_bindings().get("b").uuid == "empty", "the empty one is connected"
-    found.follow(8, found.with_bindings(gone))
+    assert found.bound_configuration().get("b").uuid == "empty", "the empty one is connected"
+    found.set_configuration(8, found.bound_configuration(never_connected))
     assert found.configuration.get("b").uuid == "ub"
     assert found.admit("b", "ub", False) is None
     assert found.admit("b", "of another time", False) is not None
-    assert found.with_bindings(gone) == found.configuration
+    assert found.bound_configuration(never_connected) == found.configuration
 
 
-def test_nobody_takes_a_name_over_with_data_nor_that_of_one_who_votes() -> None:
-    assert newcomers("old", fresh=False).with_bindings(gone).get("b") == learner("b", "ub")
+def test_name_passes_neither_to_a_directory_with_data_nor_from_a_voter() -> None:
+    assert roster_with_candidates("old", fresh=False).bound_configuration(never_connected).get("b") == learner(
+        "b", "ub"
+    )
     voting = roster(records(a="ua", b="ub"))
     assert voting.admit("b", "new", True) is not None
-    assert voting.with_bindings(gone) == voting.configuration
+    assert voting.bound_configuration(never_connected) == voting.configuration
 
 
-def test_a_learner_whose_copies_count_keeps_its_name_for_its_disk() -> None:
+def test_learner_with_needed_replicas_keeps_its_name() -> None:
     """Its machine started before the disk was mounted. The empty directory would be credited with its chunks."""
     counts = {"b"}
     known = records(a="ua").with_member(learner("b", "ub"))
-    found = Roster(me="a", uuid="ua", configuration=known, index=5, has_copies=counts.__contains__)
+    found = Roster(me="a", uuid="ua", configuration=known, index=5, has_replicas=counts.__contains__)
     assert "restore the original directory" in (found.admit("b", "empty", True) or "")
-    assert found.with_bindings(gone).get("b") == learner("b", "ub")
+    assert found.bound_configuration(never_connected).get("b") == learner("b", "ub")
     assert found.admit("b", "ub", False) is None
     assert found.admit("b", "empty", True) is not None
     counts.clear()
-    assert found.with_bindings(gone).get("b") == learner("b", "empty", former="ub")
+    assert found.bound_configuration(never_connected).get("b") == learner("b", "empty", former="ub")
 
 
-def test_a_listener_that_comes_back_keeps_its_name() -> None:
-    found = newcomers("new")
+def test_learner_that_reconnects_keeps_its_name() -> None:
+    found = roster_with_candidates("new")
     assert found.admit("b", "ub", False) is None
-    assert found.with_bindings(gone).get("b") == learner("b", "ub")
+    assert found.bound_configuration(never_connected).get("b") == learner("b", "ub")
 
 
-def test_one_that_came_before_the_change_has_to_come_again() -> None:
-    found = newcomers("new")
-    found.follow(6, records(a="ua", b="ub"))  # b becomes a voter
-    found.follow(7, records(a="ua").with_member(learner("b", "uc")))  # replaced by another directory
-    assert found.with_bindings(gone).get("b") == learner("b", "uc")
+def test_candidate_directory_must_reconnect_after_a_configuration_change() -> None:
+    found = roster_with_candidates("new")
+    found.set_configuration(6, records(a="ua", b="ub"))  # b becomes a voter
+    found.set_configuration(7, records(a="ua").with_member(learner("b", "uc")))  # replaced by another directory
+    assert found.bound_configuration(never_connected).get("b") == learner("b", "uc")
 
 
-def test_what_another_member_shows_says_where_members_are_and_not_who_counts() -> None:
+def test_learned_configuration_provides_addresses_but_not_membership() -> None:
     found = roster(records(a="ua", b="ub"))
     newer = records(a="ua", b="ub", c="uc")
-    found.learn(9, newer)
+    found.learn_configuration(9, newer)
     assert set(found.other_members) == {"b", "c"}
     assert found.configuration == records(a="ua", b="ub")
     assert found.admit("c", "uc", False) is None
-    found.learn(7, records(a="ua", x="ux"))  # older than the known configuration
+    found.learn_configuration(7, records(a="ua", x="ux"))  # older than the known configuration
     assert set(found.other_members) == {"b", "c"}
-    found.follow(10, records(a="ua", b="ub"))  # c was removed again, and this log knows it
+    found.set_configuration(10, records(a="ua", b="ub"))  # c was removed again, and this log knows it
     assert set(found.other_members) == {"b"}
 
 
-def test_what_another_member_showed_and_then_lost_is_forgotten() -> None:
+def test_learned_configuration_is_forgotten_if_its_entry_is_replaced() -> None:
     """Another entry was committed at that index, so the member that the configuration added never joined."""
     found = roster(records(a="ua", b="ub"))
     lost = records(a="ua", b="ub", c="uc")
-    found.learn(9, lost)
-    found.note_committed(8)
+    found.learn_configuration(9, lost)
+    found.record_commit_index(8)
     assert found.admit("c", "uc", False) is None
-    found.note_committed(9)
+    found.record_commit_index(9)
     assert set(found.other_members) == {"b"}
     assert found.admit("c", "uc", False) is not None
-    found.learn(9, lost)  # from a member that has not caught up yet
+    found.learn_configuration(9, lost)  # from a member that has not caught up yet
     assert set(found.other_members) == {"b"}
-    found.learn(10, lost)
+    found.learn_configuration(10, lost)
     assert set(found.other_members) == {"b", "c"}
 
 
-def test_a_node_without_data_votes_only_when_everybody_has_none() -> None:
+def test_empty_node_votes_only_if_all_members_are_empty() -> None:
     found = roster(records(a="", b="", c=""), index=0, fresh=True)
     assert not found.may_vote
     found.admit("b", "ub", True)
     found.admit("c", "uc", False)  # it has data: the cluster already exists and may have known this node
     assert not found.may_vote
-    assert found.awaited == ["c"]
+    assert found.awaited_founders == ["c"]
     found.admit("c", "uc", True)
-    found.become_founder()
+    found.try_become_founder()
     assert found.may_vote
 
 
-def test_a_binding_that_is_lost_with_its_entry_is_made_again() -> None:
+def test_binding_is_recreated_when_its_entry_is_truncated() -> None:
     """The new member has received entries by then, which must not get it rejected."""
     added = records(a="ua", c="uc").with_member(learner("b"))
     found = roster(added)
     assert found.admit("b", "ub", True) is None
-    found.follow(6, found.with_bindings())
-    found.follow(5, added)
-    found.note_committed(5)
+    found.set_configuration(6, found.bound_configuration())
+    found.set_configuration(5, added)
+    found.record_commit_index(5)
     assert found.admit("b", "ub", False) is None
-    assert found.with_bindings().get("b") == learner("b", "ub")
+    assert found.bound_configuration().get("b") == learner("b", "ub")
 
 
-def test_a_founder_is_remembered() -> None:
-    kept: list[bool] = []
+def test_founder_status_is_persisted() -> None:
+    saved: list[bool] = []
     bootstrap = records(a="", b="")
     found = Roster(
-        me="a", uuid="ua", configuration=bootstrap, fresh=lambda: True, keep_founder=lambda: kept.append(found.may_vote)
+        me="a",
+        uuid="ua",
+        configuration=bootstrap,
+        is_fresh=lambda: True,
+        save_founder=lambda: saved.append(found.may_vote),
     )
-    found.become_founder()
-    assert kept == []
+    found.try_become_founder()
+    assert saved == []
     found.admit("b", "ub", True)
-    found.become_founder()
-    found.become_founder()
-    assert kept == [False], "once, before it votes"
+    found.try_become_founder()
+    found.try_become_founder()
+    assert saved == [False], "once, before it votes"
     again = Roster(me="a", uuid="ua", configuration=bootstrap, is_founder=True)
     assert again.may_vote
 
 
-def test_who_joins_does_not_vote_by_its_file() -> None:
+def test_joining_node_does_not_vote_based_on_its_config_file() -> None:
     """The node has learned a term or part of the log, but no configuration yet. Its file lists another new node; the
     two are a majority of that file, but not of the cluster."""
     found = roster(records(a="", b="", c=""), index=0)
     found.admit("b", "ub", True)
     found.admit("c", "uc", False)
-    found.become_founder()
+    found.try_become_founder()
     assert not found.may_vote
-    found.follow(7, records(c="uc").with_member(learner("a", "ua")).with_member(learner("b", "ub")))
+    found.set_configuration(7, records(c="uc").with_member(learner("a", "ua")).with_member(learner("b", "ub")))
     assert found.may_vote
 
 
-def test_a_node_with_a_configuration_votes() -> None:
+def test_node_with_a_configuration_may_vote() -> None:
     assert roster(records(a="ua", b="ub")).may_vote
 
 
@@ -246,9 +252,9 @@ def test_a_node_with_a_configuration_votes() -> None:
         (Configuration((*records(a="ua", b="ub", c="uc").members, learner("b"))), "same id"),
     ],
 )
-def test_steps_that_are_refused(new: Configuration, why: str) -> None:
+def test_invalid_configuration_changes_are_rejected(new: Configuration, why: str) -> None:
     with pytest.raises(ValueError, match=why):
-        check_step(records(a="ua", b="ub", c="uc"), new)
+        check_transition(records(a="ua", b="ub", c="uc"), new)
 
 
 @pytest.mark.parametrize(
@@ -260,13 +266,13 @@ def test_steps_that_are_refused(new: Configuration, why: str) -> None:
         records(a="ua", b="ub", c="uc").with_member(learner("c")),
     ],
 )
-def test_steps_that_may_be_done(new: Configuration) -> None:
-    check_step(records(a="ua", b="ub", c="uc"), new)
+def test_valid_configuration_changes_are_accepted(new: Configuration) -> None:
+    check_transition(records(a="ua", b="ub", c="uc"), new)
 
 
-def test_a_configuration_survives_its_encoding_and_nothing_else_is_one() -> None:
-    present = records(a="ua", b="").with_member(learner("c"))
-    assert decode_configuration(encode_configuration(present)) == present
+def test_configuration_round_trips_and_other_data_is_rejected() -> None:
+    configuration = records(a="ua", b="").with_member(learner("c"))
+    assert decode_configuration(encode_configuration(configuration)) == configuration
     for data in (b"", b"\x10", b"\x11", b"\x11\x91\x90", encode_configuration(Configuration((learner("a"),)))):
         with pytest.raises(ValueError, match="configuration"):
             decode_configuration(data)

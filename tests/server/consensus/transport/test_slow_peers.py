@@ -18,9 +18,9 @@ from raftfs.errors import Unavailable
 from raftfs.net.addresses import split_address
 from raftfs.net.paced_connection import PacedConnection
 from raftfs.server.consensus import messages as m
-from raftfs.server.consensus.transport.compatibility import our_versions
-from raftfs.server.consensus.transport.link_state import Outage
-from raftfs.server.consensus.transport.peer_port import Callbacks, Hello, PeerTransport
+from raftfs.server.consensus.transport.compatibility import local_versions
+from raftfs.server.consensus.transport.link_state import OutageTracker
+from raftfs.server.consensus.transport.peer_port import PeerCallbacks, PeerHello, PeerTransport
 from tests.server.consensus.transport.test_peer_port import until
 from tests.support.ports import free_address, peer_transport
 from tests.support.slow_network import MBIT, SlowNetwork
@@ -38,11 +38,11 @@ async def slow_pair(bytes_per_s: float) -> AsyncIterator[tuple[PeerTransport, Pe
     async with SlowNetwork(listen) as network:
         a, b = (peer_transport(me, network.addresses | {me: listen[me]}) for me in listen)
         for kind in ("status", "echo"):
-            b.handle(kind, echo)
+            b.set_handler(kind, echo)
         await a.start()
         await b.start()
         try:
-            await until(lambda: a.outage("b") is None and b.outage("a") is None)
+            await until(lambda: a.outage_reason("b") is None and b.outage_reason("a") is None)
             network.limit(bytes_per_s)
             yield a, b, network
         finally:
@@ -50,17 +50,17 @@ async def slow_pair(bytes_per_s: float) -> AsyncIterator[tuple[PeerTransport, Pe
             await b.stop()
 
 
-async def test_a_request_and_its_response_outlast_the_timeout_while_they_move() -> None:
+async def test_request_and_response_outlast_the_timeout_while_data_flows() -> None:
     data = os.urandom(2 * MIB)
     async with slow_pair(12 * MBIT) as (a, _, network):
         assert await a.request("b", "echo", data, timeout_s=1.0) == data
-        assert network.received("b") < 1.01 * len(data)
+        assert network.received_bytes("b") < 1.01 * len(data)
 
 
-async def test_a_request_ends_when_its_bytes_stop_moving() -> None:
+async def test_request_times_out_when_data_stops_flowing() -> None:
     async with slow_pair(2 * MBIT) as (a, _, network):
         request = asyncio.create_task(a.request("b", "echo", bytes(4 * MIB), timeout_s=0.3))
-        await until(lambda: network.received("b") > 16 * 1024)
+        await until(lambda: network.received_bytes("b") > 16 * 1024)
         network.flowing.clear()
         with pytest.raises(Unavailable, match="did not respond"):
             await request
@@ -69,23 +69,23 @@ async def test_a_request_ends_when_its_bytes_stop_moving() -> None:
 async def test_small_requests_overtake_chunks_and_cancelled_ones_are_not_sent() -> None:
     async with slow_pair(2 * MBIT) as (a, _, network):
         chunks = [asyncio.create_task(a.request("b", "echo", bytes(4 * MIB), timeout_s=60)) for _ in range(3)]
-        await until(lambda: network.received("b") > 16 * 1024)
+        await until(lambda: network.received_bytes("b") > 16 * 1024)
         assert await a.request("b", "status", b"x", timeout_s=60) == b"x"
         assert await a.request("b", "echo", bytes(40_000), timeout_s=60) == bytes(40_000)
-        assert network.received("b") < 2 * MIB
+        assert network.received_bytes("b") < 2 * MIB
         for chunk in chunks:
             chunk.cancel()
         await asyncio.gather(*chunks, return_exceptions=True)
-        assert 0 < a.link("b").queued_bytes < 4 * MIB
+        assert 0 < a.link_state("b").queued_bytes < 4 * MIB
 
 
-async def test_entries_keep_their_order_and_both_sides_hear_each_other_meanwhile() -> None:
+async def test_entries_keep_their_order_and_both_sides_see_liveness_meanwhile() -> None:
     appends = [m.Append(1, seq, seq, 1, 0, [m.WireEntry(1, os.urandom(size))]) for seq, size in enumerate((200_000, 9))]
     async with slow_pair(4 * MBIT) as (a, b, _):
         heard: list[m.Message] = []
         alive: set[tuple[str, int]] = set()  # with the number of messages that had arrived
-        a.on = Callbacks(alive=lambda peer: alive.add((peer, len(heard))))
-        b.on = Callbacks(message=lambda _, message: heard.append(message), alive=a.on.alive)
+        a.on = PeerCallbacks(alive=lambda peer: alive.add((peer, len(heard))))
+        b.on = PeerCallbacks(message=lambda _, message: heard.append(message), alive=a.on.alive)
         for message in (*appends, m.Probe(1, 7)):
             a.send("b", message)
         assert a.entry_budget_bytes("b") <= 0
@@ -94,15 +94,18 @@ async def test_entries_keep_their_order_and_both_sides_hear_each_other_meanwhile
     assert {("a", 1), ("b", 1)} <= alive
 
 
-async def test_an_older_release_gets_whole_frames() -> None:
+async def test_older_release_receives_unsegmented_frames() -> None:
     members = {"a": free_address(), "b": free_address()}
     a = peer_transport("a", members)
-    a.handle("large", lambda _peer, _payload: asyncio.sleep(0, bytes(3 * MIB)))
+    a.set_handler("large", lambda _peer, _payload: asyncio.sleep(0, bytes(3 * MIB)))
     await a.start()
     try:
         reader, writer = await asyncio.open_connection(*split_address(members["a"]))
-        ask = msgspec.msgpack.encode([1, "large"])
-        for frame in (msgspec.msgpack.encode(Hello("c", "b", "a", "bulk", our_versions())), len(ask).to_bytes(2) + ask):
+        request = msgspec.msgpack.encode([1, "large"])
+        for frame in (
+            msgspec.msgpack.encode(PeerHello("c", "b", "a", "bulk", local_versions())),
+            len(request).to_bytes(2) + request,
+        ):
             writer.write(len(frame).to_bytes(4) + frame)
             response = await reader.readexactly(int.from_bytes(await reader.readexactly(4)))
         assert response.endswith(bytes(3 * MIB))
@@ -112,17 +115,17 @@ async def test_an_older_release_gets_whole_frames() -> None:
         await a.stop()
 
 
-async def test_a_lasting_outage_is_logged_once_with_its_cause(caplog: pytest.LogCaptureFixture) -> None:
-    outage, now_s = Outage(), asyncio.get_running_loop().time()
-    outage.failed("b", split_address("b.test:7"), ConnectionRefusedError(), now_s + 3600)
-    outage.ended("b")
+async def test_lasting_outage_is_logged_once_with_its_cause(caplog: pytest.LogCaptureFixture) -> None:
+    outage, now_s = OutageTracker(), asyncio.get_running_loop().time()
+    outage.record_failure("b", split_address("b.test:7"), ConnectionRefusedError(), now_s + 3600)
+    outage.record_success("b")
     for _ in range(3):
-        outage.failed("b", split_address("b.test:7"), TimeoutError(), now_s - 10)
+        outage.record_failure("b", split_address("b.test:7"), TimeoutError(), now_s - 10)
     (warning,) = [record.message for record in caplog.records if record.levelno == logging.WARNING]
     assert warning.startswith("cannot connect to member b: b.test:7 does not respond")
 
 
-class Recorder(asyncio.Transport):
+class RecordingTransport(asyncio.Transport):
     def __init__(self) -> None:
         super().__init__()
         self.written = bytearray()
@@ -137,12 +140,12 @@ class Recorder(asyncio.Transport):
         pass
 
 
-def paced(frames: list[bytes]) -> tuple[PacedConnection, Recorder]:
+def paced_connection(frames: list[bytes]) -> tuple[PacedConnection, RecordingTransport]:
     connection = PacedConnection(
         frame_bytes_max=MIB, on_frame=lambda _, frame: frames.append(bytes(frame)), on_lost=lambda _: None
     )
     connection.paced = True
-    connection.connection_made(wire := Recorder())
+    connection.connection_made(wire := RecordingTransport())
     return connection, wire
 
 
@@ -159,11 +162,11 @@ SIZES = st.sampled_from([0, 1, 4095, 4096, 4097, 65_532, 65_537, 300_000])
 
 
 @given(st.lists(st.tuples(st.integers(0, 1), SIZES), max_size=6), st.sampled_from([1021, 4103, MIB]))
-def test_frames_arrive_whole_however_the_stream_is_cut(sizes: list[tuple[int, int]], step: int) -> None:
+def test_frames_arrive_intact_however_the_stream_is_split(sizes: list[tuple[int, int]], step: int) -> None:
     async def run() -> None:
         sent = [(lane, os.urandom(size)) for lane, size in sizes]
         received: list[bytes] = []
-        (sender, forth), (receiver, back) = paced([]), paced(received)
+        (sender, forth), (receiver, back) = paced_connection([]), paced_connection(received)
         for lane, frame in sent:
             sender.enqueue([frame[:3], frame[3:]], lane)
         while len(received) < len(sent):
@@ -183,8 +186,8 @@ def test_frames_arrive_whole_however_the_stream_is_cut(sizes: list[tuple[int, in
     [[(3, 1)], [(1, 4), (3, 5)], [(1, 4), (1, 4)], [(1, MIB + 1)], [(1, 4), (3, 0)], [(6, 0)], [(200, 0)]],
     ids=["no frame", "overrun", "begun twice", "too long", "empty segment", "no mark", "unknown"],
 )
-async def test_a_wrong_record_closes_the_connection(records: list[tuple[int, int]]) -> None:
+async def test_invalid_record_closes_the_connection(records: list[tuple[int, int]]) -> None:
     received: list[bytes] = []
-    connection, _ = paced(received)
+    connection, _ = paced_connection(received)
     feed(connection, b"".join(struct.pack(">I", kind << 24 | length) for kind, length in records) + bytes(8), 99)
     assert (connection.closed, received) == (True, [])

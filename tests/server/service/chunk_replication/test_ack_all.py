@@ -9,45 +9,45 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.compose import Slice
 from raftfs.server.state import CommitFile, Copy, Transaction
 from raftfs.server.state.commands import Result
-from tests.support.three_services import Trio
+from tests.support.three_services import FakeCluster
 
 PART = os.urandom(limits.CHUNK_BYTES)
 WRITE = WriteOptions(ack="all", key="k", timeout_s=0.3)
 
 
-def compose(three: Trio) -> Awaitable[Result]:
+def compose(three: FakeCluster) -> Awaitable[Result]:
     return three.leader.composer.compose(CommitFile("/made", 0), [Slice("/d/a")], WRITE)
 
 
-def copy_file(three: Trio) -> Awaitable[Result]:
+def copy_file(three: FakeCluster) -> Awaitable[Result]:
     return three.leader.proposer.write(Copy("/d/a", "/made"), WRITE)
 
 
-def copy_directory(three: Trio) -> Awaitable[Result]:
+def copy_directory(three: FakeCluster) -> Awaitable[Result]:
     return three.leader.proposer.write(Copy("/d", "/made"), WRITE)
 
 
-def transact(three: Trio) -> Awaitable[Result]:
+def transact(three: FakeCluster) -> Awaitable[Result]:
     return three.leader.transactions.run(Transaction([], [Copy("/d/a", "/made"), Copy("/d/a", "/too")]), {}, WRITE)
 
 
-def finish_upload(three: Trio) -> Awaitable[Result]:
-    rest = Body(b"the end", 7, start=len(PART))
+def finish_upload(three: FakeCluster) -> Awaitable[Result]:
+    rest = UploadBody(b"the end", 7, start=len(PART))
     return three.leader.uploads.put(CommitFile("/made", 0), rest, WRITE, name="n" * 32)
 
 
 @pytest.mark.parametrize("write", [compose, copy_file, copy_directory, transact, finish_upload])
-async def test_a_member_that_lacks_older_chunks_is_waited_for(
-    three: Trio, write: Callable[[Trio], Awaitable[Result]]
+async def test_ack_all_waits_for_a_member_that_lacks_older_chunks(
+    three: FakeCluster, write: Callable[[FakeCluster], Awaitable[Result]]
 ) -> None:
-    async with three.without("n3"):
+    async with three.member_down("n3"):
         await three.put("/d/a", PART, parents=True)
-        begun = Body(PART, len(PART))
-        await three.leader.uploads.put(CommitFile("/made", 0), begun, WriteOptions(), name="n" * 32, more=True)
+        first_part = UploadBody(PART, len(PART))
+        await three.leader.uploads.put(CommitFile("/made", 0), first_part, WriteOptions(), name="n" * 32, more=True)
     three.log.catch_up("n3")
     with pytest.raises(errors.Unavailable, match="n3 did not confirm") as caught:
         await write(three)

@@ -14,20 +14,20 @@ from raftfs.errors import DigestMismatch
 from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
-from raftfs.server.service.workers import Background, Workers
-from tests.support.three_services import Trio
+from raftfs.server.service.workers import BackgroundTasks, WorkerPool
+from tests.support.three_services import FakeCluster
 
 
-async def test_a_group_is_durable_before_anybody_is_told(tmp_path: Path) -> None:
+async def test_group_is_durable_before_any_put_returns(tmp_path: Path) -> None:
     """All data is fsynced before the first directory, and every directory before the first put returns."""
     steps: list[tuple[str, str]] = []
-    workers, background = Workers(4, "test"), Background()
+    workers, background = WorkerPool(4, "test"), BackgroundTasks()
     store = ChunkStore(tmp_path / "chunks")
     groups = GroupCommit(store, workers, background)
     chunks = {hash_chunk(data): data for data in (os.urandom(50_000) for _ in range(limits.GROUP_CHUNKS_MAX))}
 
     async def put(digest: bytes, data: bytes) -> None:
-        await groups.put(digest, data, verified=False)
+        await groups.put_grouped(digest, data, verified=False)
         steps.append(("told", digest.hex()))
 
     with fsync.simulated(WatchedKernel(lambda what, path: steps.append((what, path.name)))):
@@ -35,32 +35,32 @@ async def test_a_group_is_durable_before_anybody_is_told(tmp_path: Path) -> None
     count = len(chunks)
     assert {what for what, _ in steps[:count]} == {"data"}
     assert {name.partition(".")[0] for _, name in steps[:count]} == {digest.hex() for digest in chunks}
-    folders = {digest.hex()[:2] for digest in chunks}
-    assert sorted(steps[count:-count]) == sorted(("directory", name) for name in folders)
+    directories = {digest.hex()[:2] for digest in chunks}
+    assert sorted(steps[count:-count]) == sorted(("directory", name) for name in directories)
     assert {digest: store.get(digest) for digest in chunks} == chunks
     await background.close()
     await workers.close()
 
 
-async def test_a_refused_chunk_does_not_harm_its_group(tmp_path: Path) -> None:
-    workers, background = Workers(4, "test"), Background()
+async def test_rejected_chunk_does_not_affect_its_group(tmp_path: Path) -> None:
+    workers, background = WorkerPool(4, "test"), BackgroundTasks()
     store = ChunkStore(tmp_path / "chunks")
     groups = GroupCommit(store, workers, background)
-    good = asyncio.create_task(groups.put(hash_chunk(b"good"), b"good", verified=False))
+    good = asyncio.create_task(groups.put_grouped(hash_chunk(b"good"), b"good", verified=False))
     with pytest.raises(DigestMismatch):
-        await groups.put(hash_chunk(b"good"), b"damaged on its way", verified=False)
-    groups.end()
+        await groups.put_grouped(hash_chunk(b"good"), b"damaged on its way", verified=False)
+    groups.close_group()
     await good
     assert store.get(hash_chunk(b"good")) == b"good"
     await background.close()
     await workers.close()
 
 
-async def test_a_node_that_stops_leaves_no_open_files(tmp_path: Path) -> None:
-    workers, background = Workers(1, "test"), Background()
+async def test_stopping_a_node_leaves_no_open_or_temporary_files(tmp_path: Path) -> None:
+    workers, background = WorkerPool(1, "test"), BackgroundTasks()
     groups = GroupCommit(ChunkStore(tmp_path / "chunks"), workers, background)
     before = len(os.listdir("/proc/self/fd"))
-    waiting = asyncio.create_task(groups.put(hash_chunk(b"late"), b"late", verified=False))
+    waiting = asyncio.create_task(groups.put_grouped(hash_chunk(b"late"), b"late", verified=False))
     await asyncio.sleep(0)
     await background.close()
     await workers.close()
@@ -70,7 +70,7 @@ async def test_a_node_that_stops_leaves_no_open_files(tmp_path: Path) -> None:
     assert not list((tmp_path / "chunks" / "tmp").iterdir())
 
 
-async def test_members_of_the_release_before_get_chunks_one_by_one(three: Trio) -> None:
+async def test_members_of_an_older_release_receive_ungrouped_chunks(three: FakeCluster) -> None:
     del three.network.handlers["n2", "chunk.add"], three.network.handlers["n3", "chunk.add"]
     body = os.urandom(3 * limits.CHUNK_BYTES)
     await three.put("/f", body)

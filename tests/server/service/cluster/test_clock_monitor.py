@@ -11,16 +11,16 @@ import pytest_asyncio
 from raftfs import limits
 from raftfs.server.service import Service
 from raftfs.server.state import LeaseAcquire, Remove, SetSettings, Undelete, UploadBegin
-from tests.support.three_services import Trio, trio
+from tests.support.three_services import FakeCluster, fake_cluster
 
 DAY_MS = 86_400_000
 HOUR_S = 3600
 
 
 @pytest_asyncio.fixture
-async def alone(tmp_path: Path) -> AsyncIterator[Trio]:
+async def alone(tmp_path: Path) -> AsyncIterator[FakeCluster]:
     """A single-node cluster with a recently deleted file and an open upload."""
-    async with trio(tmp_path, count=1) as cluster:
+    async with fake_cluster(tmp_path, count=1) as cluster:
         proposer = cluster.leader.proposer
         await proposer.propose(SetSettings({"history_age_s": HOUR_S}))
         await cluster.put("/before", b"precious")
@@ -29,95 +29,97 @@ async def alone(tmp_path: Path) -> AsyncIterator[Trio]:
         yield cluster
 
 
-async def look(cluster: Trio, times: int = limits.CLOCK_LOOKS) -> Service:
+async def run_clock_rounds(cluster: FakeCluster, times: int = limits.CLOCK_LOOKS) -> Service:
     """Advance the clock, and run the clock monitor and expiry, ``times`` times."""
     service = cluster.leader
     for _ in range(times):
         cluster.clock.advance(limits.CLOCK_LOOK_S)
-        await service.clockwatch.round()
-        await service.expiry.prune_history()
-        await service.expiry.end_uploads()
+        await service.clock_monitor.run_round()
+        await service.retention.prune_history()
+        await service.retention.expire_uploads()
     return service
 
 
-def error_ms(cluster: Trio) -> int:
+def state_time_error_ms(cluster: FakeCluster) -> int:
     """Return how far the state's time is ahead of the clock."""
     return cluster.machines["n1"].time_ms - cluster.clock.wall_ms()
 
 
 @pytest.mark.parametrize("restarts", [True, False])
-async def test_months_ahead_for_one_write(alone: Trio, restarts: bool) -> None:
-    alone.clock.set_wall(60 * DAY_MS)
+async def test_state_time_is_set_back_after_one_write_with_a_clock_months_ahead(
+    alone: FakeCluster, restarts: bool
+) -> None:
+    alone.clock.step_wall_clock(60 * DAY_MS)
     await alone.put("/meanwhile", b"")
-    await look(alone)
-    alone.clock.set_wall(-60 * DAY_MS)
+    await run_clock_rounds(alone)
+    alone.clock.step_wall_clock(-60 * DAY_MS)
     if restarts:
         await alone.restart("n1")
     assert (await alone.leader.cluster.status()).time_ahead_ms > 59 * DAY_MS
-    service = await look(alone)
+    service = await run_clock_rounds(alone)
     assert (await service.cluster.status()).time_ahead_ms == 0
-    assert abs(error_ms(alone)) <= 1000
+    assert abs(state_time_error_ms(alone)) <= 1000
     stat, _ = await alone.put("/after", b"")
     assert stat.modified_ms == alone.clock.wall_ms()
     await service.proposer.propose(Undelete("/before"))
     assert service.reader.upload(2) is not None
 
 
-async def test_clocks_that_are_behind_until_they_are_mended_set_nothing_back(alone: Trio) -> None:
+async def test_temporarily_slow_clock_does_not_set_the_state_time_back(alone: FakeCluster) -> None:
     """This happens when a regularly used machine without a clock battery boots. Leases must still expire."""
     proposer = alone.leader.proposer
     for _ in range(60):
         alone.clock.advance(DAY_MS / 1000)
         stat, _ = await alone.put("/daily", b"")
         await alone.put(f"/{stat.revision}", b"")
-    alone.clock.set_wall(-30 * DAY_MS)
-    await look(alone, 1)
+    alone.clock.step_wall_clock(-30 * DAY_MS)
+    await run_clock_rounds(alone, 1)
     await proposer.propose(LeaseAcquire("/job", "dead", 60_000))
     alone.clock.advance(61)
-    await look(alone, 2 * limits.CLOCK_LOOKS)
-    assert error_ms(alone) > 29 * DAY_MS
+    await run_clock_rounds(alone, 2 * limits.CLOCK_LOOKS)
+    assert state_time_error_ms(alone) > 29 * DAY_MS
     assert (await proposer.propose(LeaseAcquire("/job", "next", 60_000))).lease is not None
-    alone.clock.set_wall(30 * DAY_MS)
-    await look(alone)
+    alone.clock.step_wall_clock(30 * DAY_MS)
+    await run_clock_rounds(alone)
     found = alone.leader.reader.stat("/daily", None)
     assert found is not None
     assert found.modified_ms == stat.modified_ms
 
-    alone.clock.set_wall(-30 * DAY_MS)  # this time the clock is not corrected
-    await look(alone)
+    alone.clock.step_wall_clock(-30 * DAY_MS)  # this time the clock is not corrected
+    await run_clock_rounds(alone)
     alone.clock.advance(limits.CLOCK_SURE_S)
-    await look(alone)
-    assert error_ms(alone) <= 0
+    await run_clock_rounds(alone)
+    assert state_time_error_ms(alone) <= 0
 
 
-async def test_hours_ahead_for_one_write_are_set_back_when_the_clock_has_held(alone: Trio) -> None:
-    alone.clock.set_wall(2 * HOUR_S * 1000)
+async def test_state_time_hours_ahead_is_set_back_once_the_clock_is_steady(alone: FakeCluster) -> None:
+    alone.clock.step_wall_clock(2 * HOUR_S * 1000)
     await alone.put("/meanwhile", b"")
-    alone.clock.set_wall(-2 * HOUR_S * 1000)
-    await look(alone)
-    assert error_ms(alone) > HOUR_S * 1000
+    alone.clock.step_wall_clock(-2 * HOUR_S * 1000)
+    await run_clock_rounds(alone)
+    assert state_time_error_ms(alone) > HOUR_S * 1000
     alone.clock.advance(limits.CLOCK_PROVED_S)
-    await look(alone)
-    assert error_ms(alone) <= 0
+    await run_clock_rounds(alone)
+    assert state_time_error_ms(alone) <= 0
 
 
-async def test_ages_are_judged_when_a_clock_has_held_after_a_jump(alone: Trio) -> None:
+async def test_expiry_resumes_once_the_clock_is_steady_after_a_step(alone: FakeCluster) -> None:
     """Two hours of downtime, for example, cannot be distinguished from a wrong clock immediately."""
-    alone.clock.set_wall(2 * HOUR_S * 1000)
-    service = await look(alone)
+    alone.clock.step_wall_clock(2 * HOUR_S * 1000)
+    service = await run_clock_rounds(alone)
     assert service.reader.upload(2) is not None
     alone.clock.advance(limits.CLOCK_PROVED_S)
-    await look(alone)
+    await run_clock_rounds(alone)
     assert service.reader.upload(2) is None
     assert service.reader.removed("/", limit=10).entries == []
 
 
-async def test_a_lease_outlives_a_jump(alone: Trio) -> None:
+async def test_lease_survives_a_forward_clock_step(alone: FakeCluster) -> None:
     proposer = alone.leader.proposer
     taken = (await proposer.propose(LeaseAcquire("/job", "alive", 30_000))).lease
-    alone.clock.set_wall(60 * DAY_MS)
+    alone.clock.step_wall_clock(60 * DAY_MS)
     await alone.put("/f", b"")
     await alone.put("/g", b"")
-    (lease,) = alone.leader.access.leases()
+    (lease,) = alone.leader.access.visible_leases()
     assert taken is not None
     assert lease.expires_at_ms == taken.expires_at_ms + 60 * DAY_MS

@@ -17,13 +17,13 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION, UNDECIDED
 from raftfs.errors import DataTooNew, Unavailable, UpgradeUnfinished
 from raftfs.fault_injection.in_memory.fakes import FakeTransport
 from raftfs.server.consensus import Configuration, MemberRecord
-from raftfs.server.service.cluster.format_upgrade import FormatSwitcher, next_version
+from raftfs.server.service.cluster.format_upgrade import FormatUpgrader, choose_next_format
 from raftfs.server.service.cluster.status import NodeStatus
 from raftfs.server.state import MakeDirectory, StateMachine
-from tests.support.three_services import Trio
+from tests.support.three_services import FakeCluster
 
 
-def code(newest: int) -> NodeStatus:
+def supports(newest: int) -> NodeStatus:
     """Return the status of a member that supports this format and the previous one."""
     return NodeStatus(0, 0, 0, 0, format_min=max(1, newest - 1), format_max=newest)
 
@@ -31,132 +31,134 @@ def code(newest: int) -> NodeStatus:
 @pytest.mark.parametrize(
     ("members", "version"),
     [
-        ([code(6), code(6), code(6)], 6),
-        ([code(6), code(6), code(5)], None),
-        ([code(6), code(6), None], None),
-        ([code(5), code(5), code(5)], None),
-        ([code(6)], 6),
+        ([supports(6), supports(6), supports(6)], 6),
+        ([supports(6), supports(6), supports(5)], None),
+        ([supports(6), supports(6), None], None),
+        ([supports(5), supports(5), supports(5)], None),
+        ([supports(6)], 6),
         ([], None),
     ],
 )
 @pytest.mark.parametrize("patient", [True, False])
-def test_a_switch_needs_every_member(members: list[NodeStatus | None], version: int | None, patient: bool) -> None:
-    assert next_version(5, members, patient=patient) == version
+def test_format_upgrade_requires_every_member(
+    members: list[NodeStatus | None], version: int | None, patient: bool
+) -> None:
+    assert choose_next_format(5, members, patient=patient) == version
 
 
 @pytest.mark.parametrize(
     ("members", "patient", "version"),
     [
-        ([code(6), code(6), code(6)], True, 6),
-        ([code(6), code(5), code(6)], True, 5),
-        ([code(6), code(6), None], True, None),
-        ([code(6), code(6), None], False, 6),
-        ([code(6), code(5), None], False, 5),
-        ([code(7), code(5), code(6)], False, None),  # no format is common to all
+        ([supports(6), supports(6), supports(6)], True, 6),
+        ([supports(6), supports(5), supports(6)], True, 5),
+        ([supports(6), supports(6), None], True, None),
+        ([supports(6), supports(6), None], False, 6),
+        ([supports(6), supports(5), None], False, 5),
+        ([supports(7), supports(5), supports(6)], False, None),  # no format is common to all
     ],
 )
-def test_a_new_cluster_begins_with_what_all_understand(
+def test_new_cluster_starts_with_the_newest_format_that_all_members_support(
     members: list[NodeStatus | None], patient: bool, version: int | None
 ) -> None:
-    assert next_version(UNDECIDED, members, patient=patient) == version
+    assert choose_next_format(UNDECIDED, members, patient=patient) == version
 
 
 @asynccontextmanager
-async def undecided(folder: Path) -> AsyncIterator[Trio]:
-    trio = Trio(folder, version=UNDECIDED)
+async def unformed_cluster(directory: Path) -> AsyncIterator[FakeCluster]:
+    trio = FakeCluster(directory, version=UNDECIDED)
     try:
         yield trio
     finally:
         await trio.close()
 
 
-def formats(trio: Trio) -> list[int]:
-    return [machine.version for machine in trio.machines.values()]
+def active_formats(trio: FakeCluster) -> list[int]:
+    return [machine.active_format for machine in trio.machines.values()]
 
 
-async def test_a_cluster_is_formed_and_takes_nothing_before(tmp_path: Path) -> None:
-    async with undecided(tmp_path) as trio:
+async def test_writes_are_rejected_until_the_cluster_is_formed(tmp_path: Path) -> None:
+    async with unformed_cluster(tmp_path) as trio:
         with pytest.raises(Unavailable, match="still forming") as refused:
             await trio.leader.proposer.propose(MakeDirectory("/early"))
         assert refused.value.outcome == "not_applied"
-        assert ("format", False) in [(name, good) for name, good, _ in trio.leader.cluster.ready()]
+        assert ("format", False) in [(name, good) for name, good, _ in trio.leader.cluster.readiness_checks()]
         assert trio.log.entries == [], "refused before it came into the log"
-        await asyncio.wait_for(trio.leader.versions.run(), 20)
-        assert formats(trio) == [FORMAT_VERSION] * 3
+        await asyncio.wait_for(trio.leader.format_switcher.run(), 20)
+        assert active_formats(trio) == [FORMAT_VERSION] * 3
         await trio.leader.proposer.propose(MakeDirectory("/late"))
         status = await trio.leader.cluster.status()
         assert status.format == FORMAT_VERSION
         assert {member.formats.max for member in status.members if member.formats} == {FORMAT_VERSION}
-        assert ("format", True) in [(name, good) for name, good, _ in trio.leader.cluster.ready()]
+        assert ("format", True) in [(name, good) for name, good, _ in trio.leader.cluster.readiness_checks()]
 
 
-async def test_a_cluster_of_which_one_is_down_is_formed_after_a_while(tmp_path: Path) -> None:
-    async with undecided(tmp_path) as trio:
+async def test_cluster_with_one_member_down_is_formed_after_a_timeout(tmp_path: Path) -> None:
+    async with unformed_cluster(tmp_path) as trio:
         trio.network.down.add("n3")
         for _ in range(3):
-            await trio.leader.versions.round(UNDECIDED)
-        assert formats(trio) == [UNDECIDED] * 3, "it waits for the third"
+            await trio.leader.format_switcher.run_round(UNDECIDED)
+        assert active_formats(trio) == [UNDECIDED] * 3, "it waits for the third"
         trio.clock.advance(limits.FORMING_S_MAX)
-        await trio.leader.versions.round(UNDECIDED)
-        assert formats(trio) == [FORMAT_VERSION, FORMAT_VERSION, UNDECIDED]
+        await trio.leader.format_switcher.run_round(UNDECIDED)
+        assert active_formats(trio) == [FORMAT_VERSION, FORMAT_VERSION, UNDECIDED]
 
 
-async def test_a_member_that_does_not_vote_yet_counts_too(tmp_path: Path) -> None:
-    async with undecided(tmp_path) as trio:
+async def test_format_choice_also_waits_for_learners(tmp_path: Path) -> None:
+    async with unformed_cluster(tmp_path) as trio:
         three = trio.log.configuration
         learner = MemberRecord("n4", "127.0.0.1:7414", "http://127.0.0.1:7404", voter=False)
         trio.log.configuration = Configuration((*three.members, learner))
         trio.network.down.add("n4")
-        await trio.leader.versions.round(UNDECIDED)
-        assert formats(trio) == [UNDECIDED] * 3, "nobody knows what n4 understands"
+        await trio.leader.format_switcher.run_round(UNDECIDED)
+        assert active_formats(trio) == [UNDECIDED] * 3, "nobody knows what n4 understands"
         trio.log.configuration = three
-        await trio.leader.versions.round(UNDECIDED)
-        assert formats(trio) == [FORMAT_VERSION] * 3
+        await trio.leader.format_switcher.run_round(UNDECIDED)
+        assert active_formats(trio) == [FORMAT_VERSION] * 3
 
 
-async def test_clusters_that_are_created_at_the_same_instant_have_different_identities(tmp_path: Path) -> None:
+async def test_clusters_created_at_the_same_instant_have_different_identities(tmp_path: Path) -> None:
     found = []
     for name in "ab":
         (tmp_path / name).mkdir()
-        async with undecided(tmp_path / name) as trio:
-            await trio.leader.versions.round(UNDECIDED)
-            found.append({(one.reader.identity(), one.reader.timeline(0)) for one in trio.services.values()})
+        async with unformed_cluster(tmp_path / name) as trio:
+            await trio.leader.format_switcher.run_round(UNDECIDED)
+            found.append({(one.reader.cluster_identity(), one.reader.timeline(0)) for one in trio.services.values()})
     (one,), (other,) = found
     assert set(one).isdisjoint(other)
 
 
-async def test_nobody_but_the_leader_asks(tmp_path: Path) -> None:
-    async with undecided(tmp_path) as trio:
-        await trio.services["n2"].versions.round(UNDECIDED)
+async def test_only_the_leader_queries_the_supported_formats(tmp_path: Path) -> None:
+    async with unformed_cluster(tmp_path) as trio:
+        await trio.services["n2"].format_switcher.run_round(UNDECIDED)
         assert not trio.network.requests
-        assert formats(trio) == [UNDECIDED] * 3
+        assert active_formats(trio) == [UNDECIDED] * 3
 
 
 @pytest.mark.parametrize("manual", [True, False])
-async def test_a_switch_can_be_held_up(tmp_path: Path, manual: bool) -> None:
+async def test_disabling_auto_switch_suppresses_the_format_check(tmp_path: Path, manual: bool) -> None:
     """The leader supports one format more than the others. It queries them unless upgrades are manual."""
-    trio = Trio(tmp_path, auto_switch=not manual)
+    trio = FakeCluster(tmp_path, auto_switch=not manual)
     leader = trio.leader
-    gate = FormatSwitcher(leader.context, leader.cluster, leader.proposer, newest=FORMAT_VERSION + 1)
-    await gate.round(FORMAT_VERSION)
+    upgrader = FormatUpgrader(leader.context, leader.cluster, leader.proposer, newest=FORMAT_VERSION + 1)
+    await upgrader.run_round(FORMAT_VERSION)
     assert trio.network.requests["n2", "status"] == (0 if manual else 1)
-    assert formats(trio) == [FORMAT_VERSION] * 3
+    assert active_formats(trio) == [FORMAT_VERSION] * 3
     await trio.close()
 
 
-async def test_what_needs_a_newer_format_is_refused_before_it_is_proposed(tmp_path: Path) -> None:
-    trio = Trio(tmp_path)
+async def test_command_that_needs_a_newer_format_is_rejected_before_it_is_proposed(tmp_path: Path) -> None:
+    trio = FakeCluster(tmp_path)
     await trio.leader.proposer.propose(MakeDirectory("/a"))
     before = len(trio.log.entries)
     with pytest.raises(UpgradeUnfinished, match=f"requires data format {FORMAT_VERSION + 1}") as refused:
-        trio.leader.proposer.require_version(FORMAT_VERSION + 1)
+        trio.leader.proposer.require_format(FORMAT_VERSION + 1)
     assert refused.value.outcome == "not_applied"
     assert len(trio.log.entries) == before
     await trio.close()
 
 
-async def test_a_snapshot_of_a_newer_format_ends_the_node_instead_of_being_fetched_for_ever(tmp_path: Path) -> None:
-    trio = Trio(tmp_path)
+async def test_state_snapshot_of_a_newer_format_stops_the_node_instead_of_retrying(tmp_path: Path) -> None:
+    trio = FakeCluster(tmp_path)
     newer = tmp_path / "newer.db"
     with closing(StateMachine(newer, version=FORMAT_VERSION)) as state:
         state.apply(1, 1, [])
@@ -165,19 +167,19 @@ async def test_a_snapshot_of_a_newer_format_ends_the_node_instead_of_being_fetch
         db.execute("PRAGMA wal_checkpoint(TRUNCATE)")
     data = newer.read_bytes()
 
-    async def opened(_peer: str, _payload: bytes) -> bytes:
+    async def on_open(_peer: str, _payload: bytes) -> bytes:
         return msgspec.msgpack.encode([1, 1000, 1, len(data), blake3(data).digest()])
 
-    async def read(_peer: str, _payload: bytes) -> bytes:
+    async def on_read(_peer: str, _payload: bytes) -> bytes:
         return data
 
     leader = FakeTransport(trio.network, "n1")
-    leader.handle("snapshot.open", opened)
-    leader.handle("snapshot.read", read)
-    fetcher = trio.services["n2"].snapshots
-    fetcher.behind("n1")
-    await asyncio.wait_for(fetcher.ready.wait(), 20)
-    assert isinstance(fetcher.too_new, DataTooNew)
-    assert f"install a release that supports format {FORMAT_VERSION + 1}" in str(fetcher.too_new)
+    leader.set_handler("snapshot.open", on_open)
+    leader.set_handler("snapshot.read", on_read)
+    fetcher = trio.services["n2"].snapshot_fetcher
+    fetcher.start_catch_up("n1")
+    await asyncio.wait_for(fetcher.restart_needed.wait(), 20)
+    assert isinstance(fetcher.format_error, DataTooNew)
+    assert f"install a release that supports format {FORMAT_VERSION + 1}" in str(fetcher.format_error)
     assert not (tmp_path / "n2" / "snapshot" / "ready.json").exists(), "nothing is left to be installed"
     await trio.close()

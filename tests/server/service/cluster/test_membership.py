@@ -12,7 +12,7 @@ import pytest
 from raftfs import limits
 from raftfs.errors import Conflict, InvalidRequest, NotFound, NotLeader, Unavailable
 from raftfs.server.consensus import MemberRecord
-from tests.support.three_services import Trio, pieces, trio, until
+from tests.support.three_services import FakeCluster, fake_cluster, pieces, until
 
 BIG = b"b" * 5_000_000
 
@@ -21,39 +21,39 @@ def addresses(name: str) -> tuple[str, str]:
     return f"{name}.example:1", f"http://{name}.example:2"
 
 
-def let_listen(cluster: Trio, name: str, uuid: str) -> None:
+def set_learner(cluster: FakeCluster, name: str, uuid: str) -> None:
     """Record a member as a learner with this data directory."""
     record = MemberRecord(name, *addresses(name), uuid=uuid, voter=False)
     cluster.log.configuration = cluster.log.configuration.with_member(record)
 
 
-async def test_a_new_member_listens_until_it_has_every_chunk(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
-        let_listen(cluster, "n4", "u4")
-        async with cluster.without("n4"):
+async def test_learner_is_promoted_only_when_it_has_every_chunk(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
+        set_learner(cluster, "n4", "u4")
+        async with cluster.member_down("n4"):
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n4")
         members = cluster.leader.members
-        await members.round()
+        await members.run_round()
         assert "n4" not in cluster.log.configuration.voters, "it has the log, and not the chunks"
         await cluster.backfill("n4")
-        await members.round()
+        await members.run_round()
         assert "n4" in cluster.log.configuration.voters
 
 
-async def test_a_member_that_lags_does_not_vote_yet(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
-        let_listen(cluster, "n4", "u4")
+async def test_lagging_learner_is_not_promoted(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
+        set_learner(cluster, "n4", "u4")
         cluster.log.slow.add("n4")
         await cluster.put("/small", b"small")
         await cluster.backfill("n4")
-        await cluster.leader.members.round()
+        await cluster.leader.members.run_round()
         assert "n4" not in cluster.log.configuration.voters
 
 
-async def test_nobody_goes_while_the_others_lack_chunks(tmp_path: Path) -> None:
-    async with trio(tmp_path, request_deadline_s=1.0) as cluster:
-        async with cluster.without("n3"):
+async def test_removal_is_rejected_while_the_other_members_lack_chunks(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, request_deadline_s=1.0) as cluster:
+        async with cluster.member_down("n3"):
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         await cluster.backfill("n1")
@@ -64,11 +64,11 @@ async def test_nobody_goes_while_the_others_lack_chunks(tmp_path: Path) -> None:
         assert cluster.log.configuration.voters == {"n1", "n3"}
 
 
-async def test_a_learner_with_the_only_copy_of_a_chunk_stays(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4, request_deadline_s=1.0) as cluster:
+async def test_learner_with_the_last_replica_of_a_chunk_is_not_removed_or_replaced(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4, request_deadline_s=1.0) as cluster:
         await cluster.put("/big", pieces(BIG), size=len(BIG))
         await until(lambda: cluster.digests("n4") == cluster.digests("n1"))
-        let_listen(cluster, "n4", "u4")
+        set_learner(cluster, "n4", "u4")
         for name in ("n1", "n2", "n3"):
             for digest in cluster.digests(name):
                 cluster.chunk_file(name, digest).unlink()
@@ -84,8 +84,8 @@ async def test_a_learner_with_the_only_copy_of_a_chunk_stays(tmp_path: Path) -> 
         assert cluster.log.configuration.ids == {"n1", "n2", "n3"}
 
 
-async def test_nobody_goes_if_the_rest_would_be_without_a_quorum(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
+async def test_removal_is_rejected_if_the_remaining_members_have_no_quorum(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
         await cluster.backfill("n1")
         cluster.network.down.add("n3")
         for force in (False, True):
@@ -93,8 +93,8 @@ async def test_nobody_goes_if_the_rest_would_be_without_a_quorum(tmp_path: Path)
                 await cluster.leader.members.remove("n2", force=force, timeout_s=0.3)
 
 
-async def test_a_lost_member_is_replaced_once(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
+async def test_replacing_a_lost_member_is_idempotent(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
         members = cluster.leader.members
         for name in ("n1", "n2"):
             await cluster.backfill(name)
@@ -108,37 +108,37 @@ async def test_a_lost_member_is_replaced_once(tmp_path: Path) -> None:
         assert cluster.log.configuration.get("n3") == replaced
 
 
-def bind(cluster: Trio, name: str, uuid: str) -> None:
+def bind_directory(cluster: FakeCluster, name: str, uuid: str) -> None:
     """Bind a data directory to a member, as the leader does when the member first connects."""
     record = cluster.log.configuration.get(name)
     assert record is not None
     cluster.log.configuration = cluster.log.configuration.with_member(msgspec.structs.replace(record, uuid=uuid))
 
 
-async def test_a_replacement_that_is_asked_for_twice_leaves_the_new_machine_alone(tmp_path: Path) -> None:
+async def test_retried_replacement_does_not_affect_the_new_machine(tmp_path: Path) -> None:
     """The first response was lost. The retry arrives after the new machine has joined, while it is briefly offline."""
-    async with trio(tmp_path) as cluster:
+    async with fake_cluster(tmp_path) as cluster:
         members = cluster.leader.members
         await cluster.backfill("n2")
-        bind(cluster, "n3", "lost")
+        bind_directory(cluster, "n3", "lost")
         cluster.network.down.add("n3")
         await members.replace("n3", uuid="lost")
         await members.replace("n3", uuid="lost")
-        bind(cluster, "n3", "new")
-        came = cluster.log.configuration
+        bind_directory(cluster, "n3", "new")
+        after_join = cluster.log.configuration
         with pytest.raises(Conflict, match=r"different data directory \(uuid new\) from .* \(lost\)"):
             await members.replace("n3", uuid="lost", force=True)
         cluster.network.down.discard("n3")
         await members.replace("n3", uuid="lost")  # the new machine is reachable, so this is a no-op
-        assert cluster.log.configuration == came
+        assert cluster.log.configuration == after_join
         with pytest.raises(Conflict, match="now has a different data directory"):
             await members.replace("n3", *addresses("elsewhere"), uuid="lost")
 
 
-async def test_a_removal_that_is_carried_out_late_leaves_alone_who_was_added_again(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
+async def test_delayed_removal_does_not_affect_a_member_that_was_added_again(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
         members = cluster.leader.members
-        let_listen(cluster, "n4", "first")
+        set_learner(cluster, "n4", "first")
         await members.remove("n4", uuid="first")
         await members.remove("n4", uuid="first")  # already applied
         with pytest.raises(NotFound):
@@ -146,17 +146,17 @@ async def test_a_removal_that_is_carried_out_late_leaves_alone_who_was_added_aga
         assert await members.add("n4", *addresses("n4"))
         with pytest.raises(Conflict, match=r"different data directory \(uuid none yet\) from .* \(first\)"):
             await members.remove("n4", uuid="first")
-        bind(cluster, "n4", "second")
+        bind_directory(cluster, "n4", "second")
         with pytest.raises(Conflict, match=r"different data directory \(uuid second\)"):
             await members.remove("n4", uuid="first", force=True)
         assert "n4" in cluster.log.configuration.ids
         await members.remove("n4", uuid="second")
 
 
-async def test_waiting_for_chunks_and_the_change_share_one_deadline(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
+async def test_chunk_check_and_membership_change_share_one_deadline(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
         members = cluster.leader.members
-        async with cluster.without("n3"):
+        async with cluster.member_down("n3"):
             await cluster.put("/big", pieces(BIG), size=len(BIG))
         cluster.log.catch_up("n3")
         removing = asyncio.create_task(members.remove("n2", timeout_s=1000.0))
@@ -164,12 +164,12 @@ async def test_waiting_for_chunks_and_the_change_share_one_deadline(tmp_path: Pa
         for name in ("n1", "n3"):
             await cluster.backfill(name)
         await removing
-        assert cluster.log.change_s <= 1000.0 - limits.MEMBERS_POLL_S
+        assert cluster.log.last_change_timeout_s <= 1000.0 - limits.MEMBERS_POLL_S
 
 
-async def test_nothing_is_called_done_that_may_be_lost(tmp_path: Path) -> None:
+async def test_uncommitted_membership_change_is_not_reported_as_applied(tmp_path: Path) -> None:
     """The leader's log contains the change, but without the other members it cannot know that it is committed."""
-    async with trio(tmp_path) as cluster:
+    async with fake_cluster(tmp_path) as cluster:
         members = cluster.leader.members
         assert await members.add("n4", *addresses("n4"))
         for name in ("n2", "n3"):
@@ -186,11 +186,11 @@ async def test_nothing_is_called_done_that_may_be_lost(tmp_path: Path) -> None:
             await members.remove("n5")
 
 
-async def test_what_waits_while_another_request_does_the_same_leaves_the_new_machine_alone(tmp_path: Path) -> None:
+async def test_concurrent_replacements_do_not_affect_the_new_machine(tmp_path: Path) -> None:
     """Neither request names a data directory. Both see the same member, and wait until it can be replaced safely."""
-    async with trio(tmp_path) as cluster:
+    async with fake_cluster(tmp_path) as cluster:
         members = cluster.leader.members
-        bind(cluster, "n3", "lost")
+        bind_directory(cluster, "n3", "lost")
         cluster.network.down.add("n3")
         await cluster.put("/big", pieces(BIG), size=len(BIG))
         await cluster.backfill("n1")
@@ -200,7 +200,7 @@ async def test_what_waits_while_another_request_does_the_same_leaves_the_new_mac
         await asyncio.sleep(0)
         await cluster.backfill("n2")
         await first
-        bind(cluster, "n3", "new")
+        bind_directory(cluster, "n3", "new")
         with suppress(Conflict):  # or it succeeds, if it checked before the new machine joined
             await second
         record = cluster.log.configuration.get("n3")
@@ -208,25 +208,25 @@ async def test_what_waits_while_another_request_does_the_same_leaves_the_new_mac
         assert record.uuid == "new"
 
 
-async def test_who_was_replaced_while_it_was_asked_does_not_vote(tmp_path: Path) -> None:
+async def test_learner_replaced_during_its_status_query_is_not_promoted(tmp_path: Path) -> None:
     """The status of the old data directory says nothing about the new one."""
-    async with trio(tmp_path, 4) as cluster:
-        let_listen(cluster, "n4", "old")
+    async with fake_cluster(tmp_path, 4) as cluster:
+        set_learner(cluster, "n4", "old")
         await cluster.put("/small", b"small")
         await cluster.backfill("n4")
         cluster.network.block("n2", "status")  # stalls the round
-        promoting = asyncio.create_task(cluster.leader.members.round())
+        promoting = asyncio.create_task(cluster.leader.members.run_round())
         await asyncio.sleep(0.05)
-        bind(cluster, "n4", "new")
+        bind_directory(cluster, "n4", "new")
         cluster.network.unblock("n2", "status")
         await promoting
         assert "n4" not in cluster.log.configuration.voters
-        await cluster.leader.members.round()
+        await cluster.leader.members.run_round()
         assert "n4" in cluster.log.configuration.voters
 
 
-async def test_a_member_that_is_too_busy_to_answer_is_not_replaced(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
+async def test_member_that_is_too_busy_to_respond_is_not_replaced(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
         before = cluster.log.configuration
         cluster.network.block("n3", "status")
         with pytest.raises(Conflict, match="is still running"):
@@ -235,8 +235,8 @@ async def test_a_member_that_is_too_busy_to_answer_is_not_replaced(tmp_path: Pat
         cluster.network.unblock("n3", "status")
 
 
-async def test_what_cannot_be_is_refused(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
+async def test_invalid_membership_requests_are_rejected(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
         members = cluster.leader.members
         with pytest.raises(NotFound, match="members are n1, n2, n3"):
             await members.remove("n9")
@@ -247,13 +247,13 @@ async def test_what_cannot_be_is_refused(tmp_path: Path) -> None:
         assert await members.add("n4", *addresses("n4"))
         assert not await members.add("n4", *addresses("n4")), "a repetition"
         with pytest.raises(Conflict, match="is not a voter yet"):
-            await members.transfer("n4")
+            await members.transfer_leadership("n4")
         with pytest.raises(NotLeader):
             await cluster.services["n2"].members.remove("n3")
 
 
-async def test_a_leader_that_is_removed_hands_over_first(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
+async def test_leader_transfers_the_leadership_before_it_is_removed(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
         with pytest.raises(NotLeader):
             await cluster.leader.members.remove("n1")
         assert cluster.log.leader != "n1"

@@ -10,10 +10,10 @@ from pydantic import BaseModel
 
 from raftfs import models
 from raftfs.http import json_response
-from tests.support.three_services import Trio
+from tests.support.three_services import FakeCluster
 
 
-async def test_a_node_says_all_that_the_models_have_and_nothing_else(three: Trio) -> None:
+async def test_reports_contain_exactly_the_fields_of_their_models(three: FakeCluster) -> None:
     service = three.leader
     await three.put("/a", b"a")
     leader: dict[str, Any] = {"leader": service.cluster.leader}
@@ -27,6 +27,6 @@ async def test_a_node_says_all_that_the_models_have_and_nothing_else(three: Trio
         assert model.model_validate_json(body, strict=True).model_dump() == json.loads(body)
 
 
-def test_nothing_else_becomes_json() -> None:
+def test_other_objects_cannot_be_encoded_as_json() -> None:
     with pytest.raises(NotImplementedError, match="Trio cannot be encoded as JSON"):
-        json_response({"a": Trio.__new__(Trio)})
+        json_response({"a": FakeCluster.__new__(FakeCluster)})

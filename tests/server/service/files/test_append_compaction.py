@@ -8,18 +8,18 @@ from blake3 import blake3
 
 from raftfs.limits import INLINE_BYTES_MAX, SEALED_BYTES_MIN
 from raftfs.server.service import ReadOptions, WriteOptions
-from raftfs.server.service.files.body import Body
+from raftfs.server.service.files.body import UploadBody
 from raftfs.server.state.commands import Append, Stat
-from tests.support.three_services import LINEAR, Trio, only, pieces, until
+from tests.support.three_services import LINEAR, FakeCluster, only, pieces, until
 
 
-async def append(three: Trio, data: bytes) -> Stat:
-    done = await three.leader.uploads.put(Append("/log", 0), Body(pieces(data), len(data)), WriteOptions())
+async def append(three: FakeCluster, data: bytes) -> Stat:
+    done = await three.leader.uploads.put(Append("/log", 0), UploadBody(pieces(data), len(data)), WriteOptions())
     assert done.stat is not None
     return done.stat
 
 
-async def test_small_appends_become_a_chunk_on_every_node(three: Trio) -> None:
+async def test_small_appends_become_a_chunk_on_every_node(three: FakeCluster) -> None:
     line = os.urandom(INLINE_BYTES_MAX)
     count = SEALED_BYTES_MIN // len(line)
     early, *_ = [await append(three, line) for _ in range(count)]
@@ -31,7 +31,7 @@ async def test_small_appends_become_a_chunk_on_every_node(three: Trio) -> None:
         assert await three.read(name, "/log", ReadOptions(revision=early.revision)) == line
 
 
-async def test_bytes_that_no_append_follows_any_more_are_sealed_too(three: Trio) -> None:
+async def test_small_appends_are_compacted_when_a_large_append_follows(three: FakeCluster) -> None:
     small, large = os.urandom(INLINE_BYTES_MAX), os.urandom(INLINE_BYTES_MAX + 1)
     for data in (small, small, large):
         await append(three, data)
@@ -39,7 +39,7 @@ async def test_bytes_that_no_append_follows_any_more_are_sealed_too(three: Trio)
     assert await three.read("n3", "/log") == small * 2 + large
 
 
-async def test_appends_do_not_wait_for_a_chunk(three: Trio) -> None:
+async def test_appends_do_not_wait_for_compaction(three: FakeCluster) -> None:
     line = os.urandom(INLINE_BYTES_MAX)
     count = SEALED_BYTES_MIN // len(line)
     for peer in ("n2", "n3"):
@@ -53,7 +53,7 @@ async def test_appends_do_not_wait_for_a_chunk(three: Trio) -> None:
     assert await three.read("n2", "/log") == line * (count + 3)
 
 
-async def test_an_old_version_can_be_exported_with_digests(three: Trio) -> None:
+async def test_an_old_version_can_be_exported_with_digests(three: FakeCluster) -> None:
     """An old version may end in the middle of a chunk that was created later."""
     line = os.urandom(INLINE_BYTES_MAX)
     stats = [await append(three, line) for _ in range(SEALED_BYTES_MIN // len(line))]

@@ -15,18 +15,18 @@ from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.compose import Slice
 from raftfs.server.state import CommitFile, Reader, SetSettings, SnapshotCreate
-from tests.server.service.placed_chunks import place
-from tests.support.three_services import LINEAR, Trio, trio, until
+from tests.server.service.placed_chunks import set_placement
+from tests.support.three_services import LINEAR, FakeCluster, fake_cluster, until
 
 CHUNK = limits.CHUNK_BYTES
 
 
-async def prune(three: Trio) -> None:
+async def prune(three: FakeCluster) -> None:
     await three.leader.proposer.propose(SetSettings({"history_age_s": 0}))
-    await three.leader.expiry.prune_history()
+    await three.leader.retention.prune_history()
 
 
-async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Trio) -> None:
+async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: FakeCluster) -> None:
     chunks = limits.EXPORT_HASHED_BYTES_MAX // CHUNK + 3
     data, parts = bytearray(chunks * CHUNK), list[Slice | bytes]()
     await three.put("/f", bytes(data))
@@ -35,7 +35,7 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Tr
         data[at : at + 1] = new
         parts += [Slice("/f", start, at - start), new, Slice("/f", at + 1, start + CHUNK - at - 1)]
     await three.leader.composer.compose(CommitFile("/f", 0), parts, WriteOptions())
-    assert three.leader.reader.patched(three.leader.reader.open("/f").content) is not None
+    assert three.leader.reader.patched_content(three.leader.reader.open("/f").content) is not None
 
     files = three.leader.files
     first, _ = await files.export("/f", LINEAR, limit=100, cursor=None, since=None)
@@ -48,19 +48,19 @@ async def test_an_export_page_hashes_a_bounded_number_of_patched_bytes(three: Tr
 
 
 @pytest.mark.parametrize("read", ["list", "history", "removed"])
-async def test_a_cancelled_read_frees_the_reader_thread(three: Trio, read: str) -> None:
+async def test_a_cancelled_read_frees_the_reader_thread(three: FakeCluster, read: str) -> None:
     await three.put("/f", b"")
     await three.leader.files.remove("/f", kind="any", recursive=False, if_match=None, write=WriteOptions())
-    began, test_ended = threading.Event(), threading.Event()
+    started, test_ended = threading.Event(), threading.Event()
 
     def endless(reader: Reader) -> None:
-        began.set()
+        started.set()
         while not test_ended.is_set():
             getattr(reader, read)("/", limit=10)
 
     running = asyncio.create_task(three.leader.files.query("/", LINEAR, endless))
     try:
-        await until(began.is_set)
+        await until(started.is_set)
         running.cancel()
         await three.put("/new", b"")
         page, _ = await three.leader.files.query("/", LINEAR, lambda reader: reader.list("/", limit=10))
@@ -69,7 +69,7 @@ async def test_a_cancelled_read_frees_the_reader_thread(three: Trio, read: str) 
         test_ended.set()
 
 
-async def test_a_list_that_makes_progress_keeps_its_revision(three: Trio) -> None:
+async def test_paginated_listing_protects_its_revision_from_pruning(three: FakeCluster) -> None:
     for name in "abc":
         first, _ = await three.put(f"/{name}", b"old")
 
@@ -89,14 +89,14 @@ async def test_a_list_that_makes_progress_keeps_its_revision(three: Trio) -> Non
         await three.read("n1", "/c", ReadOptions(revision=first.revision))
 
 
-async def test_a_hold_survives_an_election_and_ends_with_its_node(three: Trio) -> None:
+async def test_revision_hold_survives_an_election_and_expires_when_its_node_is_down(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
     then = ReadOptions(revision=old.revision)
-    with three.services["n3"].files.holds.download(old.revision, "archive"):
+    with three.services["n3"].files.holds.hold_for_download(old.revision, "archive"):
         await three.put("/f", b"new")
         await prune(three)
         three.network.down.add("n3")
-        three.log.lead("n2")
+        three.log.set_leader("n2")
         await prune(three)
         assert await three.read("n2", "/f", then) == b"old"
         three.clock.advance(limits.HOLD_GRACE_S + 1)
@@ -105,33 +105,33 @@ async def test_a_hold_survives_an_election_and_ends_with_its_node(three: Trio) -
             await three.read("n2", "/f", then)
 
 
-async def test_holds_do_not_count_as_snapshots(three: Trio) -> None:
+async def test_revision_holds_do_not_count_towards_the_snapshot_limit(three: FakeCluster) -> None:
     old, _ = await three.put("/f", b"old")
     for number in range(limits.SNAPSHOTS_MAX - 1):
         await three.leader.proposer.propose(SnapshotCreate(str(number), 0, None))
-    with three.leader.files.holds.download(old.revision, "archive"):
+    with three.leader.files.holds.hold_for_download(old.revision, "archive"):
         new, _ = await three.put("/f", b"new")
         await prune(three)
         await three.leader.proposer.propose(SnapshotCreate("last", 0, None))
-        with three.leader.files.holds.download(new.revision, "archive"):
+        with three.leader.files.holds.hold_for_download(new.revision, "archive"):
             await three.put("/f", b"newest")
             await prune(three)
             found = [await three.read("n1", "/f", ReadOptions(revision=one.revision)) for one in (old, new)]
             assert found == [b"old", b"new"]
 
 
-async def test_a_slow_download_keeps_its_chunks_on_other_members(tmp_path: Path) -> None:
+async def test_slow_download_protects_its_chunks_on_other_members(tmp_path: Path) -> None:
     data = random.Random(0).randbytes(6 * CHUNK)
-    async with trio(tmp_path, 4) as four:
-        await place(four, "n1 n2 n3", "n1 n2 n3")
+    async with fake_cluster(tmp_path, 4) as four:
+        await set_placement(four, "n1 n2 n3", "n1 n2 n3")
         await four.put("/f", data)
         opened = await four.services["n4"].files.open("/f", LINEAR)
         async with aclosing(opened.read(0, len(data))) as pieces:
             first = await anext(pieces)
             await four.put("/f", b"replaced")
             await prune(four)
-            await four.collect_everything()
+            await four.collect_garbage()
             assert first + b"".join([piece async for piece in pieces]) == data
         await prune(four)
-        await four.collect_everything()
+        await four.collect_garbage()
         assert four.digests("n1") == set()

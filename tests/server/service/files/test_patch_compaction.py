@@ -12,14 +12,14 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.compose import Slice
-from raftfs.server.state import CommitFile, Copy, Patch, PatchFile, Source, Transaction
-from tests.support.three_services import LINEAR, Trio, until
+from raftfs.server.state import CommitFile, Copy, Patch, PatchFile, SourceFile, Transaction
+from tests.support.three_services import LINEAR, FakeCluster, until
 
 CHUNK = limits.CHUNK_BYTES
 BIG = os.urandom(3 * CHUNK + 1000)
 
 
-async def overwrite(three: Trio, data: bytearray, at: int, new: bytes, path: str = "/f", **write) -> int:
+async def overwrite(three: FakeCluster, data: bytearray, at: int, new: bytes, path: str = "/f", **write) -> int:
     """Overwrite bytes in both the file and ``data``, and return the revision."""
     parts = [Slice(path, 0, at), new, Slice(path, min(len(data), at + len(new)))]
     done = await three.leader.composer.compose(CommitFile(path, 0), parts, WriteOptions(**write))
@@ -27,28 +27,28 @@ async def overwrite(three: Trio, data: bytearray, at: int, new: bytes, path: str
     return done.revision
 
 
-def patched(three: Trio, path: str = "/f"):
-    return three.leader.reader.patched(three.leader.reader.open(path).content)
+def patch_state(three: FakeCluster, path: str = "/f"):
+    return three.leader.reader.patched_content(three.leader.reader.open(path).content)
 
 
 @pytest.fixture
-async def data(three: Trio) -> bytearray:
+async def data(three: FakeCluster) -> bytearray:
     await three.put("/f", BIG)
     return bytearray(BIG)
 
 
-async def test_an_overwrite_is_one_entry_and_no_chunk(three: Trio, data) -> None:
-    chunks, index = three.digests("n1"), three.leader.reader.applied().index
+async def test_small_overwrite_takes_one_log_entry_and_no_chunk(three: FakeCluster, data) -> None:
+    chunks, index = three.digests("n1"), three.leader.reader.applied_position().index
     await overwrite(three, data, CHUNK - 100, os.urandom(4096))
-    assert (three.digests("n1"), three.leader.reader.applied().index) == (chunks, index + 1)
+    assert (three.digests("n1"), three.leader.reader.applied_position().index) == (chunks, index + 1)
     for name in three.names:
         assert await three.read(name, "/f") == data
 
 
-async def test_every_range_has_the_patches_also_where_threads_send_it(three: Trio, data) -> None:
-    chance = random.Random(1)
+async def test_range_reads_and_zero_copy_reads_include_patches(three: FakeCluster, data) -> None:
+    rng = random.Random(1)
     for at in (0, CHUNK - 1, 3 * CHUNK + 900, 5):
-        await overwrite(three, data, at, chance.randbytes(50_000))
+        await overwrite(three, data, at, rng.randbytes(50_000))
     file = await three.leader.files.open("/f", LINEAR)
     for start, stop in [(0, len(data)), (7, 8), (CHUNK, CHUNK + 60_000), (3 * CHUNK + 999, len(data) - 1)]:
         assert b"".join([piece async for piece in file.read(start, stop)]) == data[start:stop]
@@ -62,39 +62,39 @@ async def test_every_range_has_the_patches_also_where_threads_send_it(three: Tri
     assert at == len(data)
 
 
-async def test_enough_patches_are_folded_and_only_their_chunks_written(three: Trio, data) -> None:
+async def test_accumulated_patches_are_compacted_and_only_patched_chunks_rewritten(three: FakeCluster, data) -> None:
     chunks, versions = three.digests("n1"), {}
     for number in range(limits.SEALED_BYTES_MIN // limits.PATCH_BYTES_MAX):
         revision = await overwrite(three, data, CHUNK + number * 1000, os.urandom(limits.PATCH_BYTES_MAX))
         versions[revision] = bytes(data)
-    await until(lambda: patched(three) is None)
+    await until(lambda: patch_state(three) is None)
     assert three.digests("n1") - chunks == {blake3(data[CHUNK : 2 * CHUNK]).digest()}
     assert three.leader.reader.stat("/f").revision == revision
     for revision, expected in versions.items():
         assert await three.read("n2", "/f", ReadOptions(revision=revision)) == expected
 
 
-async def test_a_few_patches_are_folded_in_the_second_round(three: Trio, data) -> None:
+async def test_few_patches_are_compacted_in_the_second_round(three: FakeCluster, data) -> None:
     await overwrite(three, data, 0, b"few")
-    await three.leader.folder.round()
-    assert patched(three) is not None
-    await three.leader.folder.round()
-    assert patched(three) is None
+    await three.leader.patch_compactor.run_round()
+    assert patch_state(three) is not None
+    await three.leader.patch_compactor.run_round()
+    assert patch_state(three) is None
     assert await three.read("n3", "/f") == data
 
 
-async def test_patches_go_on_during_a_fold_and_wait_when_there_are_too_many(three: Trio, data) -> None:
+async def test_patching_continues_during_compaction_and_waits_at_the_limit(three: FakeCluster, data) -> None:
     for peer in ("n2", "n3"):
         three.network.block(peer, "chunk.put")
     for _ in range(2):  # compaction starts after the first iteration
         patches = [Patch(2 * number, os.urandom(1)) for number in range(limits.FOLD_PATCHES_MAX - 1)]
-        file = CommitFile("/f", len(data), sources=[Source("/f", three.leader.reader.stat("/f").revision)])
+        file = CommitFile("/f", len(data), sources=[SourceFile("/f", three.leader.reader.stat("/f").revision)])
         await three.leader.proposer.propose(PatchFile(file, patches))
         data[: 2 * len(patches) : 2] = b"".join(patch.data for patch in patches)
         await overwrite(three, data, CHUNK, os.urandom(100))
-    with pytest.raises(errors.DeadlineExceeded) as refused:
+    with pytest.raises(errors.DeadlineExceeded) as rejected:
         await overwrite(three, data, 0, b"never", timeout_s=0.05)
-    assert refused.value.outcome == "not_applied"
+    assert rejected.value.outcome == "not_applied"
     waiting = asyncio.create_task(overwrite(three, data, 0, b"later"))
     for peer in ("n2", "n3"):
         three.network.unblock(peer, "chunk.put")
@@ -102,7 +102,7 @@ async def test_patches_go_on_during_a_fold_and_wait_when_there_are_too_many(thre
     assert await three.read("n2", "/f") == data
 
 
-async def test_a_copy_and_its_original_are_patched_apart(three: Trio, data) -> None:
+async def test_copy_and_original_are_patched_independently(three: FakeCluster, data) -> None:
     await overwrite(three, data, 0, b"both")
     await three.leader.proposer.propose(Copy("/f", "/copy"))
     copy = bytearray(data)
@@ -112,7 +112,7 @@ async def test_a_copy_and_its_original_are_patched_apart(three: Trio, data) -> N
     assert (await three.read("n2", "/f"), await three.read("n2", "/copy")) == (data, copy)
 
 
-async def test_two_files_of_a_transaction_come_from_one_patched_source(three: Trio, data) -> None:
+async def test_transaction_composes_two_files_from_one_patched_source(three: FakeCluster, data) -> None:
     await overwrite(three, data, 0, b"first")
     parts = {number: [b"%d" % number, Slice("/f", 1)] for number in (0, 1)}
     command = Transaction([], [CommitFile("/0", 0), CommitFile("/1", 0)])
@@ -121,26 +121,26 @@ async def test_two_files_of_a_transaction_come_from_one_patched_source(three: Tr
         assert await three.read("n2", f"/{number}") == b"%d" % number + data[1:]
 
 
-async def test_a_patched_file_is_a_source(three: Trio, data) -> None:
+async def test_patched_file_can_be_a_compose_source(three: FakeCluster, data) -> None:
     await overwrite(three, data, CHUNK + 5, b"new")
     await three.leader.composer.compose(CommitFile("/made", 0), [Slice("/f", 1), Slice("/f")], WriteOptions())
     assert await three.read("n2", "/made") == data[1:] + data
-    assert patched(three) is not None
+    assert patch_state(three) is not None
 
 
-async def test_a_source_with_many_patched_chunks_is_folded_first(three: Trio, data) -> None:
+async def test_source_with_many_patched_chunks_is_compacted_first(three: FakeCluster, data) -> None:
     compose, count = three.leader.composer.compose, limits.COMPOSE_PATCHED_CHUNKS_MAX + 1
     await compose(CommitFile("/long", 0), [Slice("/f", 0, CHUNK)] * count, WriteOptions())
     parts = [part for number in range(count) for part in (b"new", Slice("/long", number * CHUNK + 3, CHUNK - 3))]
     await compose(CommitFile("/long", 0), parts, WriteOptions())
-    assert patched(three, "/long").chunks == count
+    assert patch_state(three, "/long").chunks == count
     await compose(CommitFile("/made", 0), [Slice("/long")], WriteOptions())
-    assert patched(three, "/long") is None
+    assert patch_state(three, "/long") is None
     file = await three.leader.files.open("/made", LINEAR)
     assert {piece async for piece in file.read(0, file.stat.size)} == {b"new" + BIG[3:CHUNK]}
 
 
-async def test_an_export_has_the_digests_of_patched_chunks(three: Trio, data) -> None:
+async def test_an_export_has_the_digests_of_patched_chunks(three: FakeCluster, data) -> None:
     await overwrite(three, data, CHUNK + 5, b"new")
     page, _ = await three.leader.files.export("/f", LINEAR, limit=10, cursor=None, since=None)
     expected = [blake3(data[at : at + CHUNK]).digest() for at in range(0, len(data), CHUNK)]

@@ -15,18 +15,18 @@ from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import ReadOptions
 from raftfs.server.state import MakeDirectory, Page, Reader, Remove
-from tests.support.three_services import LINEAR, STALE, Diary, Trio, only, pieces, trio, until
+from tests.support.three_services import LINEAR, STALE, FakeCluster, RecordingStore, fake_cluster, only, pieces, until
 
 CHUNK = limits.CHUNK_BYTES
 BIG = os.urandom(2 * CHUNK + 12_345)
 FIRST = hash_chunk(BIG[:CHUNK])
 
 
-async def settled(three: Trio) -> None:
+async def wait_until_replicated(three: FakeCluster) -> None:
     await until(lambda: all(len(three.digests(name)) == 3 for name in three.names))
 
 
-async def test_ranges(three: Trio) -> None:
+async def test_range_reads_return_the_requested_bytes(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     opened = await three.services["n2"].files.open("/f", LINEAR)
     end = len(BIG)
@@ -37,25 +37,25 @@ async def test_ranges(three: Trio) -> None:
         assert b"".join([piece async for piece in opened.read(start, stop)]) == BIG[start:stop], (start, stop)
 
 
-async def test_many_small_ranges_read_a_chunk_once_and_keep_few(tmp_path: Path) -> None:
-    async with trio(tmp_path, store=Diary) as three:
+async def test_small_range_reads_load_a_chunk_once_and_the_cache_is_bounded(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, store=RecordingStore) as three:
         await three.put("/f", BIG)
         files = three.leader.files
         opened = await files.open("/f", LINEAR)
         for start in range(0, CHUNK, CHUNK // 16):
             assert b"".join([piece async for piece in opened.read(start, start + 10)]) == BIG[start : start + 10]
         store = three.stores["n1"]
-        assert isinstance(store, Diary)
+        assert isinstance(store, RecordingStore)
         assert store.read == [FIRST]
         for number in range(limits.READ_RECENT_CHUNKS_MAX + 1):
             await three.put(f"/g{number}", os.urandom(limits.INLINE_BYTES_MAX + 1))
             opened = await files.open(f"/g{number}", LINEAR)
             assert [piece async for piece in opened.read(0, 1)]
-        assert len(files._read_memory.recent) == limits.READ_RECENT_CHUNKS_MAX
-        assert FIRST not in files._read_memory.recent
+        assert len(files._read_memory.chunk_cache) == limits.READ_RECENT_CHUNKS_MAX
+        assert FIRST not in files._read_memory.chunk_cache
 
 
-async def test_ranges_outside_are_refused(three: Trio) -> None:
+async def test_ranges_outside_the_file_are_rejected(three: FakeCluster) -> None:
     await three.put("/f", b"12345")
     opened = await three.leader.files.open("/f", LINEAR)
     for start, stop in ((-1, 1), (2, 1), (0, 6), (6, 6)):
@@ -63,14 +63,14 @@ async def test_ranges_outside_are_refused(three: Trio) -> None:
             opened.read(start, stop)
 
 
-async def test_ranges_of_a_small_file(three: Trio) -> None:
+async def test_range_reads_of_an_inline_file_return_the_requested_bytes(three: FakeCluster) -> None:
     await three.put("/f", b"12345")
     opened = await three.leader.files.open("/f", LINEAR)
     assert [piece async for piece in opened.read(1, 4)] == [b"234"]
     assert [piece async for piece in opened.read(2, 2)] == []
 
 
-async def test_nothing_and_directories(three: Trio) -> None:
+async def test_opening_a_missing_path_a_directory_or_an_invalid_path_fails(three: FakeCluster) -> None:
     files = three.leader.files
     await three.leader.proposer.propose(MakeDirectory("/d"))
     with pytest.raises(errors.NotFound):
@@ -84,7 +84,7 @@ async def test_nothing_and_directories(three: Trio) -> None:
     assert (info.revision, info.stale, info.age_ms) == (1, False, None)
 
 
-async def test_a_linearizable_read_on_a_follower_sees_what_it_had_not_applied(three: Trio) -> None:
+async def test_linearizable_read_on_a_lagging_follower_sees_the_latest_write(three: FakeCluster) -> None:
     three.network.down.add("n3")
     await three.put("/f", b"new")
     three.network.down.clear()
@@ -93,7 +93,7 @@ async def test_a_linearizable_read_on_a_follower_sees_what_it_had_not_applied(th
     assert await three.read("n3", "/f") == b"new"
 
 
-async def test_without_a_quorum_only_stale_reads_are_answered(three: Trio) -> None:
+async def test_only_stale_and_bounded_reads_succeed_without_a_quorum(three: FakeCluster) -> None:
     await three.put("/f", b"data")
     survivor = three.services["n2"].files
     await survivor.stat("/f", STALE)
@@ -110,24 +110,24 @@ async def test_without_a_quorum_only_stale_reads_are_answered(three: Trio) -> No
         await survivor.stat("/f", ReadOptions(consistency="bounded", max_staleness_s=2.5))
 
 
-async def test_a_node_that_catches_up_is_as_old_as_what_it_has(three: Trio) -> None:
+async def test_lagging_node_reports_the_age_of_its_applied_state(three: FakeCluster) -> None:
     """The node is in contact with the leader throughout."""
-    behind = three.services["n3"].files
-    await behind.stat("/", STALE)
+    lagging = three.services["n3"].files
+    await lagging.stat("/", STALE)
     three.log.slow.add("n3")
     await three.put("/f", b"new")
     three.clock.advance(6 * 3600.0)
-    _, info = await behind.stat("/", STALE)
+    _, info = await lagging.stat("/", STALE)
     assert info.age_ms == 6 * 3600 * 1000
     with pytest.raises(errors.Unavailable, match="known to be up to date 21600"):
-        await behind.stat("/", ReadOptions(consistency="bounded", max_staleness_s=1.0))
+        await lagging.stat("/", ReadOptions(consistency="bounded", max_staleness_s=1.0))
     three.log.slow.clear()
     three.log.catch_up("n3")
-    _, info = await behind.stat("/", ReadOptions(consistency="bounded", max_staleness_s=1.0))
+    _, info = await lagging.stat("/", ReadOptions(consistency="bounded", max_staleness_s=1.0))
     assert info.age_ms == 0
 
 
-async def test_a_node_that_never_heard_a_leader_says_so(three: Trio) -> None:
+async def test_node_that_never_heard_from_a_leader_reports_unknown_staleness(three: FakeCluster) -> None:
     three.network.down |= {"n1", "n3"}
     survivor = three.services["n2"].files
     _, info = await survivor.stat("/", STALE)
@@ -136,7 +136,7 @@ async def test_a_node_that_never_heard_a_leader_says_so(three: Trio) -> None:
         await survivor.stat("/", ReadOptions(consistency="bounded"))
 
 
-async def test_old_revisions(three: Trio) -> None:
+async def test_past_revisions_are_readable_and_future_revisions_are_rejected(three: FakeCluster) -> None:
     stat, _ = await three.put("/f", BIG)
     await three.put("/f", b"new")
     assert await three.read("n2", "/f", ReadOptions(revision=stat.revision)) == BIG
@@ -146,21 +146,21 @@ async def test_old_revisions(three: Trio) -> None:
         await three.read("n2", "/f", ReadOptions(revision=99, consistency="stale"))
 
 
-async def test_an_opened_version_survives_replacement_and_removal(three: Trio) -> None:
+async def test_an_opened_version_survives_replacement_and_removal(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     opened = await three.services["n2"].files.open("/f", LINEAR)
     async with aclosing(opened.read(0, len(BIG))) as stream:
         got = [await anext(stream)]
         await three.put("/f", b"other")
         await three.leader.proposer.propose(Remove("/f"))
-        await three.collect_everything()
+        await three.collect_garbage()
         got += [piece async for piece in stream]
     assert b"".join(got) == BIG
 
 
-async def test_a_missing_chunk_is_fetched_in_mid_read_and_kept(three: Trio) -> None:
+async def test_missing_chunk_is_fetched_and_stored_during_a_read(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await settled(three)
+    await wait_until_replicated(three)
     opened = await three.services["n2"].files.open("/f", LINEAR)
     for digest in three.digests("n2"):
         three.chunk_file("n2", digest).unlink()
@@ -169,18 +169,18 @@ async def test_a_missing_chunk_is_fetched_in_mid_read_and_kept(three: Trio) -> N
     assert three.services["n2"].replicas.counters.fetched == 3
 
 
-async def test_a_damaged_chunk_is_repaired_during_a_read(three: Trio) -> None:
+async def test_corrupt_chunk_is_repaired_during_a_read(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await settled(three)
+    await wait_until_replicated(three)
     three.chunk_file("n2", FIRST).write_bytes(BIG[: CHUNK - 1] + b"?")
     assert await three.read("n2", "/f") == BIG
     assert three.stores["n2"].get(FIRST) == BIG[:CHUNK]
     assert three.services["n2"].replicas.counters.damaged == 1
 
 
-async def test_a_damaged_chunk_is_not_given_to_a_peer_and_backfill_repairs_both(three: Trio) -> None:
+async def test_corrupt_chunk_is_not_served_to_a_peer_and_both_replicas_are_repaired(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await settled(three)
+    await wait_until_replicated(three)
     for name in ("n1", "n2"):
         three.chunk_file(name, FIRST).write_bytes(b"damaged")
     assert await three.network.deliver("n2", "n1", "chunk.get", FIRST) == b""
@@ -189,17 +189,17 @@ async def test_a_damaged_chunk_is_not_given_to_a_peer_and_backfill_repairs_both(
     assert three.stores["n1"].get(FIRST) == BIG[:CHUNK]
 
 
-async def test_a_lying_peer_is_found_out(three: Trio) -> None:
+async def test_wrong_chunk_data_from_a_peer_is_detected(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await settled(three)
+    await wait_until_replicated(three)
     three.chunk_file("n2", FIRST).unlink()
-    three.network.lie("n1")
+    three.network.corrupt_responses("n1")
     assert await three.read("n2", "/f") == BIG
 
 
-async def test_a_chunk_that_nobody_has_is_an_error_between_pieces(three: Trio) -> None:
+async def test_chunk_missing_on_all_members_fails_the_read_mid_stream(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await settled(three)
+    await wait_until_replicated(three)
     last = hash_chunk(BIG[2 * CHUNK :])
     for name in three.names:
         three.chunk_file(name, last).unlink()
@@ -210,7 +210,7 @@ async def test_a_chunk_that_nobody_has_is_an_error_between_pieces(three: Trio) -
             await anext(stream)
 
 
-async def test_concurrent_readers_share_one_transfer(three: Trio) -> None:
+async def test_concurrent_readers_share_one_transfer(three: FakeCluster) -> None:
     body = os.urandom(CHUNK)
     await three.put("/f", body)
     await until(lambda: all(three.digests(name) for name in three.names))
@@ -220,28 +220,28 @@ async def test_concurrent_readers_share_one_transfer(three: Trio) -> None:
     assert sum(three.network.requests[name, "chunk.get"] for name in three.names) == before + 1
 
 
-async def test_stopping_early_gives_the_read_ahead_back(three: Trio) -> None:
+async def test_closing_a_read_early_releases_its_read_ahead_memory(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     files = three.leader.files
     async with aclosing((await files.open("/f", LINEAR)).read(0, len(BIG))) as stream:
         await anext(stream)
     memory = files._read_memory
-    assert memory.needed.used == memory.ahead.used == 0
-    assert memory.ahead.most > 0
+    assert memory.current_chunks.used == memory.read_ahead.used == 0
+    assert memory.read_ahead.peak_used > 0
 
 
-async def test_chunks_held_for_slow_clients_are_bounded(three: Trio) -> None:
+async def test_chunks_held_for_slow_clients_are_bounded(three: FakeCluster) -> None:
     """Each paused download holds a chunk. When memory is exhausted, the next download waits and is then rejected."""
     await three.put("/f", BIG)
     files = three.leader.files
-    files._read_memory.wait_s = 0.05
-    places = limits.READ_BYTES_MAX // CHUNK
+    files._read_memory.wait_timeout_s = 0.05
+    capacity = limits.READ_BYTES_MAX // CHUNK
     async with AsyncExitStack() as stack:
-        for _ in range(places):
+        for _ in range(capacity):
             stream = (await files.open("/f", LINEAR)).read(0, len(BIG))
             await stack.enter_async_context(aclosing(stream))
             await anext(stream)
-        assert files._read_memory.needed.used + files._read_memory.ahead.used <= (
+        assert files._read_memory.current_chunks.used + files._read_memory.read_ahead.used <= (
             limits.READ_BYTES_MAX + limits.READ_AHEAD_BYTES_MAX
         )
         with pytest.raises(errors.Overloaded):
@@ -249,27 +249,27 @@ async def test_chunks_held_for_slow_clients_are_bounded(three: Trio) -> None:
     assert await three.read("n1", "/f") == BIG
 
 
-async def test_a_page_that_a_lagging_node_cannot_show_yet_is_no_mistake_of_the_caller(three: Trio) -> None:
+async def test_cursor_ahead_of_a_lagging_node_raises_unavailable(three: FakeCluster) -> None:
     for name in ("/a", "/b"):
         await three.put(name, b"x")
     three.network.down.add("n3")
     await three.put("/c", b"x")
 
-    async def listed(name: str, read: ReadOptions, cursor: str | None) -> Page:
+    async def list_page(name: str, read: ReadOptions, cursor: str | None) -> Page:
         get = partial(Reader.list, path="/", limit=1, cursor=cursor)
         return (await three.services[name].files.query("/", read, get, cursor=cursor))[0]
 
-    page = await listed("n1", LINEAR, None)
+    page = await list_page("n1", LINEAR, None)
     with pytest.raises(errors.Unavailable):
-        await listed("n3", STALE, page.next)
+        await list_page("n3", STALE, page.next)
     three.network.down.clear()
-    page = await listed("n3", LINEAR, page.next)
+    page = await list_page("n3", LINEAR, page.next)
     assert [entry.path for entry in page.entries] == ["/b"]
 
 
-async def test_a_list_that_waits_behind_others_ends_by_its_deadline(three: Trio) -> None:
+async def test_queued_listing_times_out_at_its_deadline(three: FakeCluster) -> None:
     files, busy = three.leader.files, threading.Event()
-    blocker = asyncio.create_task(files._lists.call(lambda _: busy.wait()))
+    blocker = asyncio.create_task(files._list_thread.call(lambda _: busy.wait()))
     try:
         with pytest.raises(errors.DeadlineExceeded):
             await files.query("/", ReadOptions(timeout_s=0.05), Reader.revision)
@@ -278,9 +278,9 @@ async def test_a_list_that_waits_behind_others_ends_by_its_deadline(three: Trio)
         await blocker
 
 
-async def test_a_reader_that_waits_for_a_peer_can_be_cancelled(three: Trio) -> None:
+async def test_a_reader_that_waits_for_a_peer_can_be_cancelled(three: FakeCluster) -> None:
     await three.put("/f", BIG)
-    await settled(three)
+    await wait_until_replicated(three)
     three.chunk_file("n2", FIRST).unlink()
     for peer in ("n1", "n3"):
         three.network.block(peer, "chunk.get")
@@ -291,14 +291,14 @@ async def test_a_reader_that_waits_for_a_peer_can_be_cancelled(three: Trio) -> N
     with pytest.raises(asyncio.CancelledError):
         await reading
     memory = three.services["n2"].files._read_memory
-    assert memory.needed.used == memory.ahead.used == 0
+    assert memory.current_chunks.used == memory.read_ahead.used == 0
     for peer in ("n1", "n3"):
         three.network.unblock(peer, "chunk.get")
 
 
-async def test_a_single_node_works_alone(tmp_path: Path) -> None:
-    async with trio(tmp_path, count=1) as alone:
+async def test_single_node_cluster_writes_and_reads_a_large_file(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, count=1) as alone:
         await alone.put("/f", pieces(BIG), size=None)
         assert await alone.read("n1", "/f") == BIG
         await alone.backfill("n1")
-        assert alone.missing("n1") == 0
+        assert alone.missing_chunks("n1") == 0

@@ -13,34 +13,34 @@ import pytest
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.body import Body
-from raftfs.server.service.files.compose import Held
+from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.files.compose import StagedUpload
 from raftfs.server.service.files.uploads import Progress
 from raftfs.server.state.commands import CommitFile, Remove, Stat, Transaction, UploadPlan
-from tests.support.three_services import LINEAR, Trio, pieces, until
+from tests.support.three_services import LINEAR, FakeCluster, pieces, until
 
 BIG = os.urandom(2 * limits.CHUNK_BYTES + 12_345)
 NAME = "a-name-that-nobody-can-guess"
 WRITE = WriteOptions()
 
 
-async def broken(data: bytes, length: int) -> AsyncIterator[bytes]:
+async def interrupted_body(data: bytes, length: int) -> AsyncIterator[bytes]:
     """Yield the first ``length`` bytes, then fail like a broken connection."""
     async for piece in pieces(data[:length]):
         yield piece
     raise errors.IncompleteBody("the connection broke", outcome="not_applied")
 
 
-async def create(three: Trio, size: int = len(BIG), path: str = "/f", name: str = NAME, **plan: Any) -> Progress:
+async def create(three: FakeCluster, size: int = len(BIG), path: str = "/f", name: str = NAME, **plan: Any) -> Progress:
     options = {"content_type": "text/plain", **plan}
     return await three.leader.uploads.create(path, UploadPlan(size, **options), name, WRITE)
 
 
-async def append(three: Trio, data: bytes, offset: int, **options: Any) -> Progress:
-    return await three.leader.uploads.append(NAME, Body(pieces(data), len(data), start=offset), WRITE, **options)
+async def append(three: FakeCluster, data: bytes, offset: int, **options: Any) -> Progress:
+    return await three.leader.uploads.append(NAME, UploadBody(pieces(data), len(data), start=offset), WRITE, **options)
 
 
-async def chunks_of(three: Trio, path: str) -> list[bytes]:
+async def chunk_digests(three: FakeCluster, path: str) -> list[bytes]:
     reader = three.leader.reader
     version = reader.open(path)
     assert version is not None
@@ -50,12 +50,12 @@ async def chunks_of(three: Trio, path: str) -> list[bytes]:
 # Planned uploads.
 
 
-async def test_an_upload_in_three_requests_at_three_leaders(three: Trio) -> None:
-    begun = await create(three, metadata={"k": "v"}, note="filename Zg==", parents=True, path="/d/f")
-    assert (begun.offset, begun.size, begun.note, begun.file) == (0, len(BIG), "filename Zg==", None)
+async def test_upload_resumes_across_three_leaders(three: FakeCluster) -> None:
+    started = await create(three, metadata={"k": "v"}, note="filename Zg==", parents=True, path="/d/f")
+    assert (started.offset, started.size, started.note, started.file) == (0, len(BIG), "filename Zg==", None)
     offset = 0
     for leader, end in (("n2", 5_000_000), ("n3", 5_000_001), ("n1", len(BIG))):
-        three.log.lead(leader)
+        three.log.set_leader(leader)
         seen = await three.leader.uploads.progress(NAME, WRITE)
         assert seen.offset == offset
         done = await append(three, BIG[offset:end], offset)
@@ -67,7 +67,7 @@ async def test_an_upload_in_three_requests_at_three_leaders(three: Trio) -> None
 
 
 @pytest.mark.parametrize("sizes", [[1], [100_000], [70_000, 3_000_000, 1], [limits.CHUNK_BYTES - 1, 2]])
-async def test_a_file_has_the_same_chunks_however_it_came(three: Trio, sizes: list[int]) -> None:
+async def test_file_has_the_same_chunks_regardless_of_request_sizes(three: FakeCluster, sizes: list[int]) -> None:
     """The upload also has only a few small chunks at any time."""
     data = BIG if sizes != [1] else BIG[:100]
     await create(three, len(data))
@@ -77,30 +77,32 @@ async def test_a_file_has_the_same_chunks_however_it_came(three: Trio, sizes: li
         done = await append(three, data[offset : offset + size], offset)
         offset, number = done.offset, number + 1
         if (upload := three.leader.reader.find_upload(NAME)) is not None:
-            assert len(three.leader.reader.pieces(upload.id, 0)) <= offset // limits.CHUNK_BYTES + 23
+            assert len(three.leader.reader.upload_chunks(upload.id, 0)) <= offset // limits.CHUNK_BYTES + 23
     whole = range(0, len(data), limits.CHUNK_BYTES)
-    assert await chunks_of(three, "/f") == [hash_chunk(data[at : at + limits.CHUNK_BYTES]) for at in whole]
+    assert await chunk_digests(three, "/f") == [hash_chunk(data[at : at + limits.CHUNK_BYTES]) for at in whole]
 
 
-async def test_what_came_of_a_body_that_broke_off_is_kept(three: Trio) -> None:
+async def test_received_bytes_of_an_interrupted_body_are_retained(three: FakeCluster) -> None:
     await create(three)
     for offset, length in ((0, 5_000_000), (5_000_000, 10)):
         with pytest.raises(errors.IncompleteBody):
-            await three.leader.uploads.append(NAME, Body(broken(BIG[offset:], length), None, start=offset), WRITE)
+            await three.leader.uploads.append(
+                NAME, UploadBody(interrupted_body(BIG[offset:], length), None, start=offset), WRITE
+            )
     assert (await three.leader.uploads.progress(NAME, WRITE)).offset == 5_000_010
     await append(three, BIG[5_000_010:], 5_000_010)
     assert await three.read("n2", "/f") == BIG
     assert three.leader.chunk_sender.memory.used == three.leader.uploads.slots.used == 0
 
 
-async def test_with_a_digest_all_of_a_body_counts_or_nothing(three: Trio) -> None:
+async def test_body_with_a_digest_is_accepted_entirely_or_not_at_all(three: FakeCluster) -> None:
     await create(three)
     digest = hashlib.sha1(BIG).digest()
     with pytest.raises(errors.DigestMismatch):
         await append(three, BIG[:-1] + b"x", 0, algorithm="sha1", digest=digest)
     with pytest.raises(errors.IncompleteBody):
         await three.leader.uploads.append(
-            NAME, Body(broken(BIG, 9_000_000), None), WRITE, algorithm="sha1", digest=digest
+            NAME, UploadBody(interrupted_body(BIG, 9_000_000), None), WRITE, algorithm="sha1", digest=digest
         )
     assert (await three.leader.uploads.progress(NAME, WRITE)).offset == 0
     done = await append(three, BIG, 0, algorithm="sha1", digest=digest)
@@ -108,7 +110,7 @@ async def test_with_a_digest_all_of_a_body_counts_or_nothing(three: Trio) -> Non
     assert await three.read("n1", "/f") == BIG
 
 
-async def test_what_does_not_fit_the_upload_is_refused(three: Trio) -> None:
+async def test_body_with_a_wrong_offset_or_size_is_rejected(three: FakeCluster) -> None:
     await create(three, 10)
     await append(three, b"12345", 0)
     for offset, data, error in (
@@ -119,7 +121,7 @@ async def test_what_does_not_fit_the_upload_is_refused(three: Trio) -> None:
         with pytest.raises(error):
             await append(three, data, offset)
     with pytest.raises(errors.TooLarge):
-        await three.leader.uploads.append(NAME, Body(pieces(b"678901"), None, start=5), WRITE)
+        await three.leader.uploads.append(NAME, UploadBody(pieces(b"678901"), None, start=5), WRITE)
     assert (await three.leader.uploads.progress(NAME, WRITE)).offset == 5
     with pytest.raises(errors.UploadNotFound):
         await three.leader.uploads.progress("another", WRITE)
@@ -127,14 +129,14 @@ async def test_what_does_not_fit_the_upload_is_refused(three: Trio) -> None:
         await three.services["n2"].uploads.progress(NAME, WRITE)
 
 
-async def test_the_end_is_decided_once_and_remembered(three: Trio) -> None:
+async def test_upload_is_committed_once_and_its_result_is_remembered(three: FakeCluster) -> None:
     await create(three, 5, if_absent=True)
-    three.log.forget_answers = 2  # the results of the last chunk and of the commit
+    three.log.responses_to_drop = 2  # the results of the last chunk and of the commit
     with pytest.raises(errors.Unavailable):
         await append(three, b"12345", 0)
     with pytest.raises(errors.UnknownOutcome):
         await three.leader.uploads.progress(NAME, WRITE)
-    three.log.lead("n2")
+    three.log.set_leader("n2")
     for _ in range(2):
         seen = await three.leader.uploads.progress(NAME, WRITE)
         assert seen.file is not None
@@ -142,12 +144,12 @@ async def test_the_end_is_decided_once_and_remembered(three: Trio) -> None:
     assert (await append(three, b"", 5)).file == seen.file
     with pytest.raises(errors.TooLarge):
         await append(three, b"6", 5)
-    await three.leader.uploads.end(NAME, WRITE)
+    await three.leader.uploads.terminate(NAME, WRITE)
     assert await three.read("n2", "/f") == b"12345", "what has become a file stays"
     assert three.machines["n2"].revision == 1
 
 
-async def test_a_refused_file_ends_its_upload(three: Trio) -> None:
+async def test_rejected_commit_aborts_a_planned_upload(three: FakeCluster) -> None:
     await create(three, 5, if_absent=True)
     await three.put("/f", b"somebody was quicker")
     with pytest.raises(errors.PreconditionFailed):
@@ -159,7 +161,7 @@ async def test_a_refused_file_ends_its_upload(three: Trio) -> None:
     await until(lambda: three.leader.reader.find_upload(NAME) is None)
 
 
-async def test_what_can_only_be_refused_is_not_begun(three: Trio) -> None:
+async def test_upload_is_not_created_if_its_commit_would_be_rejected(three: FakeCluster) -> None:
     await three.put("/f", b"there")
     for plan, error in (
         ({"if_absent": True}, errors.PreconditionFailed),
@@ -173,14 +175,14 @@ async def test_what_can_only_be_refused_is_not_begun(three: Trio) -> None:
     assert three.leader.reader.find_upload(NAME) is None
 
 
-async def test_an_upload_without_bytes_is_a_file_at_once(three: Trio) -> None:
-    begun = await create(three, 0)
-    assert begun.file is not None
-    assert (begun.offset, begun.size, await three.read("n3", "/f")) == (0, 0, b"")
+async def test_empty_upload_is_committed_immediately(three: FakeCluster) -> None:
+    started = await create(three, 0)
+    assert started.file is not None
+    assert (started.offset, started.size, await three.read("n3", "/f")) == (0, 0, b"")
     await until(lambda: three.leader.reader.find_upload(NAME) is None)
 
 
-async def test_a_beginning_under_a_key_happens_once(three: Trio) -> None:
+async def test_creating_an_upload_with_an_idempotency_key_happens_once(three: FakeCluster) -> None:
     plan, write = UploadPlan(5, "a/b"), WriteOptions(key="k")
     first = await three.leader.uploads.create("/f", plan, "first", write)
     assert await three.leader.uploads.create("/f", plan, "second", write) == first
@@ -188,33 +190,33 @@ async def test_a_beginning_under_a_key_happens_once(three: Trio) -> None:
         await three.leader.uploads.create("/g", plan, "third", write)
 
 
-async def test_an_upload_that_is_ended_leaves_nothing(three: Trio) -> None:
+async def test_terminated_upload_leaves_no_data(three: FakeCluster) -> None:
     await create(three)
     await append(three, BIG[:-1], 0)
-    await three.leader.uploads.end(NAME, WRITE)
+    await three.leader.uploads.terminate(NAME, WRITE)
     with pytest.raises(errors.UploadNotFound):
         await three.leader.uploads.progress(NAME, WRITE)
     while any(three.digests(name) for name in three.names):
-        await three.collect_everything()
+        await three.collect_garbage()
         await asyncio.sleep(0)
     assert three.machines["n1"].revision == 0
 
 
-async def test_an_upload_expires_a_day_after_its_last_byte(three: Trio) -> None:
-    async def later(hours: float) -> Progress:
+async def test_an_upload_expires_a_day_after_its_last_byte(three: FakeCluster) -> None:
+    async def progress_after(hours: float) -> Progress:
         three.clock.advance(hours * 3600)
-        await three.services["n1"].expiry.end_uploads()
+        await three.services["n1"].retention.expire_uploads()
         return await three.leader.uploads.progress(NAME, WRITE)
 
-    begun = await create(three)
-    assert (await later(20)).expires_at_ms == begun.expires_at_ms
+    started = await create(three)
+    assert (await progress_after(20)).expires_at_ms == started.expires_at_ms
     held = (await append(three, BIG[:100], 0)).offset
-    assert (await later(20)).offset == held, "what moves does not expire"
+    assert (await progress_after(20)).offset == held, "what moves does not expire"
     with pytest.raises(errors.UploadNotFound):
-        await later(5)
+        await progress_after(5)
 
 
-async def test_the_newest_request_takes_over(three: Trio) -> None:
+async def test_newest_request_takes_over_an_upload(three: FakeCluster) -> None:
     """A client that sends a new request has lost its old connection, even if the server has not noticed."""
     await create(three)
     stuck = asyncio.Event()
@@ -224,9 +226,9 @@ async def test_the_newest_request_takes_over(three: Trio) -> None:
         stuck.set()
         await asyncio.Event().wait()
 
-    old = asyncio.create_task(three.leader.uploads.append(NAME, Body(stalls(), len(BIG)), WRITE))
+    old = asyncio.create_task(three.leader.uploads.append(NAME, UploadBody(stalls(), len(BIG)), WRITE))
     await stuck.wait()
-    assert three.leader.uploads.peek(NAME).offset < 5_000_000, "this one disturbs nobody"
+    assert three.leader.uploads.peek_progress(NAME).offset < 5_000_000, "this one disturbs nobody"
     seen = await three.leader.uploads.progress(NAME, WRITE)
     assert seen.offset == 5_000_000
     with pytest.raises(errors.IncompleteBody, match="another request took over"):
@@ -238,76 +240,78 @@ async def test_the_newest_request_takes_over(three: Trio) -> None:
 # Resumed puts.
 
 
-async def go_on(three: Trio, offset: int, body: AsyncIterator[bytes], **options: Any) -> tuple[Stat, bool]:
+async def resume_put(three: FakeCluster, offset: int, body: AsyncIterator[bytes], **options: Any) -> tuple[Stat, bool]:
     size = len(BIG) - offset
     return await three.put("/f", body, size=size, name=NAME, offset=offset, **options)
 
 
 @pytest.mark.parametrize("digest", [None, hashlib.sha256(BIG).digest()], ids=["no digest", "digest"])
-async def test_a_put_goes_on_at_the_next_leader(three: Trio, digest: bytes | None) -> None:
+async def test_put_resumes_on_the_next_leader(three: FakeCluster, digest: bytes | None) -> None:
     write = WriteOptions(key="k")
     with pytest.raises(errors.IncompleteBody):
-        await go_on(three, 0, broken(BIG, 5_000_000), write=write, sha256=digest)
-    three.log.lead("n2")
+        await resume_put(three, 0, interrupted_body(BIG, 5_000_000), write=write, sha256=digest)
+    three.log.set_leader("n2")
     held = (await three.leader.uploads.progress(NAME, WRITE)).offset
     assert held == 5_000_000
     with pytest.raises(errors.Conflict):
-        await go_on(three, 0, pieces(BIG), write=write, sha256=digest)
-    stat, created = await go_on(three, held, pieces(BIG[held:]), write=write, sha256=digest)
+        await resume_put(three, 0, pieces(BIG), write=write, sha256=digest)
+    stat, created = await resume_put(three, held, pieces(BIG[held:]), write=write, sha256=digest)
     assert (stat.size, created) == (len(BIG), True)
     assert await three.read("n1", "/f") == BIG
-    again, _ = await go_on(three, held, pieces(b""), write=write, sha256=digest)
+    again, _ = await resume_put(three, held, pieces(b""), write=write, sha256=digest)
     assert again == stat, "the key knows what became of it, wherever the body begins"
-    assert await chunks_of(three, "/f") == list(dict.fromkeys(await chunks_of(three, "/f")))
+    assert await chunk_digests(three, "/f") == list(dict.fromkeys(await chunk_digests(three, "/f")))
 
 
-async def test_a_put_that_goes_on_is_compared_with_its_whole_digest(three: Trio) -> None:
+async def test_resumed_put_is_verified_against_the_digest_of_the_whole_file(three: FakeCluster) -> None:
     with pytest.raises(errors.IncompleteBody):
-        await go_on(three, 0, broken(BIG, 5_000_000))
+        await resume_put(three, 0, interrupted_body(BIG, 5_000_000))
     with pytest.raises(errors.DigestMismatch):
-        await go_on(three, 5_000_000, pieces(BIG[5_000_000:]), sha256=hashlib.sha256(BIG[5_000_000:]).digest())
+        await resume_put(three, 5_000_000, pieces(BIG[5_000_000:]), sha256=hashlib.sha256(BIG[5_000_000:]).digest())
     await until(lambda: three.leader.reader.find_upload(NAME) is None)
     with pytest.raises(errors.NotFound):
         await three.leader.files.stat("/f", LINEAR)
 
 
-async def test_a_put_whose_leader_lost_its_office_goes_on(three: Trio) -> None:
-    async def deposes() -> AsyncIterator[bytes]:
+async def test_put_resumes_after_the_leader_steps_down_mid_body(three: FakeCluster) -> None:
+    async def body_that_changes_leader() -> AsyncIterator[bytes]:
         yield BIG[:5_000_000]
         await until(lambda: any(upload and upload.offset for upload in [three.leader.reader.find_upload(NAME)]))
-        three.log.lead("n3")
+        three.log.set_leader("n3")
         yield BIG[5_000_000:]
 
     with pytest.raises(errors.Unavailable) as caught:
-        await go_on(three, 0, deposes())
+        await resume_put(three, 0, body_that_changes_leader())
     assert caught.value.outcome == "not_applied"
     held = (await three.leader.uploads.progress(NAME, WRITE)).offset
     assert held == limits.CHUNK_BYTES
-    await go_on(three, held, pieces(BIG[held:]))
+    await resume_put(three, held, pieces(BIG[held:]))
     assert await three.read("n2", "/f") == BIG
 
 
 # Uploads that have lost a chunk, as after a recovery
 
 
-async def begin_and_lose_a_chunk(three: Trio, *members: str) -> None:
+async def stage_and_lose_a_chunk(three: FakeCluster, *members: str) -> None:
     """Start replacing /f, delete the upload's first chunk on these members, and elect another leader."""
     await three.put("/f", b"readable")
-    await three.leader.uploads.stage(NAME, "/f", Body(pieces(BIG[:5_000_000]), 5_000_000), WriteOptions(ack="all"))
+    await three.leader.uploads.stage(
+        NAME, "/f", UploadBody(pieces(BIG[:5_000_000]), 5_000_000), WriteOptions(ack="all")
+    )
     digest = hash_chunk(BIG[: limits.CHUNK_BYTES])
     await until(lambda: all(digest in three.digests(name) for name in ("n1", "n2", "n3")))
     for name in members:
         three.chunk_file(name, digest).unlink()
-    three.log.lead("n2")
+    three.log.set_leader("n2")
 
 
-async def resume(three: Trio, how: str) -> None:
+async def resume(three: FakeCluster, how: str) -> None:
     leader = three.leader
     if how == "put":
-        rest = Body(pieces(BIG[5_000_000:]), len(BIG) - 5_000_000, start=5_000_000)
+        rest = UploadBody(pieces(BIG[5_000_000:]), len(BIG) - 5_000_000, start=5_000_000)
         await leader.uploads.put(CommitFile("/f", 0), rest, WRITE, name=NAME)
     elif how == "compose":
-        await leader.composer.compose(CommitFile("/f", 0), [Held(NAME)], WRITE)
+        await leader.composer.compose(CommitFile("/f", 0), [StagedUpload(NAME)], WRITE)
     elif how == "transaction":
         await leader.transactions.run(Transaction([], [CommitFile("/f", 5_000_000)]), {0: NAME}, WRITE)
     else:
@@ -315,17 +319,17 @@ async def resume(three: Trio, how: str) -> None:
 
 
 @pytest.mark.parametrize("how", ["progress", "put", "compose", "transaction"])
-async def test_an_upload_that_lost_a_chunk_replaces_nothing(three: Trio, how: str) -> None:
-    await begin_and_lose_a_chunk(three, "n1", "n2", "n3")
+async def test_upload_that_lost_a_chunk_does_not_replace_the_file(three: FakeCluster, how: str) -> None:
+    await stage_and_lose_a_chunk(three, "n1", "n2", "n3")
     with pytest.raises((errors.UploadNotFound, errors.Conflict)):
         await resume(three, how)
     assert three.leader.reader.find_upload(NAME) is None
     assert await three.read("n2", "/f") == b"readable"
 
 
-async def test_an_upload_waits_for_the_only_member_that_has_one_of_its_chunks(three: Trio) -> None:
-    await begin_and_lose_a_chunk(three, "n1", "n2")
-    async with three.without("n3"):
+async def test_an_upload_waits_for_the_only_member_that_has_one_of_its_chunks(three: FakeCluster) -> None:
+    await stage_and_lose_a_chunk(three, "n1", "n2")
+    async with three.member_down("n3"):
         with pytest.raises(errors.Unavailable, match="no reachable member has all chunks"):
             await resume(three, "put")
     await resume(three, "put")

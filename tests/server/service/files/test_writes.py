@@ -15,8 +15,8 @@ from msgspec.structs import replace
 from raftfs import errors, limits
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
-from raftfs.server.service.files.body import Body
-from raftfs.server.service.proposals import REFUSALS
+from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.proposals import REJECTION_ERRORS
 from raftfs.server.state import (
     Code,
     Command,
@@ -29,18 +29,20 @@ from raftfs.server.state import (
     SetMetadata,
     Stat,
 )
-from tests.support.three_services import LINEAR, STALE, Trio, pieces, trio, until
+from tests.support.three_services import LINEAR, STALE, FakeCluster, fake_cluster, pieces, until
 
 BIG = os.urandom(2 * limits.CHUNK_BYTES + 12_345)
 
 
-def test_every_refusal_has_its_error() -> None:
-    assert set(REFUSALS) == {code for code in Code if code >= 100}
+def test_every_rejection_code_maps_to_an_error() -> None:
+    assert set(REJECTION_ERRORS) == {code for code in Code if code >= 100}
 
 
 @pytest.mark.parametrize("size", [0, 1, limits.INLINE_BYTES_MAX, limits.INLINE_BYTES_MAX + 1, limits.CHUNK_BYTES])
 @pytest.mark.parametrize("announced", [True, False])
-async def test_sizes(three: Trio, size: int, announced: bool) -> None:
+async def test_files_of_boundary_sizes_are_readable_on_every_node(
+    three: FakeCluster, size: int, announced: bool
+) -> None:
     data = os.urandom(size)
     stat, created = await three.put("/f", pieces(data), size=size if announced else None)
     assert (stat.size, created) == (size, True)
@@ -49,7 +51,7 @@ async def test_sizes(three: Trio, size: int, announced: bool) -> None:
     assert bool(three.digests("n1")) == (size > limits.INLINE_BYTES_MAX)
 
 
-async def test_a_large_file_is_on_every_node(three: Trio) -> None:
+async def test_a_large_file_is_on_every_node(three: FakeCluster) -> None:
     stat, _ = await three.put("/a/b", BIG, parents=True, sha256=hashlib.sha256(BIG).digest(), content_type="x/y")
     assert (stat.size, stat.content_type) == (len(BIG), "x/y")
     assert [await three.read(name, "/a/b") for name in three.names] == [BIG] * 3
@@ -57,31 +59,31 @@ async def test_a_large_file_is_on_every_node(three: Trio) -> None:
     assert three.leader.chunk_sender.memory.used == 0
 
 
-async def test_replacing_says_so(three: Trio) -> None:
+async def test_put_reports_that_it_replaced_a_file(three: FakeCluster) -> None:
     await three.put("/f", b"1")
     stat, created = await three.put("/f", BIG)
     assert (created, stat.size) == (False, len(BIG))
 
 
-async def test_only_the_leader_writes(three: Trio) -> None:
+async def test_only_the_leader_writes(three: FakeCluster) -> None:
     for call in (
         three.services["n2"].proposer.write(MakeDirectory("/d"), WriteOptions()),
-        three.services["n2"].uploads.put(CommitFile("/f", 0), Body(b"x", 1), WriteOptions()),
+        three.services["n2"].uploads.put(CommitFile("/f", 0), UploadBody(b"x", 1), WriteOptions()),
     ):
         with pytest.raises(errors.NotLeader) as caught:
             await call
         assert caught.value.outcome == "not_applied"
 
 
-async def test_one_of_three_down_does_not_matter(three: Trio) -> None:
+async def test_write_succeeds_with_one_of_three_members_down(three: FakeCluster) -> None:
     three.network.down.add("n3")
     await three.put("/f", BIG)
     assert await three.read("n2", "/f") == BIG
     assert three.digests("n3") == set()
 
 
-async def test_a_minority_refuses_and_leaves_nothing_visible(tmp_path: Path) -> None:
-    async with trio(tmp_path, request_deadline_s=1.0) as three:
+async def test_write_without_a_quorum_is_rejected_and_leaves_nothing_visible(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, request_deadline_s=1.0) as three:
         three.network.down |= {"n2", "n3"}
         for body in (b"small", BIG):
             with pytest.raises(errors.Unavailable) as caught:
@@ -96,14 +98,14 @@ async def test_a_minority_refuses_and_leaves_nothing_visible(tmp_path: Path) -> 
 PUTS = ("chunk.put", "chunk.add")
 
 
-def block_puts(three: Trio, *peers: str) -> None:
+def block_puts(three: FakeCluster, *peers: str) -> None:
     """Make these peers hang on requests to store chunks."""
     for peer in peers:
         for kind in PUTS:
             three.network.block(peer, kind)
 
 
-def unblock_puts(three: Trio, *peers: str) -> None:
+def unblock_puts(three: FakeCluster, *peers: str) -> None:
     for peer in peers:
         for kind in PUTS:
             three.network.unblock(peer, kind)
@@ -111,7 +113,7 @@ def unblock_puts(three: Trio, *peers: str) -> None:
 
 async def test_chunks_without_a_majority_are_not_proposed(tmp_path: Path) -> None:
     """The log works, but no peer stores chunks."""
-    async with trio(tmp_path, request_deadline_s=1.0) as three:
+    async with fake_cluster(tmp_path, request_deadline_s=1.0) as three:
         block_puts(three, "n2", "n3")
         with pytest.raises(errors.Unavailable, match="durably on 1 member, but 2 are required") as caught:
             await three.put("/f", BIG)
@@ -121,31 +123,31 @@ async def test_chunks_without_a_majority_are_not_proposed(tmp_path: Path) -> Non
         await assert_all_collected(three)
 
 
-async def assert_all_collected(three: Trio) -> None:
+async def assert_all_collected(three: FakeCluster) -> None:
     """Assert that nothing is visible and that, after the abort and the grace period, nothing is stored."""
     with pytest.raises(errors.NotFound):
         await three.leader.files.stat("/f", LINEAR)
     machine = three.machines["n1"]
-    await _aborted(three)
+    await _wait_until_aborted(three)
     assert machine.revision == 0
-    await all_collected(three)
+    await collect_all_chunks(three)
     assert three.leader.chunk_sender.memory.used == 0
     assert three.leader.uploads.slots.used == 0
 
 
-async def all_collected(three: Trio) -> None:
+async def collect_all_chunks(three: FakeCluster) -> None:
     """Collect until no chunk is left. A transfer in flight may still deliver one, with its own grace period."""
     while any(three.digests(name) for name in three.names):
-        await three.collect_everything()
+        await three.collect_garbage()
         await asyncio.sleep(0)
 
 
-async def _aborted(three: Trio) -> None:
+async def _wait_until_aborted(three: FakeCluster) -> None:
     with closing(Reader(three.folder / "n1" / "state.db")) as reader:
         await until(lambda: not reader.has_expired_uploads(10**14))
 
 
-async def test_a_disconnect_in_mid_body_leaves_nothing(three: Trio) -> None:
+async def test_a_disconnect_in_mid_body_leaves_nothing(three: FakeCluster) -> None:
     async def broken() -> AsyncIterator[bytes]:
         async for piece in pieces(BIG):
             yield piece
@@ -156,7 +158,7 @@ async def test_a_disconnect_in_mid_body_leaves_nothing(three: Trio) -> None:
     await assert_all_collected(three)
 
 
-async def test_cancellation_in_mid_body_leaves_nothing(three: Trio) -> None:
+async def test_cancellation_in_mid_body_leaves_nothing(three: FakeCluster) -> None:
     stalled = asyncio.Event()
 
     async def stalling() -> AsyncIterator[bytes]:
@@ -174,7 +176,7 @@ async def test_cancellation_in_mid_body_leaves_nothing(three: Trio) -> None:
 
 
 @pytest.mark.parametrize("data", [b"small", BIG])
-async def test_a_body_of_another_length_is_refused(three: Trio, data: bytes) -> None:
+async def test_body_that_differs_from_its_declared_length_is_rejected(three: FakeCluster, data: bytes) -> None:
     with pytest.raises(errors.IncompleteBody):
         await three.put("/f", pieces(data), size=len(data) + 1)
     with pytest.raises(errors.InvalidRequest):
@@ -183,41 +185,43 @@ async def test_a_body_of_another_length_is_refused(three: Trio, data: bytes) -> 
 
 
 @pytest.mark.parametrize("data", [b"small", BIG])
-async def test_a_wrong_digest_is_refused(three: Trio, data: bytes) -> None:
+async def test_body_with_a_wrong_digest_is_rejected(three: FakeCluster, data: bytes) -> None:
     with pytest.raises(errors.DigestMismatch) as caught:
         await three.put("/f", data, sha256=b"\0" * 32)
     assert caught.value.outcome == "not_applied"
     await assert_all_collected(three)
 
 
-async def test_a_refused_commit_ends_the_upload(three: Trio) -> None:
+async def test_rejected_commit_aborts_the_upload(three: FakeCluster) -> None:
     with pytest.raises(errors.NotFound):
         await three.put("/no/f", BIG)
     await assert_all_collected(three)
 
 
 @pytest.mark.parametrize("key", [None, "k"])
-async def test_a_commit_that_would_be_refused_is_refused_before_its_bytes(three: Trio, key: str | None) -> None:
+async def test_write_that_cannot_commit_is_rejected_before_its_body_is_read(
+    three: FakeCluster, key: str | None
+) -> None:
     stat, _ = await three.put("/f", b"old")
     await three.leader.proposer.propose(MakeDirectory("/d"))
     write = WriteOptions(key=key)
     read = 0
 
-    async def counted() -> AsyncIterator[bytes]:
+    async def counting_body() -> AsyncIterator[bytes]:
         nonlocal read
         async for piece in pieces(BIG):
             read += len(piece)
             yield piece
 
     with pytest.raises(errors.PreconditionFailed):
-        await three.put("/f", counted(), size=len(BIG), if_absent=True, write=write)
+        await three.put("/f", counting_body(), size=len(BIG), if_absent=True, write=write)
     if key is None:
         with pytest.raises(errors.PreconditionFailed):
-            await three.put("/f", counted(), size=len(BIG), if_match=stat.revision + 5)
+            await three.put("/f", counting_body(), size=len(BIG), if_match=stat.revision + 5)
         with pytest.raises(errors.PreconditionFailed):
-            await three.put("/x", counted(), size=len(BIG), if_match=1)
+            await three.put("/x", counting_body(), size=len(BIG), if_match=1)
         with pytest.raises(errors.IsADirectory):
-            await three.put("/d", counted(), size=len(BIG))
+            await three.put("/d", counting_body(), size=len(BIG))
     assert read < limits.CHUNK_BYTES
     assert three.digests("n1") == set()
     await three.leader.proposer.propose(Remove("/f"))
@@ -226,77 +230,77 @@ async def test_a_commit_that_would_be_refused_is_refused_before_its_bytes(three:
             await three.put("/f", BIG, if_absent=True, write=write)
 
 
-async def test_the_hint_of_a_leader_that_lags_refuses_nothing(three: Trio) -> None:
+async def test_stale_state_of_a_new_leader_does_not_reject_a_valid_write(three: FakeCluster) -> None:
     """The new leader has not applied the removal yet, so its early check is wrong; the log decides."""
     await three.put("/f", b"old")
     three.network.down.add("n2")
     await three.leader.proposer.propose(Remove("/f"))
     three.network.down.clear()
-    three.log.lead("n2")
+    three.log.set_leader("n2")
     await three.put("/f", BIG, if_absent=True)
     assert await three.read("n3", "/f") == BIG
 
 
-async def test_deduplicated_chunks_survive_the_end_of_the_other_upload(three: Trio) -> None:
+async def test_deduplicated_chunks_survive_the_abort_of_another_upload(three: FakeCluster) -> None:
     await three.put("/kept", BIG)
     with pytest.raises(errors.DigestMismatch):
         await three.put("/f", BIG, sha256=b"\0" * 32)
-    await _aborted(three)
-    await three.collect_everything()
+    await _wait_until_aborted(three)
+    await three.collect_garbage()
     assert await three.read("n1", "/kept") == BIG
 
 
-async def test_a_chunk_is_not_collected_between_its_put_and_its_proposal(three: Trio) -> None:
+async def test_a_chunk_is_not_collected_between_its_put_and_its_proposal(three: FakeCluster) -> None:
     """The body stalls, time passes and every node collects garbage, but the upload still yields a complete file."""
-    stalled, go_on = asyncio.Event(), asyncio.Event()
+    stalled, resume = asyncio.Event(), asyncio.Event()
 
     async def body() -> AsyncIterator[bytes]:
         yield BIG[: limits.CHUNK_BYTES + 1]
         stalled.set()
-        await go_on.wait()
+        await resume.wait()
         yield BIG[limits.CHUNK_BYTES + 1 :]
 
     upload = asyncio.create_task(three.put("/f", body(), size=len(BIG)))
     await stalled.wait()
     await until(lambda: len(three.digests("n2")) == 1)
-    await three.collect_everything()
-    go_on.set()
+    await three.collect_garbage()
+    resume.set()
     await upload
     assert [await three.read(name, "/f") for name in three.names] == [BIG] * 3
 
 
-async def test_old_acknowledgements_are_not_used(three: Trio) -> None:
+async def test_chunks_are_resent_if_their_acknowledgements_are_too_old(three: FakeCluster) -> None:
     """The peers respond after half the grace period. The chunks may soon be collected, so they are sent again."""
 
-    def asked(peer: str) -> int:
+    def put_requests(peer: str) -> int:
         return sum(three.network.requests[peer, kind] for kind in PUTS)
 
     block_puts(three, "n2", "n3")
     upload = asyncio.create_task(three.put("/f", BIG))
-    await until(lambda: asked("n2") >= 2)
-    before = asked("n2")
+    await until(lambda: put_requests("n2") >= 2)
+    before = put_requests("n2")
     three.clock.advance(60.0)  # more than half the grace period
     unblock_puts(three, "n2", "n3")
     await upload
-    assert asked("n2") > before
+    assert put_requests("n2") > before
     assert await three.read("n2", "/f") == BIG
 
 
-async def test_a_slow_peer_does_not_slow_the_quorum_and_its_bytes_are_bounded(three: Trio) -> None:
+async def test_slow_peer_does_not_delay_the_quorum_and_its_backlog_is_bounded(three: FakeCluster) -> None:
     block_puts(three, "n3")
     body = os.urandom(limits.PEER_BYTES_TRAILING_MAX + 2 * limits.CHUNK_BYTES)
     await three.put("/f", body)
     assert await three.read("n2", "/f") == body
-    assert three.network.most_in_flight["n3"] <= limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # plus the digests
+    assert three.network.peak_in_flight["n3"] <= limits.PEER_CHUNK_BYTES_IN_FLIGHT_MAX + 1000  # plus the digests
     assert three.leader.replicas.counters.skipped > 0
     unblock_puts(three, "n3")
     await until(lambda: three.network.in_flight["n3"] == 0)
     await three.backfill("n3")
     assert three.digests("n3") == three.digests("n1")
-    assert three.missing("n3") == 0
+    assert three.missing_chunks("n3") == 0
 
 
-async def test_bytes_of_an_upload_in_flight_are_bounded(three: Trio) -> None:
+async def test_bytes_of_an_upload_in_flight_are_bounded(three: FakeCluster) -> None:
     """While the peers accept nothing, the body is read only up to the memory limit."""
     block_puts(three, "n2", "n3")
     taken = 0
@@ -318,13 +322,13 @@ async def test_bytes_of_an_upload_in_flight_are_bounded(three: Trio) -> None:
     assert three.leader.chunk_sender.memory.used == 0
 
 
-async def test_slow_uploads_do_not_keep_others_out(three: Trio) -> None:
+async def test_slow_uploads_do_not_block_other_uploads(three: FakeCluster) -> None:
     """A client sends a tree of large files eight at a time. Another client's file must not wait for the whole tree."""
-    go_on = asyncio.Event()
+    resume = asyncio.Event()
 
     async def stalled() -> AsyncIterator[bytes]:
         yield bytes(limits.INLINE_BYTES_MAX + 1)
-        await go_on.wait()
+        await resume.wait()
 
     uploads = three.leader.uploads
     tasks = [
@@ -334,18 +338,18 @@ async def test_slow_uploads_do_not_keep_others_out(three: Trio) -> None:
     await until(lambda: uploads.slots.used == len(tasks))
     await three.put("/f", BIG, write=WriteOptions(timeout_s=5.0))
     assert three.leader.chunk_sender.memory.used <= len(tasks) * limits.CHUNK_BYTES
-    go_on.set()
+    resume.set()
     await asyncio.gather(*tasks)
     assert three.leader.chunk_sender.memory.used == 0
-    assert three.leader.chunk_sender.memory.most <= limits.UPLOADS_BYTES_MAX
+    assert three.leader.chunk_sender.memory.peak_used <= limits.UPLOADS_BYTES_MAX
 
 
-async def test_more_uploads_than_places_wait_and_then_are_refused(three: Trio) -> None:
-    go_on = asyncio.Event()
+async def test_uploads_beyond_the_slot_limit_wait_and_are_then_rejected(three: FakeCluster) -> None:
+    resume = asyncio.Event()
 
     async def slow(n: int) -> AsyncIterator[bytes]:
         yield bytes([n]) * (limits.INLINE_BYTES_MAX + 1)
-        await go_on.wait()
+        await resume.wait()
 
     uploads = [asyncio.create_task(three.put(f"/f{n}", slow(n), size=None)) for n in range(limits.UPLOADS_AT_ONCE_MAX)]
     await until(lambda: three.leader.uploads.slots.used == limits.UPLOADS_AT_ONCE_MAX)
@@ -353,28 +357,28 @@ async def test_more_uploads_than_places_wait_and_then_are_refused(three: Trio) -
         await three.put("/late", BIG, write=WriteOptions(timeout_s=0.01))
     assert caught.value.outcome == "not_applied"
     waiting = asyncio.create_task(three.put("/patient", BIG))
-    go_on.set()
+    resume.set()
     await asyncio.gather(*uploads, waiting)
     assert await three.read("n3", "/patient") == BIG
 
 
-async def test_ack_all_wants_everybody(three: Trio) -> None:
-    everybody = WriteOptions(ack="all")
+async def test_ack_all_is_rejected_unless_every_member_is_reachable(three: FakeCluster) -> None:
+    ack_all = WriteOptions(ack="all")
     for body in (b"small", b"", BIG):
-        await three.put("/f", body, write=everybody)
+        await three.put("/f", body, write=ack_all)
         assert await three.read("n3", "/f") == body
     assert three.digests("n3") == three.digests("n1") == three.digests("n2")
     three.network.down.add("n3")
     for body in (b"small 2", BIG[1:]):
         with pytest.raises(errors.Unavailable, match="n3") as caught:
-            await three.put("/g", body, write=everybody)
+            await three.put("/g", body, write=ack_all)
         assert caught.value.outcome == "not_applied"
     with pytest.raises(errors.NotFound):
         await three.leader.files.stat("/g", LINEAR)
 
 
 @pytest.mark.parametrize("size", [0, 50_000])
-async def test_ack_all_wants_the_log_everywhere_too(three: Trio, size: int) -> None:
+async def test_ack_all_waits_for_the_log_entry_on_every_member(three: FakeCluster, size: int) -> None:
     """A member that has the chunks but not the entry would not have the file."""
     three.log.slow.add("n3")
     write = WriteOptions(key="k", ack="all", timeout_s=1.0)
@@ -389,19 +393,19 @@ async def test_ack_all_wants_the_log_everywhere_too(three: Trio, size: int) -> N
     assert (stat.size, created) == (size, True)
 
 
-async def test_a_retry_with_its_key_replays_without_its_bytes(three: Trio) -> None:
+async def test_retry_with_the_same_key_replays_the_result_without_reading_the_body(three: FakeCluster) -> None:
     write = WriteOptions(key="k")
     first = await three.commit("/f", BIG, write=write)
     assert not first.replayed
     read = 0
 
-    async def counted() -> AsyncIterator[bytes]:
+    async def counting_body() -> AsyncIterator[bytes]:
         nonlocal read
         async for piece in pieces(BIG):
             read += len(piece)
             yield piece
 
-    assert await three.commit("/f", counted(), size=len(BIG), write=write) == replace(first, replayed=True)
+    assert await three.commit("/f", counting_body(), size=len(BIG), write=write) == replace(first, replayed=True)
     assert read < limits.CHUNK_BYTES
     assert await three.commit("/f", pieces(BIG), size=None, write=write) == replace(first, replayed=True)
     for path, body in (("/other", BIG), ("/f", BIG + b"x"), ("/f", b"small")):
@@ -409,8 +413,8 @@ async def test_a_retry_with_its_key_replays_without_its_bytes(three: Trio) -> No
             await three.put(path, body, write=write)
 
 
-async def test_a_lost_answer_is_unknown_and_its_retry_finds_out(three: Trio) -> None:
-    three.log.forget_answers = 1
+async def test_lost_result_is_an_unknown_outcome_that_a_retry_resolves(three: FakeCluster) -> None:
+    three.log.responses_to_drop = 1
     write = WriteOptions(key="k")
     with pytest.raises(errors.UnknownOutcome) as caught:
         await three.put("/f", b"small", write=write)
@@ -418,8 +422,8 @@ async def test_a_lost_answer_is_unknown_and_its_retry_finds_out(three: Trio) -> 
     assert (await three.commit("/f", b"small", write=write)).replayed
 
 
-async def test_an_unknown_step_before_the_commit_is_not_applied(three: Trio) -> None:
-    three.log.forget_answers = 1  # the result of starting the upload
+async def test_unknown_outcome_before_the_commit_is_reported_as_not_applied(three: FakeCluster) -> None:
+    three.log.responses_to_drop = 1  # the result of starting the upload
     with pytest.raises(errors.Unavailable) as caught:
         await three.put("/f", BIG)
     assert caught.value.outcome == "not_applied"
@@ -427,16 +431,16 @@ async def test_an_unknown_step_before_the_commit_is_not_applied(three: Trio) -> 
         await three.leader.files.stat("/f", STALE)
 
 
-async def test_two_attempts_with_one_key_at_once(three: Trio) -> None:
+async def test_concurrent_attempts_with_the_same_key_commit_once(three: FakeCluster) -> None:
     write = WriteOptions(key="k")
     first, second = await asyncio.gather(three.put("/f", BIG, write=write), three.put("/f", BIG, write=write))
     assert first == second
-    await _aborted(three)
+    await _wait_until_aborted(three)
     assert three.machines["n1"].revision == 1
 
 
 async def test_an_upload_whose_leader_died_expires(tmp_path: Path) -> None:
-    async with trio(tmp_path, upload_expiry_s=10.0) as three:
+    async with fake_cluster(tmp_path, upload_expiry_s=10.0) as three:
         stalled = asyncio.Event()
 
         async def stalling() -> AsyncIterator[bytes]:
@@ -449,17 +453,17 @@ async def test_an_upload_whose_leader_died_expires(tmp_path: Path) -> None:
         await stalled.wait()
         await until(lambda: len(three.digests("n2")) >= 2)
         three.network.down.add("n1")
-        three.log.lead("n2")
+        three.log.set_leader("n2")
         upload.cancel()
         await asyncio.gather(upload, return_exceptions=True)
-        await three.services["n2"].expiry.end_uploads()
+        await three.services["n2"].retention.expire_uploads()
         three.clock.advance(11.0)
-        await three.services["n2"].expiry.end_uploads()
+        await three.services["n2"].retention.expire_uploads()
         three.network.down.clear()
-        await all_collected(three)
+        await collect_all_chunks(three)
 
 
-async def test_directories_and_moves(three: Trio) -> None:
+async def test_directory_rename_copy_metadata_and_remove_commands_are_applied(three: FakeCluster) -> None:
     async def do(command: Command) -> tuple[Code, Stat | None]:
         result = await three.leader.proposer.write(command, WriteOptions())
         return result.code, result.stat

@@ -14,12 +14,12 @@ from raftfs import errors, limits
 from raftfs.server.chunks import ChunkStore, hash_chunk
 from raftfs.server.chunks.store import Data
 from raftfs.server.service import WriteOptions
-from tests.support.three_services import GRACE_S, LINEAR, Trio, trio, until
+from tests.support.three_services import GRACE_S, LINEAR, FakeCluster, fake_cluster, until
 
 EPOCHS = 10
 
 
-class Forgetful(ChunkStore):
+class StoreThatIgnoresRepeatedPuts(ChunkStore):
     """An injected fault: storing an unreferenced chunk again does not restart its grace period."""
 
     def put(self, digest: bytes, data: Data, *, verified: bool = False) -> bool:
@@ -30,32 +30,34 @@ class Forgetful(ChunkStore):
             self._unreferenced[digest[0]] = noted
 
 
-async def _break_off(three: Trio, data: bytes) -> None:
+async def _leave_orphan_chunks(three: FakeCluster, data: bytes) -> None:
     with suppress(errors.DigestMismatch):
         await three.put("/never", data, sha256=bytes(32))
 
 
-async def _pass_time(three: Trio, seconds: float, rng: random.Random) -> None:
+async def _pass_time(three: FakeCluster, seconds: float, rng: random.Random) -> None:
     """Advance the clock, running garbage collection on random nodes along the way."""
     while seconds > 0:
-        await three.services[rng.choice(three.names)].collector.round()
+        await three.services[rng.choice(three.names)].collector.run_round()
         step_s = min(seconds, GRACE_S * rng.random() / 3)
         three.clock.advance(step_s)
         seconds -= step_s
 
 
-async def _race(three: Trio, path: str, rng: random.Random) -> bytes:
+async def _race_upload_with_collection(three: FakeCluster, path: str, rng: random.Random) -> bytes:
     """Upload a chunk that is about to be collected, and return its digest. The peers store it again, but their
     responses are delayed for almost half the grace period."""
     data = rng.randbytes(limits.INLINE_BYTES_MAX + 1)
-    await _break_off(three, data)
+    await _leave_orphan_chunks(three, data)
     await _pass_time(three, GRACE_S * rng.uniform(0.5, 1.5), rng)
     peers = [name for name in three.names if name != three.log.leader]
-    done = three.network.done.copy()
+    done = three.network.processed.copy()
     for peer in peers:
         three.network.block(peer, "chunk.put", done=True)
-    uploads = [asyncio.create_task(three.put(path, data)), asyncio.create_task(_break_off(three, data))]
-    await until(lambda: all(three.network.done[peer, "chunk.put"] >= done[peer, "chunk.put"] + 2 for peer in peers))
+    uploads = [asyncio.create_task(three.put(path, data)), asyncio.create_task(_leave_orphan_chunks(three, data))]
+    await until(
+        lambda: all(three.network.processed[peer, "chunk.put"] >= done[peer, "chunk.put"] + 2 for peer in peers)
+    )
     await _pass_time(three, GRACE_S * rng.uniform(0.2, 0.45), rng)
     for peer in peers:
         three.network.unblock(peer, "chunk.put")
@@ -63,75 +65,77 @@ async def _race(three: Trio, path: str, rng: random.Random) -> bytes:
     return hash_chunk(data)
 
 
-def _copies(three: Trio, digest: bytes) -> int:
+def _replica_count(three: FakeCluster, digest: bytes) -> int:
     return sum(store.has(digest) for store in three.stores.values())
 
 
-async def test_small_contents_that_come_together_are_spared(three: Trio) -> None:
+async def test_batch_of_small_chunks_stored_again_is_not_collected(three: FakeCluster) -> None:
     """The chunks were about to be collected, and the peers' responses are delayed for almost half the grace period."""
     contents = [b"1", b"2", b"3"]
     name = "a-name-that-nobody-can-guess"
     await three.leader.uploads.stage_many(name, "/f", contents, WriteOptions())
-    await three.leader.uploads.end(name, WriteOptions())
+    await three.leader.uploads.terminate(name, WriteOptions())
     for seconds in (0, 0.9 * GRACE_S):
         three.clock.advance(seconds)
         for service in three.services.values():
-            await service.collector.round()
+            await service.collector.run_round()
     for peer in ("n2", "n3"):
         three.network.block(peer, "chunk.puts", done=True)
-    done = three.network.done.copy()
+    done = three.network.processed.copy()
     again = asyncio.create_task(three.leader.uploads.stage_many(name, "/f", contents, WriteOptions()))
-    await until(lambda: all(three.network.done[peer, "chunk.puts"] > done[peer, "chunk.puts"] for peer in ("n2", "n3")))
+    await until(
+        lambda: all(three.network.processed[peer, "chunk.puts"] > done[peer, "chunk.puts"] for peer in ("n2", "n3"))
+    )
     three.clock.advance(0.45 * GRACE_S)
     for service in three.services.values():
-        await service.collector.round()
+        await service.collector.run_round()
     for peer in ("n2", "n3"):
         three.network.unblock(peer, "chunk.puts")
     await again
-    await three.collect_everything()
-    assert [_copies(three, hash_chunk(data)) for data in contents] == [3, 3, 3]
+    await three.collect_garbage()
+    assert [_replica_count(three, hash_chunk(data)) for data in contents] == [3, 3, 3]
 
 
-async def test_the_longest_grace_period_counts_for_all(three: Trio) -> None:
+async def test_longest_grace_period_applies_to_all_members(three: FakeCluster) -> None:
     """The leader relies on its own grace period, so its peers must retain chunks for that long."""
     three.settings["chunk_grace_s"] = 1.0
     collector = (await three.restart("n2")).collector
-    await _break_off(three, os.urandom(limits.INLINE_BYTES_MAX + 1))
+    await _leave_orphan_chunks(three, os.urandom(limits.INLINE_BYTES_MAX + 1))
     await until(lambda: len(three.digests("n2")) == 1)
-    await collector.round()
+    await collector.run_round()
     three.clock.advance(GRACE_S / 2)
-    await collector.round()
+    await collector.run_round()
     assert len(three.digests("n2")) == 1
     three.network.down.add("n1")
     three.clock.advance(GRACE_S)
     with pytest.raises(errors.Unavailable):
-        await collector.round()
+        await collector.run_round()
     three.network.down.clear()
-    await collector.round()
+    await collector.run_round()
     assert not three.digests("n2")
 
 
-async def test_uploads_race_the_deletion_of_the_same_content(three: Trio) -> None:
+async def test_upload_that_races_garbage_collection_keeps_all_replicas(three: FakeCluster) -> None:
     seed = random.randrange(2**32)
     print(f"seed {seed}")
     rng = random.Random(seed)
     digests = []
     for epoch in range(EPOCHS):
-        three.log.lead(rng.choice(three.names))
-        digests.append(await _race(three, f"/{epoch}", rng))
-        assert _copies(three, digests[-1]) == 3
-    await three.collect_everything()
+        three.log.set_leader(rng.choice(three.names))
+        digests.append(await _race_upload_with_collection(three, f"/{epoch}", rng))
+        assert _replica_count(three, digests[-1]) == 3
+    await three.collect_garbage()
     assert [three.digests(name) for name in three.names] == [set(digests)] * 3
 
 
-async def test_the_race_finds_a_store_that_forgets_what_was_put_again(tmp_path: Path) -> None:
-    async with trio(tmp_path, store=Forgetful) as three:
+async def test_race_detects_a_store_that_ignores_repeated_puts(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, store=StoreThatIgnoresRepeatedPuts) as three:
         rng = random.Random(1)
-        while _copies(three, await _race(three, "/f", rng)) == 3:
+        while _replica_count(three, await _race_upload_with_collection(three, "/f", rng)) == 3:
             pass
 
 
-async def test_a_slow_reader_keeps_its_chunks_when_history_lets_go_of_them(three: Trio) -> None:
+async def test_slow_reader_keeps_its_chunks_after_they_become_unreferenced(three: FakeCluster) -> None:
     data = os.urandom(2 * limits.CHUNK_BYTES)
     await three.put("/f", data)
     store = three.stores["n1"]
@@ -145,14 +149,14 @@ async def test_a_slow_reader_keeps_its_chunks_when_history_lets_go_of_them(three
     assert store.collect(lambda _: set(), lambda _: False, store.clock()).deleted == 2
 
 
-async def test_nothing_is_collected_by_a_node_that_may_lag(three: Trio) -> None:
+async def test_nothing_is_collected_by_a_node_that_may_lag(three: FakeCluster) -> None:
     """The node acknowledged a chunk, then was cut off for longer than the grace period before learning of the file."""
     await three.put("/f", os.urandom(limits.INLINE_BYTES_MAX + 1))
     data = os.urandom(1000)
     three.stores["n3"].put(hash_chunk(data), data)
-    await three.services["n3"].collector.round()
+    await three.services["n3"].collector.run_round()
     three.network.down.add("n3")
     three.clock.advance(GRACE_S + 1)
     with pytest.raises(errors.Unavailable):
-        await three.services["n3"].collector.round()
+        await three.services["n3"].collector.run_round()
     assert three.stores["n3"].has(hash_chunk(data))

@@ -10,29 +10,29 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
-from raftfs.client.api.cluster import unsettled
+from raftfs.client.api.cluster import reasons_not_to_stop
 from raftfs.errors import Conflict, Unavailable
 from raftfs.server.consensus import MemberRecord
-from tests.server.service.cluster.test_membership import addresses, let_listen
-from tests.server.service.placed_chunks import data_in, place, store_on
-from tests.support.three_services import Trio, trio, until
+from tests.server.service.cluster.test_membership import addresses, set_learner
+from tests.server.service.placed_chunks import data_in_half, set_placement, store_on
+from tests.support.three_services import FakeCluster, fake_cluster, until
 
 
-async def _backfill(cluster: Trio, *names: str) -> None:
+async def _backfill(cluster: FakeCluster, *names: str) -> None:
     for name in names:
         await cluster.backfill(name)
 
 
-async def test_a_member_goes_when_others_have_taken_over_what_it_held(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
+async def test_member_is_removed_once_others_have_taken_over_its_slots(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
         members = cluster.leader.members
-        await place(cluster, "n1 n2 n4", "n1 n2 n3")
-        digest = await store_on(cluster, ["n1", "n4"], "/f", data_in(0))
+        await set_placement(cluster, "n1 n2 n4", "n1 n2 n3")
+        digest = await store_on(cluster, ["n1", "n4"], "/f", data_in_half(0))
         await _backfill(cluster, *cluster.names)
         with pytest.raises(Conflict, match="raftfs cluster place --without n4"):
             await members.remove("n4")
         cluster.log.slow.add("n3")  # complete under the previous table, which did not assign it the lower half
-        await place(cluster, "n1 n2 n3", "n1 n2 n3", leaving="n4")
+        await set_placement(cluster, "n1 n2 n3", "n1 n2 n3", leaving="n4")
         shown = {member.id: member.leaving for member in (await cluster.leader.cluster.status()).members}
         assert shown == {"n1": False, "n2": False, "n3": False, "n4": True}
         await _backfill(cluster, "n1", "n2", "n4")
@@ -45,44 +45,44 @@ async def test_a_member_goes_when_others_have_taken_over_what_it_held(tmp_path: 
         await _backfill(cluster, "n3")
         await members.remove("n4", timeout_s=0.3)
         assert cluster.log.configuration.ids == {"n1", "n2", "n3"}
-        assert cluster.leader.reader.placement().leaving == ["n4"], "a removal does not change the table"
+        assert cluster.leader.reader.placement().draining == ["n4"], "a removal does not change the table"
         assert all(digest in cluster.digests(name) for name in ("n1", "n2", "n3"))
 
 
-async def test_a_leader_that_is_not_drained_keeps_the_leadership(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
-        await place(cluster, "n1 n2 n3", "n1 n2 n3")
+async def test_rejected_removal_of_an_undrained_leader_keeps_the_leadership(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
+        await set_placement(cluster, "n1 n2 n3", "n1 n2 n3")
         with pytest.raises(Conflict, match="--without n1"):
             await cluster.leader.members.remove("n1")
         assert cluster.log.leader == "n1"
 
 
-async def test_a_learner_with_the_only_copies_stays(tmp_path: Path) -> None:
+async def test_learner_that_owns_slots_must_be_drained_before_removal(tmp_path: Path) -> None:
     """Otherwise three learners could be removed one after another, taking all replicas of their slots with them."""
-    async with trio(tmp_path, 4) as cluster:
-        let_listen(cluster, "n4", "u4")
-        await place(cluster, "n2 n3 n4", "n1 n2 n3")
-        await store_on(cluster, ["n3", "n4"], "/f", data_in(0))
+    async with fake_cluster(tmp_path, 4) as cluster:
+        set_learner(cluster, "n4", "u4")
+        await set_placement(cluster, "n2 n3 n4", "n1 n2 n3")
+        await store_on(cluster, ["n3", "n4"], "/f", data_in_half(0))
         with pytest.raises(Conflict, match="--without n4"):
             await cluster.leader.members.remove("n4")
         await cluster.leader.members.remove("n4", force=True)
         assert cluster.log.configuration.ids == {"n1", "n2", "n3"}
 
 
-async def test_a_member_that_never_came_has_nothing_to_hand_over(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
-        await place(cluster, "n1 n2 n3", "n1 n2 n3")
+async def test_member_that_never_connected_is_removed_without_draining(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
+        await set_placement(cluster, "n1 n2 n3", "n1 n2 n3")
         assert await cluster.leader.members.add("n4", *addresses("n4"))
         await cluster.leader.members.remove("n4", timeout_s=0.3)
         assert "n4" not in cluster.log.configuration.ids
 
 
-async def test_a_dead_holder_is_replaced_when_enough_others_have_its_chunks(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
+async def test_dead_owner_is_replaced_once_enough_others_have_its_chunks(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
         members = cluster.leader.members
-        await place(cluster, "n1 n2 n3", "n2 n3 n4")
+        await set_placement(cluster, "n1 n2 n3", "n2 n3 n4")
         await _backfill(cluster, *cluster.names)
-        digest = await store_on(cluster, ["n2", "n3"], "/f", data_in(0))
+        digest = await store_on(cluster, ["n2", "n3"], "/f", data_in_half(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n2", "n4")
         with pytest.raises(Unavailable, match=r"128 of 256 .* on 2 other .* fully replicated: n2, n4\."):
@@ -93,50 +93,50 @@ async def test_a_dead_holder_is_replaced_when_enough_others_have_its_chunks(tmp_
         assert digest in cluster.digests("n1")
 
 
-def _addresses(cluster: Trio) -> tuple[str, str]:
+def _addresses(cluster: FakeCluster) -> tuple[str, str]:
     known = cluster.log.configuration.get("n3")
     assert known is not None
     return known.peer, known.url
 
 
-async def test_a_learner_votes_with_its_own_slots(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
-        let_listen(cluster, "n4", "u4")
+async def test_learner_is_promoted_once_it_has_the_chunks_of_its_own_slots(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
+        set_learner(cluster, "n4", "u4")
         members = cluster.leader.members
-        await place(cluster, "n1 n2 n3", "n2 n3 n4")
-        await store_on(cluster, ["n1", "n2"], "/not its own", data_in(0))
-        own = await store_on(cluster, ["n2", "n3"], "/its own", data_in(1))
-        await cluster.services["n4"].backfill.round()
-        await members.round()
+        await set_placement(cluster, "n1 n2 n3", "n2 n3 n4")
+        await store_on(cluster, ["n1", "n2"], "/not its own", data_in_half(0))
+        own = await store_on(cluster, ["n2", "n3"], "/its own", data_in_half(1))
+        await cluster.services["n4"].backfill.run_round()
+        await members.run_round()
         assert "n4" not in cluster.log.configuration.voters, "it lacks a chunk of its own"
         await _backfill(cluster, "n4")
         assert cluster.digests("n4") == {own}
-        await place(cluster, "n1 n2 n4", "n2 n3 n4")
-        await members.round()
+        await set_placement(cluster, "n1 n2 n4", "n2 n3 n4")
+        await members.run_round()
         assert "n4" not in cluster.log.configuration.voters, "more are its own now"
         await _backfill(cluster, "n4")
-        await members.round()
+        await members.run_round()
         assert "n4" in cluster.log.configuration.voters
 
 
-async def test_what_is_written_while_members_come_and_go_outlives_them(tmp_path: Path) -> None:
+async def test_writes_during_rebalancing_and_removal_are_not_lost(tmp_path: Path) -> None:
     """The placement table changes repeatedly during writes, and the drained member's disk then becomes unavailable."""
     written: dict[str, bytes] = {}
 
-    async def write(cluster: Trio) -> None:
+    async def write(cluster: FakeCluster) -> None:
         while True:
             path, data = f"/{len(written)}", os.urandom(limits.INLINE_BYTES_MAX + 1)
             await cluster.put(path, data)
             written[path] = data
 
-    async with trio(tmp_path, 5) as cluster:
+    async with fake_cluster(tmp_path, 5) as cluster:
         writing = asyncio.create_task(write(cluster))
         for lower, upper, leaving in (
             ("n1 n2 n3", "n3 n4 n5", ""), ("n3 n4 n5", "n1 n2 n5", ""), ("n1 n3 n4", "n2 n3 n4", "n5"),
         ):  # fmt: skip
             goal = len(written) + 10
             await until(lambda goal=goal: writing.done() or len(written) >= goal)
-            await place(cluster, lower, upper, leaving=leaving)
+            await set_placement(cluster, lower, upper, leaving=leaving)
             await _backfill(cluster, "n1", "n3", "n5")
         removing = asyncio.create_task(cluster.leader.members.remove("n5"))
         await _backfill(cluster, *cluster.names)
@@ -149,41 +149,41 @@ async def test_what_is_written_while_members_come_and_go_outlives_them(tmp_path:
             assert await cluster.read("n2", path) == data
         await _backfill(cluster, *cluster.names[:4])
         for slot, holders in enumerate(cluster.leader.reader.placement().slots):
-            chunks = cluster.leader.reader.chunks_under(slot).keys()
-            assert all(chunks <= cluster.stores[name].names(slot) for name in holders)
+            chunks = cluster.leader.reader.chunks_in_slot(slot).keys()
+            assert all(chunks <= cluster.stores[name].digests_in_slot(slot) for name in holders)
 
 
-async def _lose_on_three(cluster: Trio, *, placed: bool) -> tuple[bytes, MemberRecord]:
+async def _lose_chunk_on_three_members(cluster: FakeCluster, *, placed: bool) -> tuple[bytes, MemberRecord]:
     """Make n1 to n3 declare a chunk lost that only the non-member n4 has. Return its digest and the record of n4."""
     if placed:
-        await place(cluster, "n1 n2 n3", "n1 n2 n3")
-    digest = await store_on(cluster, ["n1", "n4"], "/f", data_in(0))
+        await set_placement(cluster, "n1 n2 n3", "n1 n2 n3")
+    digest = await store_on(cluster, ["n1", "n4"], "/f", data_in_half(0))
     cluster.chunk_file("n1", digest).unlink()
     survivor = cluster.log.configuration.get("n4")
     assert survivor is not None
-    cluster.log.configuration = cluster.log.configuration.without("n4")
+    cluster.log.configuration = cluster.log.configuration.without_member("n4")
     await _backfill(cluster, "n1", "n2", "n3")
-    assert [cluster.services[name].backfill.lost for name in ("n1", "n2", "n3")] == [1, 1, 1]
+    assert [cluster.services[name].backfill.lost_chunk_count for name in ("n1", "n2", "n3")] == [1, 1, 1]
     return digest, survivor
 
 
-async def _incomplete(cluster: Trio) -> list[str]:
+async def _incomplete_members(cluster: FakeCluster) -> list[str]:
     status = await cluster.leader.cluster.status()
-    return [reason.split()[0] for reason in unsettled(status, ["n4"], 1) if "all chunks" in reason]
+    return [reason.split()[0] for reason in reasons_not_to_stop(status, ["n4"], 1) if "all chunks" in reason]
 
 
 @pytest.mark.parametrize("placed", [False, True])
 @pytest.mark.parametrize("stopped", [False, True])
-async def test_a_member_that_joins_with_lost_chunks_stays_until_the_others_have_them(
+async def test_joining_member_with_lost_chunks_is_not_removed_until_others_fetch_them(
     tmp_path: Path, placed: bool, stopped: bool
 ) -> None:
-    async with trio(tmp_path, 4) as cluster:
-        digest, survivor = await _lose_on_three(cluster, placed=placed)
-        assert await _incomplete(cluster) == [], "nothing can bring the chunk back"
+    async with fake_cluster(tmp_path, 4) as cluster:
+        digest, survivor = await _lose_chunk_on_three_members(cluster, placed=placed)
+        assert await _incomplete_members(cluster) == [], "nothing can bring the chunk back"
         cluster.log.configuration = cluster.log.configuration.with_member(survivor)
-        assert await _incomplete(cluster) == ["n1", "n2", "n3"]
+        assert await _incomplete_members(cluster) == ["n1", "n2", "n3"]
         if placed:
-            await place(cluster, "n1 n2 n3", "n1 n2 n3", leaving="n4")
+            await set_placement(cluster, "n1 n2 n3", "n1 n2 n3", leaving="n4")
         if stopped:
             cluster.network.down.add("n4")
             await _backfill(cluster, "n1", "n2", "n3")
@@ -195,22 +195,22 @@ async def test_a_member_that_joins_with_lost_chunks_stays_until_the_others_have_
         assert all(digest in cluster.digests(name) for name in ("n1", "n2", "n3"))
 
 
-async def test_a_member_that_returns_is_searched_for_lost_chunks(tmp_path: Path) -> None:
-    async with trio(tmp_path, 4) as cluster:
-        digest, _ = await _lose_on_three(cluster, placed=True)
-        async with cluster.without("n3"):
+async def test_reconnected_member_is_queried_for_lost_chunks(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
+        digest, _ = await _lose_chunk_on_three_members(cluster, placed=True)
+        async with cluster.member_down("n3"):
             await _backfill(cluster, "n1")
             assert cluster.leader.backfill.is_complete, "it was asked before"
-            (cluster.stores["n3"].trimmed.folder / digest.hex()).write_bytes(data_in(0))
+            (cluster.stores["n3"].evicted.directory / digest.hex()).write_bytes(data_in_half(0))
         assert not cluster.leader.backfill.is_complete
         await _backfill(cluster, "n1")
         assert (digest in cluster.digests("n1"), cluster.leader.backfill.lost) == (True, 0)
 
 
 @pytest.mark.parametrize("stopped", [False, True])
-async def test_chunks_that_no_member_has_prevent_no_removal(tmp_path: Path, stopped: bool) -> None:
-    async with trio(tmp_path, 4) as cluster:
-        await _lose_on_three(cluster, placed=False)
+async def test_chunks_that_no_member_has_do_not_block_a_removal(tmp_path: Path, stopped: bool) -> None:
+    async with fake_cluster(tmp_path, 4) as cluster:
+        await _lose_chunk_on_three_members(cluster, placed=False)
         if stopped:
             cluster.network.down.add("n3")
         await cluster.leader.members.remove("n3")
@@ -218,15 +218,13 @@ async def test_chunks_that_no_member_has_prevent_no_removal(tmp_path: Path, stop
 
 
 @pytest.mark.parametrize("evicted", [False, True])
-async def test_a_member_with_the_last_copy_stays_although_the_others_report_to_be_complete(
-    tmp_path: Path, evicted: bool
-) -> None:
-    async with trio(tmp_path) as cluster:
-        await place(cluster, "n1 n2", "n1 n2", copies=2, leaving="n3")
-        digest = await store_on(cluster, cluster.names, "/f", data_in(0))
+async def test_last_replica_blocks_removal_even_if_the_others_report_complete(tmp_path: Path, evicted: bool) -> None:
+    async with fake_cluster(tmp_path) as cluster:
+        await set_placement(cluster, "n1 n2", "n1 n2", copies=2, leaving="n3")
+        digest = await store_on(cluster, cluster.names, "/f", data_in_half(0))
         await _backfill(cluster, *cluster.names)
         if evicted:
-            await cluster.services["n3"].trimmer.round()
+            await cluster.services["n3"].evictor.run_round()
             assert not cluster.digests("n3")
         for name in ("n1", "n2"):
             cluster.chunk_file(name, digest).unlink()
@@ -238,10 +236,10 @@ async def test_a_member_with_the_last_copy_stays_although_the_others_report_to_b
         assert cluster.digests("n1") == cluster.digests("n2") == {digest}
 
 
-async def test_a_dead_member_is_replaced_with_two_copies(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
-        await place(cluster, "n1 n2", "n2 n3", copies=2)
-        digest = await store_on(cluster, ["n2", "n3"], "/on a substitute", data_in(0))
+async def test_dead_member_is_replaced_with_a_replication_factor_of_two(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
+        await set_placement(cluster, "n1 n2", "n2 n3", copies=2)
+        digest = await store_on(cluster, ["n2", "n3"], "/on a substitute", data_in_half(0))
         cluster.network.down.add("n2")
         await _backfill(cluster, "n3")
         with pytest.raises(
@@ -254,21 +252,21 @@ async def test_a_dead_member_is_replaced_with_two_copies(tmp_path: Path) -> None
         assert digest in cluster.digests("n1")
 
 
-async def test_chunks_that_only_a_dead_member_had_are_lost_by_force_and_block_nothing_then(tmp_path: Path) -> None:
-    async with trio(tmp_path) as cluster:
-        await store_on(cluster, ["n3"], "/f", data_in(0))
+async def test_forced_replacement_loses_chunks_that_only_the_dead_member_had(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path) as cluster:
+        await store_on(cluster, ["n3"], "/f", data_in_half(0))
         cluster.network.down.add("n3")
         await _backfill(cluster, "n1", "n2")
         with pytest.raises(Unavailable, match=r"n1 lacks 1 chunk\b.* start it, or pass --force"):
             await cluster.leader.members.replace("n3", timeout_s=0.3)
         await cluster.leader.members.replace("n3", force=True)
         await _backfill(cluster, "n1")
-        assert (cluster.leader.backfill.is_complete, cluster.leader.backfill.lost) == (True, 1)
+        assert (cluster.leader.backfill.is_complete, cluster.leader.backfill.lost_chunk_count) == (True, 1)
 
 
-async def test_two_dead_holders_are_both_named_in_the_advice(tmp_path: Path) -> None:
-    async with trio(tmp_path, 5) as cluster:
-        await place(cluster, "n1 n2 n3", "n3 n4 n5")
+async def test_rejection_names_all_dead_owners_in_the_suggested_command(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 5) as cluster:
+        await set_placement(cluster, "n1 n2 n3", "n3 n4 n5")
         await _backfill(cluster, *cluster.names)
         cluster.network.down |= {"n4", "n5"}
         with pytest.raises(Unavailable, match="raftfs cluster place --without n4 --without n5"):

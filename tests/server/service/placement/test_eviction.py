@@ -10,54 +10,54 @@ import pytest
 from raftfs import limits
 from raftfs.errors import DigestMismatch
 from raftfs.server.chunks import hash_chunk
-from raftfs.server.state import Place
-from tests.support.three_services import Trio, trio, until
+from raftfs.server.state import SetPlacement
+from tests.support.three_services import FakeCluster, fake_cluster, until
 
 DATA = os.urandom(limits.INLINE_BYTES_MAX + 1)
 DIGEST = hash_chunk(DATA)
-HOLDERS = ["n2", "n3", "n4"]
-OTHERS = ["n1", "n5"]
+OWNERS = ["n2", "n3", "n4"]
+NON_OWNERS = ["n1", "n5"]
 OTHER_SLOT = (DIGEST[0] + 1) % 256
 
 
-async def place(five: Trio, holders: list[str]) -> None:
+async def assign_slots(five: FakeCluster, owners: list[str]) -> None:
     """Assign all slots except OTHER_SLOT to these owners, and run backfill on every member."""
-    slots = [holders] * 256
-    slots[OTHER_SLOT] = [*OTHERS, "n2"]
-    await five.leader.proposer.propose(Place(five.leader.reader.placement().number, 3, slots))
+    slots = [owners] * 256
+    slots[OTHER_SLOT] = [*NON_OWNERS, "n2"]
+    await five.leader.proposer.propose(SetPlacement(five.leader.reader.placement().number, 3, slots))
     for name in five.names:
         await five.backfill(name)
 
 
-async def trim(five: Trio) -> set[str]:
+async def run_eviction(five: FakeCluster) -> set[str]:
     """Run one eviction round on every member. Return the members that still have the chunk."""
     for service in five.services.values():
-        await service.trimmer.round()
+        await service.evictor.run_round()
     return {name for name, store in five.stores.items() if store.has(DIGEST)}
 
 
-async def prepare(five: Trio) -> None:
+async def create_surplus_replicas(five: FakeCluster) -> None:
     """Store the chunk on all five members, then assign it to three of them."""
     await five.put("/f", DATA)
     for name in five.names:
         await five.backfill(name)
-    assert await trim(five) == set(five.names)
-    await place(five, HOLDERS)
+    assert await run_eviction(five) == set(five.names)
+    await assign_slots(five, OWNERS)
 
 
-async def test_only_the_holders_keep_a_chunk(tmp_path: Path) -> None:
-    async with trio(tmp_path, 5) as five:
-        await prepare(five)
-        assert await trim(five) == set(HOLDERS)
-        copy = five.stores["n1"].trimmed.folder / DIGEST.hex()
+async def test_only_the_owners_keep_a_chunk_after_eviction(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 5) as five:
+        await create_surplus_replicas(five)
+        assert await run_eviction(five) == set(OWNERS)
+        copy = five.stores["n1"].evicted.directory / DIGEST.hex()
         assert copy.read_bytes() == DATA
         assert await five.read("n1", "/f") == DATA
 
 
 @pytest.mark.parametrize("why", ["away", "older release", "damaged", "rejoining", "lags"])
-async def test_every_copy_stays_while_a_holder_does_not_vouch_for_its_own(tmp_path: Path, why: str) -> None:
-    async with trio(tmp_path, 5) as five:
-        await prepare(five)
+async def test_no_replica_is_evicted_while_an_owner_does_not_confirm(tmp_path: Path, why: str) -> None:
+    async with fake_cluster(tmp_path, 5) as five:
+        await create_surplus_replicas(five)
         match why:
             case "away":
                 five.network.down.add("n4")
@@ -66,71 +66,71 @@ async def test_every_copy_stays_while_a_holder_does_not_vouch_for_its_own(tmp_pa
             case "damaged":
                 five.chunk_file("n4", DIGEST).write_bytes(b"damaged")
             case "rejoining":
-                five.services["n4"].context.consensus.withdraw("its disk is new")
+                five.services["n4"].context.consensus.invalidate_state("its disk is new")
             case "lags":
-                await place(five, ["n1", "n3", "n5"])
+                await assign_slots(five, ["n1", "n3", "n5"])
                 five.log.slow.add("n4")
-                await place(five, HOLDERS)
-        assert await trim(five) == set(five.names) - ({"n4"} if why == "damaged" else set())
+                await assign_slots(five, OWNERS)
+        assert await run_eviction(five) == set(five.names) - ({"n4"} if why == "damaged" else set())
 
 
-async def test_a_member_that_lacks_a_chunk_gives_up_none(tmp_path: Path) -> None:
-    async with trio(tmp_path, 5) as five:
-        await prepare(five)
-        for name in OTHERS:
-            five.services[name].backfill.damaged(bytes([OTHER_SLOT]) * 32)
-        assert await trim(five) == set(five.names)
+async def test_member_that_lacks_a_chunk_evicts_nothing(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 5) as five:
+        await create_surplus_replicas(five)
+        for name in NON_OWNERS:
+            five.services[name].backfill.report_corrupt(bytes([OTHER_SLOT]) * 32)
+        assert await run_eviction(five) == set(five.names)
 
 
 @pytest.mark.parametrize("cause", ["no free space", "quota"])
 async def test_full_members_evict_surplus_replicas_although_they_lack_chunks(tmp_path: Path, cause: str) -> None:
-    async with trio(tmp_path, 5) as five:
-        await prepare(five)
+    async with fake_cluster(tmp_path, 5) as five:
+        await create_surplus_replicas(five)
         for name in five.names:
-            await five.services[name].trimmer.make_room()
+            await five.services[name].evictor.free_space_if_low()
             assert five.stores[name].has(DIGEST), "there is no hurry"
             if cause == "quota":
-                five.spaces[name].refuse(tmp_path)
+                five.spaces[name].note_write_failed(tmp_path)
             else:
                 five.volumes[name].free_bytes = 0
                 five.spaces[name].measure()
-        for name in OTHERS:
-            five.services[name].backfill.damaged(bytes([OTHER_SLOT]) * 32)
+        for name in NON_OWNERS:
+            five.services[name].backfill.report_corrupt(bytes([OTHER_SLOT]) * 32)
         for service in five.services.values():
-            await service.trimmer.make_room()
-        assert {path.parts[-4] for path in tmp_path.glob(f"*/chunks/*/{DIGEST.hex()}")} == set(HOLDERS)
+            await service.evictor.free_space_if_low()
+        assert {path.parts[-4] for path in tmp_path.glob(f"*/chunks/*/{DIGEST.hex()}")} == set(OWNERS)
 
 
-async def test_a_copy_that_was_given_up_comes_back_when_the_holders_have_lost_theirs(tmp_path: Path) -> None:
-    async with trio(tmp_path, 5) as five:
-        await prepare(five)
-        assert await trim(five) == set(HOLDERS)
-        for name in HOLDERS:
+async def test_evicted_replica_is_restored_when_the_owners_lose_theirs(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 5) as five:
+        await create_surplus_replicas(five)
+        assert await run_eviction(five) == set(OWNERS)
+        for name in OWNERS:
             five.chunk_file(name, DIGEST).unlink()
-            five.services[name].replicas.note_damage(DIGEST)
+            five.services[name].replicas.record_corruption(DIGEST)
         await five.backfill("n2")
         assert five.digests("n2") == {DIGEST}
-        assert five.services["n2"].backfill.lost == 0
+        assert five.services["n2"].backfill.lost_chunk_count == 0
 
 
-async def test_a_copy_goes_by_the_table_by_which_the_holders_were_asked(tmp_path: Path) -> None:
-    async with trio(tmp_path, 5) as five:
-        await prepare(five)
+async def test_table_change_during_confirmation_aborts_the_eviction(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 5) as five:
+        await create_surplus_replicas(five)
         five.network.block("n4", "chunk.confirm", done=True)
-        round_ = five.leader.context.background.spawn(five.leader.trimmer.round(), "trimming")
-        await until(lambda: five.network.done["n4", "chunk.confirm"] == 1)
-        await place(five, ["n1", "n2", "n3"])
+        round_ = five.leader.context.background.spawn(five.leader.evictor.run_round(), "trimming")
+        await until(lambda: five.network.processed["n4", "chunk.confirm"] == 1)
+        await assign_slots(five, ["n1", "n2", "n3"])
         five.network.unblock("n4", "chunk.confirm")
         await round_
         assert five.stores["n1"].has(DIGEST)
 
 
-async def test_what_nothing_refers_to_is_left_to_the_collection(tmp_path: Path) -> None:
-    async with trio(tmp_path, 5) as five:
+async def test_unreferenced_chunks_are_left_to_garbage_collection(tmp_path: Path) -> None:
+    async with fake_cluster(tmp_path, 5) as five:
         with pytest.raises(DigestMismatch):
             await five.put("/never", DATA, sha256=bytes(32))
         await until(lambda: all(store.has(DIGEST) for store in five.stores.values()))
-        await place(five, HOLDERS)
+        await assign_slots(five, OWNERS)
         for name in five.names:
             await five.backfill(name)
-        assert await trim(five) == set(five.names)
+        assert await run_eviction(five) == set(five.names)

@@ -10,23 +10,23 @@ import pytest
 
 from raftfs import limits
 from raftfs.server.service.placement import eviction_rule
-from raftfs.server.service.placement.eviction_rule import CONDITIONS, Case, Condition, may_give_up, may_vouch
+from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition, EvictionCase, may_confirm, may_evict
 from raftfs.server.state import Placement
 
 MEMBERS = ("a", "b", "c", "d", "e")
 COPIES = 3
-DISK_S = limits.TRIM_ANSWERS_S_MAX
+DISK_FAILURE_GAP_S = limits.TRIM_ANSWERS_S_MAX
 """The minimum time between two disk failures."""
-EVENTS = {
+EVENT_WEIGHTS = {
     "place": 1, "apply": 6, "ask": 4, "answer": 16, "give_up": 6, "fetch": 4, "crash": 0.5, "sleep": 0.7, "die": 0.5,
 }  # fmt: skip
 
 
-def table(number: int, holders: Sequence[str], leaving: Sequence[str] = ()) -> Placement:
-    return Placement(number, COPIES, [list(holders)] * 256, list(leaving))
+def table(number: int, owners: Sequence[str], leaving: Sequence[str] = ()) -> Placement:
+    return Placement(number, COPIES, [list(owners)] * 256, list(leaving))
 
 
-class Model:
+class EvictionModel:
     """The members and their replicas of the chunk. Initially every member has one. ``EVENT_WEIGHTS`` names the methods
     that are events."""
 
@@ -39,138 +39,152 @@ class Model:
         self.tables = [table(1, MEMBERS[:COPIES])]
         self.applied = dict.fromkeys(MEMBERS, 0)
         self.copies = set(MEMBERS)
-        self.asking: dict[str, Case] = {}
-        self.now_s = self.died_s = 0.0
-        self.promised = COPIES
+        self.pending_evictions: dict[str, EvictionCase] = {}
+        self.now_s = self.last_failure_s = 0.0
+        self.guaranteed_replicas = COPIES
 
-    def newest(self, member: str) -> Placement:
+    def latest_table(self, member: str) -> Placement:
         return self.tables[self.applied[member]]
 
     def run(self, steps: int) -> bool:
         """Run random events. Return False as soon as fewer replicas remain than are guaranteed."""
-        for name in self.rng.choices(list(EVENTS), list(EVENTS.values()), k=steps):
+        for name in self.rng.choices(list(EVENT_WEIGHTS), list(EVENT_WEIGHTS.values()), k=steps):
             getattr(self, name)(self.rng.choice(MEMBERS))
-            if len(self.copies) < self.promised:
+            if len(self.copies) < self.guaranteed_replicas:
                 return False
-            if self.now_s - self.died_s >= DISK_S and len(self.copies) >= COPIES:
-                self.promised = COPIES
+            if self.now_s - self.last_failure_s >= DISK_FAILURE_GAP_S and len(self.copies) >= COPIES:
+                self.guaranteed_replicas = COPIES
         return True
 
     def place(self, _member: str) -> None:
-        holders = self.rng.sample(MEMBERS, COPIES - (self.bad_tables and self.rng.randrange(COPIES + 1)))
-        others = [member for member in MEMBERS if member not in holders]
-        self.tables.append(table(len(self.tables) + 1, holders, others[: self.rng.randrange(2)]))
+        owners = self.rng.sample(MEMBERS, COPIES - (self.bad_tables and self.rng.randrange(COPIES + 1)))
+        others = [member for member in MEMBERS if member not in owners]
+        self.tables.append(table(len(self.tables) + 1, owners, others[: self.rng.randrange(2)]))
 
     def apply(self, member: str) -> None:
         self.applied[member] = min(self.applied[member] + self.rng.randint(1, 3), len(self.tables) - 1)
 
     def ask(self, member: str) -> None:
-        newest = self.newest(member)
-        if member in self.copies and not newest.is_due(member, 0):
-            self.asking[member] = Case(member, 0, newest, self.now_s, frozenset(), newest, self.now_s)
+        newest = self.latest_table(member)
+        if member in self.copies and not newest.owns_slot(member, 0):
+            self.pending_evictions[member] = EvictionCase(
+                member, 0, newest, self.now_s, frozenset(), newest, self.now_s
+            )
 
     def answer(self, holder: str) -> None:
-        for member, case in list(self.asking.items()):
-            if holder not in case.asked_by.slots[0] or holder not in self.copies:
+        for member, case in list(self.pending_evictions.items()):
+            if holder not in case.table_at_request.slots[0] or holder not in self.copies:
                 continue
-            if may_vouch(holder, 0, self.newest(holder)) or not self.holds:
+            if may_confirm(holder, 0, self.latest_table(holder)) or not self.holds:
                 if self.yes_is_put:
-                    self.asking.pop(holder, None)
-                self.asking[member] = case._replace(agreed=case.agreed | {holder})
+                    self.pending_evictions.pop(holder, None)
+                self.pending_evictions[member] = case._replace(agreed=case.agreed | {holder})
 
     def give_up(self, member: str) -> None:
-        case = self.asking.get(member)
-        if case is not None and may_give_up(
-            case._replace(newest=self.newest(member), now_s=self.now_s), self.conditions
+        case = self.pending_evictions.get(member)
+        if case is not None and may_evict(
+            case._replace(newest=self.latest_table(member), now_s=self.now_s), self.conditions
         ):
             self.copies.discard(member)
-            del self.asking[member]
+            del self.pending_evictions[member]
 
     def fetch(self, member: str) -> None:
-        if self.copies and self.newest(member).is_due(member, 0):
+        if self.copies and self.latest_table(member).owns_slot(member, 0):
             self.copies.add(member)
-            self.asking.pop(member, None)
+            self.pending_evictions.pop(member, None)
 
     def crash(self, member: str) -> None:
         """Crash a member, which may revert its state to an older table."""
         self.applied[member] = self.rng.randint(max(self.applied[member] - 3, 0), self.applied[member])
-        self.asking.pop(member, None)
+        self.pending_evictions.pop(member, None)
 
     def sleep(self, _member: str) -> None:
-        self.now_s += self.rng.choice((1.0, DISK_S / 3, DISK_S))
+        self.now_s += self.rng.choice((1.0, DISK_FAILURE_GAP_S / 3, DISK_FAILURE_GAP_S))
 
     def die(self, member: str) -> None:
         """Empty a member's disk, but only long after the last failure and while the chunk is fully replicated."""
-        if self.now_s - self.died_s >= DISK_S and self.promised == COPIES and len(self.copies) >= COPIES:
-            self.died_s = self.now_s
+        if (
+            self.now_s - self.last_failure_s >= DISK_FAILURE_GAP_S
+            and self.guaranteed_replicas == COPIES
+            and len(self.copies) >= COPIES
+        ):
+            self.last_failure_s = self.now_s
             self.copies.discard(member)
-            self.asking.pop(member, None)
-            self.promised -= 1
+            self.pending_evictions.pop(member, None)
+            self.guaranteed_replicas -= 1
 
 
-def fails(seeds: int, conditions: Sequence[Condition] = CONDITIONS, **options: bool) -> int | None:
+def first_failing_seed(seeds: int, conditions: Sequence[Condition] = CONDITIONS, **options: bool) -> int | None:
     """Return the first seed with which too few replicas remain, or None."""
-    return next((seed for seed in range(seeds) if not Model(seed, conditions, **options).run(400)), None)
+    return next((seed for seed in range(seeds) if not EvictionModel(seed, conditions, **options).run(400)), None)
 
 
-def without(*left_out: Condition) -> list[Condition]:
+def conditions_without(*left_out: Condition) -> list[Condition]:
     return [condition for condition in CONDITIONS if condition not in left_out]
 
 
-def test_enough_copies_stay() -> None:
-    assert fails(400) is None
+def test_eviction_rule_preserves_the_replication_factor() -> None:
+    assert first_failing_seed(400) is None
 
 
-def test_enough_copies_stay_with_tables_that_name_too_few_holders() -> None:
-    assert fails(200, bad_tables=True) is None
+def test_eviction_rule_is_safe_with_tables_that_name_too_few_owners() -> None:
+    assert first_failing_seed(200, bad_tables=True) is None
 
 
 @pytest.mark.parametrize(
     ("conditions", "options"),
     [
-        (without(eviction_rule.every_holder_agreed, eviction_rule.enough_agreed), {}),
-        (without(eviction_rule.enough_agreed), {"bad_tables": True}),
-        (without(eviction_rule.answers_are_young), {}),
-        (without(eviction_rule.table_is_the_same), {"yes_is_put": False}),
+        (conditions_without(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed), {}),
+        (conditions_without(eviction_rule.enough_owners_confirmed), {"bad_tables": True}),
+        (conditions_without(eviction_rule.confirmations_are_fresh), {}),
+        (conditions_without(eviction_rule.table_is_unchanged), {"yes_is_put": False}),
         (CONDITIONS, {"yes_is_put": False, "holds": False}),
     ],
 )
-def test_copies_are_lost_without_a_part_of_the_rule(conditions: Sequence[Condition], options: dict[str, bool]) -> None:
-    assert fails(4000, conditions, **options) is not None
+def test_replicas_are_lost_if_part_of_the_rule_is_omitted(
+    conditions: Sequence[Condition], options: dict[str, bool]
+) -> None:
+    assert first_failing_seed(4000, conditions, **options) is not None
 
 
-def test_a_yes_that_is_a_put_stands_for_the_order_of_tables() -> None:
-    assert fails(200, without(eviction_rule.table_is_the_same), holds=False) is None
+def test_treating_confirmations_as_puts_is_safe_without_table_checks() -> None:
+    assert first_failing_seed(200, conditions_without(eviction_rule.table_is_unchanged), holds=False) is None
 
 
-CASE = Case("d", 7, table(4, "abc"), 100.0, frozenset("abc"), table(4, "abc"), 101.0)
+CASE = EvictionCase("d", 7, table(4, "abc"), 100.0, frozenset("abc"), table(4, "abc"), 101.0)
 
 
-def test_all_agree() -> None:
-    assert may_give_up(CASE)
+def test_eviction_is_allowed_when_all_owners_confirm() -> None:
+    assert may_evict(CASE)
 
 
 @pytest.mark.parametrize(
     ("condition", "case"),
     [
-        (eviction_rule.is_not_due, CASE._replace(member="a", agreed=frozenset("abcd"), asked_by=table(4, "abcd"))),
-        (eviction_rule.every_holder_agreed, CASE._replace(asked_by=table(4, "abce"))),
-        (eviction_rule.enough_agreed, CASE._replace(asked_by=table(4, "ab"))),
-        (eviction_rule.enough_agreed, CASE._replace(asked_by=table(4, "ab"), agreed=frozenset("abd"))),
-        (eviction_rule.table_is_the_same, CASE._replace(newest=table(5, "abc"))),
-        (eviction_rule.answers_are_young, CASE._replace(now_s=100.0 + limits.TRIM_ANSWERS_S_MAX)),
-        (eviction_rule.answers_are_young, CASE._replace(now_s=99.0)),
+        (
+            eviction_rule.is_surplus_replica,
+            CASE._replace(member="a", agreed=frozenset("abcd"), table_at_request=table(4, "abcd")),
+        ),
+        (eviction_rule.all_owners_confirmed, CASE._replace(table_at_request=table(4, "abce"))),
+        (eviction_rule.enough_owners_confirmed, CASE._replace(table_at_request=table(4, "ab"))),
+        (
+            eviction_rule.enough_owners_confirmed,
+            CASE._replace(table_at_request=table(4, "ab"), agreed=frozenset("abd")),
+        ),
+        (eviction_rule.table_is_unchanged, CASE._replace(newest=table(5, "abc"))),
+        (eviction_rule.confirmations_are_fresh, CASE._replace(now_s=100.0 + limits.TRIM_ANSWERS_S_MAX)),
+        (eviction_rule.confirmations_are_fresh, CASE._replace(now_s=99.0)),
     ],
 )
-def test_each_condition_refuses_alone(condition: Condition, case: Case) -> None:
-    assert not may_give_up(case)
+def test_each_condition_alone_prevents_an_eviction(condition: Condition, case: EvictionCase) -> None:
+    assert not may_evict(case)
     assert not condition(case)
-    if condition is not eviction_rule.enough_agreed:
-        assert may_give_up(case, without(condition))
+    if condition is not eviction_rule.enough_owners_confirmed:
+        assert may_evict(case, conditions_without(condition))
 
 
-def test_only_a_holder_that_stays_vouches() -> None:
-    assert may_vouch("a", 7, table(1, "abc"))
-    assert may_vouch("d", 7, Placement())
-    assert not may_vouch("d", 7, table(1, "abc"))
-    assert not may_vouch("a", 7, table(1, "abc", "a"))
+def test_only_an_owner_that_is_not_draining_may_confirm() -> None:
+    assert may_confirm("a", 7, table(1, "abc"))
+    assert may_confirm("d", 7, Placement())
+    assert not may_confirm("d", 7, table(1, "abc"))
+    assert not may_confirm("a", 7, table(1, "abc", "a"))

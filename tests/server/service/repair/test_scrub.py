@@ -13,44 +13,46 @@ import pytest
 from raftfs import limits
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.repair.scrub import Scrub
-from raftfs.server.service.reports import Damage
-from tests.support.three_services import Diary, Trio, trio, until
+from raftfs.server.service.reports import CorruptionRecord
+from tests.support.three_services import FakeCluster, RecordingStore, fake_cluster, until
 
 BIG = os.urandom(3 * limits.CHUNK_BYTES)
 
 
-async def _settled(three: Trio) -> None:
+async def _put_and_replicate(three: FakeCluster) -> None:
     await three.put("/f", BIG)
     await until(lambda: all(len(three.digests(name)) == 3 for name in three.names))
     for service in three.services.values():
-        await service.backfill.round()
+        await service.backfill.run_round()
 
 
-async def _pass(scrub: Scrub) -> None:
-    scrub.now()
+async def _run_scrub_pass(scrub: Scrub) -> None:
+    scrub.start_unthrottled()
     await until(lambda: not scrub.report().running)
 
 
-async def test_damaged_and_deleted_chunks_come_back_from_a_peer(three: Trio, caplog: pytest.LogCaptureFixture) -> None:
-    await _settled(three)
-    damaged, deleted, whole = sorted(three.digests("n2"))
-    three.chunk_file("n2", damaged).write_bytes(b"??")
+async def test_corrupt_and_deleted_chunks_are_repaired_from_a_peer(
+    three: FakeCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    await _put_and_replicate(three)
+    corrupt, deleted, intact = sorted(three.digests("n2"))
+    three.chunk_file("n2", corrupt).write_bytes(b"??")
     three.chunk_file("n2", deleted).unlink()
     service = three.services["n2"]
-    await _pass(service.scrub)
+    await _run_scrub_pass(service.scrub)
     assert service.scrub.report().damages == [
-        Damage(what=f"chunk {digest.hex()}", repaired_from=None) for digest in (damaged, deleted)
+        CorruptionRecord(what=f"chunk {digest.hex()}", repaired_from=None) for digest in (corrupt, deleted)
     ]
-    await service.backfill.round()
-    assert three.digests("n2") == {damaged, deleted, whole}
+    await service.backfill.run_round()
+    assert three.digests("n2") == {corrupt, deleted, intact}
     for found in service.scrub.report().damages:
         assert found.repaired_from in ("n1", "n3")
         assert f"repaired the corrupt {found.what} from {found.repaired_from}" in caplog.text
     assert (service.replicas.counters.damaged, service.replicas.counters.repaired) == (2, 2)
 
 
-async def test_what_nobody_has_undamaged_is_reported(three: Trio) -> None:
-    await _settled(three)
+async def test_chunk_without_an_intact_replica_is_reported_as_lost(three: FakeCluster) -> None:
+    await _put_and_replicate(three)
     lost = min(three.digests("n1"))
     for name in three.names:
         three.chunk_file(name, lost).write_bytes(b"??")
@@ -58,7 +60,7 @@ async def test_what_nobody_has_undamaged_is_reported(three: Trio) -> None:
         assert report.reachable
     await until(lambda: not any(service.scrub.report().running for service in three.services.values()))
     for service in three.services.values():
-        await service.backfill.round()
+        await service.backfill.run_round()
     reports = await three.leader.scrub.report_all()
     assert [(report.id, report.lost_chunks, len(report.damages)) for report in reports] == [
         (name, 1, 1) for name in three.names
@@ -67,7 +69,7 @@ async def test_what_nobody_has_undamaged_is_reported(three: Trio) -> None:
     assert [report.reachable for report in await three.leader.scrub.report_all()] == [True, True, False]
 
 
-class Short(ChunkStore):
+class OutOfDescriptorsStore(ChunkStore):
     """A chunk store whose first two reads fail with ``error``."""
 
     tries = 0
@@ -80,37 +82,37 @@ class Short(ChunkStore):
         return super().get(digest)
 
 
-class Crowded(Short):
+class OutOfMemoryStore(OutOfDescriptorsStore):
     error = MemoryError()
 
 
-@pytest.mark.parametrize("store", [Short, Crowded])
-async def test_a_shortage_is_no_damage(tmp_path: Path, store: type[ChunkStore]) -> None:
-    async with trio(tmp_path, store=store) as three:
-        await _settled(three)
+@pytest.mark.parametrize("store", [OutOfDescriptorsStore, OutOfMemoryStore])
+async def test_resource_exhaustion_is_not_reported_as_corruption(tmp_path: Path, store: type[ChunkStore]) -> None:
+    async with fake_cluster(tmp_path, store=store) as three:
+        await _put_and_replicate(three)
         scrub = three.services["n1"].scrub
         scrub.retry_s = 0.01
-        await _pass(scrub)
+        await _run_scrub_pass(scrub)
         assert (scrub.report().damages, scrub.report().bytes) == ([], len(BIG))
         assert len(three.digests("n1")) == 3
 
 
-async def test_a_pass_goes_on_after_a_restart_and_the_next_one_begins_when_it_is_due(tmp_path: Path) -> None:
+async def test_scrub_resumes_after_a_restart_and_repeats_when_due(tmp_path: Path) -> None:
     rate = limits.CHUNK_BYTES / 1e6 / 3600  # the second chunk is read immediately, the third after an hour
-    async with trio(tmp_path, store=Diary, scrub_mb_per_s=rate) as three:
-        await _settled(three)
+    async with fake_cluster(tmp_path, store=RecordingStore, scrub_mb_per_s=rate) as three:
+        await _put_and_replicate(three)
         store, scrub = three.stores["n1"], three.services["n1"].scrub
-        assert isinstance(store, Diary)
-        scrub.look_s, scrub.note_s = 0.01, 0.0
+        assert isinstance(store, RecordingStore)
+        scrub.poll_s, scrub.save_s = 0.01, 0.0
         three.services["n1"].start_scrub()
         await until(lambda: len(store.read) == 2)
         await asyncio.sleep(0)
         first = sorted(three.digests("n1"))
         assert store.read == first[:2]
-    async with trio(tmp_path, store=Diary, scrub_period_days=1000 / 86400) as three:
+    async with fake_cluster(tmp_path, store=RecordingStore, scrub_period_days=1000 / 86400) as three:
         store, scrub = three.stores["n1"], three.services["n1"].scrub
-        assert isinstance(store, Diary)
-        scrub.look_s, scrub.note_s = 0.01, 0.0
+        assert isinstance(store, RecordingStore)
+        scrub.poll_s, scrub.save_s = 0.01, 0.0
         three.services["n1"].start_scrub()
         await until(lambda: scrub.report().part == "done" and not scrub.report().running)
         assert store.read == first[1:], "what was read without a note is read again"

@@ -33,17 +33,17 @@ def test_certificates_have_no_digest(driver: Driver) -> None:
     assert [token.name for token in driver.reader.tokens()] == ["alice", "bob"]
 
 
-def test_what_a_revoked_token_asks_for_is_refused_from_the_next_command_on(driver: Driver) -> None:
+def test_revoked_token_is_rejected_from_the_next_command_on(driver: Driver) -> None:
     token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
     assert driver.do(MakeDirectory("/a"), token=token.id).code is Code.CREATED
     assert driver.do(TokenRevoke("ci")).code is Code.OK
-    refused = driver.do(MakeDirectory("/b"), token=token.id)
-    assert refused.code is Code.NOT_ALLOWED
+    rejected = driver.do(MakeDirectory("/b"), token=token.id)
+    assert rejected.code is Code.NOT_ALLOWED
     assert driver.reader.stat("/b") is None
     assert not driver.reader.is_token_valid(token.id, 0)
 
 
-def test_an_id_is_never_given_again(driver: Driver) -> None:
+def test_token_ids_are_never_reused(driver: Driver) -> None:
     first = _create(driver, TokenCreate("ci", WRITER, DIGEST))
     driver.do(TokenRevoke("ci"))
     driver.reopen()
@@ -51,7 +51,7 @@ def test_an_id_is_never_given_again(driver: Driver) -> None:
     assert driver.do(MakeDirectory("/a"), token=first.id).code is Code.NOT_ALLOWED
 
 
-def test_a_refusal_for_want_of_a_token_is_not_remembered_under_the_key(driver: Driver) -> None:
+def test_rejection_for_an_invalid_token_is_not_stored_under_the_idempotency_key(driver: Driver) -> None:
     token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
     driver.do(TokenRevoke("ci"))
     assert driver.do(MakeDirectory("/a"), key="k", token=token.id).code is Code.NOT_ALLOWED
@@ -59,7 +59,7 @@ def test_a_refusal_for_want_of_a_token_is_not_remembered_under_the_key(driver: D
     assert driver.do(MakeDirectory("/a"), key="k", token=token.id).code is Code.NOT_ALLOWED
 
 
-def test_a_token_ends_by_the_clock_of_the_state(driver: Driver) -> None:
+def test_token_expires_by_the_clock_of_the_state(driver: Driver) -> None:
     driver.do(TokenCreate("ci", WRITER, DIGEST, expires_ms=1_000), at_ms=10_000)
     (token,) = driver.reader.tokens()
     assert token.expires_at_ms == 11_000
@@ -70,7 +70,7 @@ def test_a_token_ends_by_the_clock_of_the_state(driver: Driver) -> None:
     assert [one.name for one in driver.reader.tokens()] == ["other"]
 
 
-def test_the_same_again_is_no_change(driver: Driver) -> None:
+def test_creating_an_identical_token_changes_nothing(driver: Driver) -> None:
     token = _create(driver, TokenCreate("ci", WRITER, DIGEST))
     assert driver.do(TokenCreate("ci", WRITER, DIGEST)).code is Code.OK
     assert driver.reader.tokens() == [token]
@@ -95,6 +95,6 @@ def test_the_same_again_is_no_change(driver: Driver) -> None:
         (TokenRevoke("x"), Code.NOT_FOUND),
     ],
 )
-def test_refusals(driver: Driver, command: Command, code: Code) -> None:
+def test_invalid_or_conflicting_token_commands_are_rejected(driver: Driver, command: Command, code: Code) -> None:
     _create(driver, TokenCreate("ci", WRITER, DIGEST))
-    driver.refused(command, code)
+    driver.assert_rejected(command, code)

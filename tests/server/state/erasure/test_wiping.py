@@ -13,80 +13,80 @@ from raftfs.compatibility.version_numbers import FORMAT_VERSION
 from raftfs.errors import CorruptData
 from raftfs.server.state import Forget, Prune, Reader, SetSettings, StateMachine, check_state
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
-from raftfs.server.state.storage.repacking import Pressure
+from raftfs.server.state.storage.repacking import DiskPressure
 from raftfs.server.state.wiping import wipe_state
 from tests.server.state.driver import Driver
-from tests.support.byte_search import files_with
+from tests.support.byte_search import files_containing
 
 SECRET = b"secret-0123456789"
 
 
-def with_usual_packs(path: Path) -> StateMachine:
+def open_with_default_packs(path: Path) -> StateMachine:
     return StateMachine(path, version=FORMAT_VERSION)
 
 
-def holders(folder: Path) -> set[str]:
-    return {path.name for path in files_with(SECRET, folder)}
+def files_with_secret(directory: Path) -> set[str]:
+    return {path.name for path in files_containing(SECRET, directory)}
 
 
-def fill(driver: Driver, sizes: list[int], count: int = 300) -> dict[str, bytes]:
+def write_and_forget(driver: Driver, sizes: list[int], count: int = 300) -> dict[str, bytes]:
     """Write files, half of which contain the secret, and forget that half. Return the other files."""
-    chance, kept, secrets = random.Random(1), {}, {}
+    rng, live, secrets = random.Random(1), {}, {}
     driver.do(SetSettings({"history_age_s": 0}))
     for number in range(count):
-        path, size = f"/{chance.random()}", chance.choice(sizes)
+        path, size = f"/{rng.random()}", rng.choice(sizes)
         if number % 2:
             secrets[path] = driver.put(path, (SECRET * size)[:size], metadata={"key": SECRET.decode()}).revision
         else:
-            kept[path] = chance.randbytes(size)
-            driver.put(path, kept[path])
+            live[path] = rng.randbytes(size)
+            driver.put(path, live[path])
     for path, revision in secrets.items():
         driver.do(Forget(path, [revision]))
     while driver.do(Prune()).pruned:
         pass
-    return kept
+    return live
 
 
-def assert_intact(path: Path, kept: dict[str, bytes]) -> None:
+def assert_intact(path: Path, live: dict[str, bytes]) -> None:
     assert check_state(path) is not None
     with closing(StateMachine(path)), closing(Reader(path)) as reader:
-        assert {name: reader.open(name).data for name in kept} == kept
+        assert {name: reader.open(name).data for name in live} == live
 
 
 @pytest.mark.parametrize("secure_delete", ["ON", "OFF"])
 def test_rows_free_pages_the_log_and_packs_are_wiped(tmp_path: Path, secure_delete: str) -> None:
     """OFF is how older releases deleted rows with some builds of SQLite."""
-    with Driver(tmp_path / "state.db", with_usual_packs) as driver:
+    with Driver(tmp_path / "state.db", open_with_default_packs) as driver:
         with driver.machine.local_transaction() as (db, _):
             db.execute(f"PRAGMA secure_delete = {secure_delete}")
-        kept = fill(driver, [40, 200, 3000])
-        assert holders(tmp_path) >= {"state.db-wal", "1.pack"}
+        live = write_and_forget(driver, [40, 200, 3000])
+        assert files_with_secret(tmp_path) >= {"state.db-wal", "1.pack"}
         if secure_delete == "OFF":
-            assert driver.machine.empty_log()
-            assert "state.db" in holders(tmp_path)
+            assert driver.machine.empty_wal()
+            assert "state.db" in files_with_secret(tmp_path)
         assert all(wipe_state(driver.machine))
-        assert holders(tmp_path) == set()
+        assert files_with_secret(tmp_path) == set()
         for number in range(100):  # cached pages must not bring anything back
             driver.put(f"/0.{number}", b"later")
-    assert holders(tmp_path) == set()
-    assert_intact(tmp_path / "state.db", kept)
+    assert files_with_secret(tmp_path) == set()
+    assert_intact(tmp_path / "state.db", live)
 
 
-def test_entries_and_repacking_may_come_between_all_steps(driver: Driver) -> None:
-    kept = fill(driver, [2000], count=400)
+def test_writes_and_repacking_can_interleave_with_every_wipe_step(driver: Driver) -> None:
+    live = write_and_forget(driver, [2000], count=400)
     for number, _ in enumerate(wipe_state(driver.machine)):
-        kept[f"/new-{number}"] = random.randbytes(700)
-        driver.put(f"/new-{number}", kept[f"/new-{number}"])
-        driver.machine.reclaim(40_000, Pressure.FULL)
-    assert holders(driver.path.parent) == set()
+        live[f"/new-{number}"] = random.randbytes(700)
+        driver.put(f"/new-{number}", live[f"/new-{number}"])
+        driver.machine.reclaim(40_000, DiskPressure.FULL)
+    assert files_with_secret(driver.path.parent) == set()
     driver.close()
-    assert_intact(driver.path, kept)
+    assert_intact(driver.path, live)
 
 
-def test_a_reader_of_the_old_state_keeps_its_bytes(driver: Driver) -> None:
+def test_wipe_waits_for_a_reader_of_the_old_state(driver: Driver) -> None:
     revision = driver.put("/f", SECRET).revision
     driver.do(SetSettings({"history_age_s": 0}))
-    with driver.reader.snapshot():
+    with driver.reader.transaction():
         assert driver.reader.stat("/f") is not None
         driver.do(Forget("/f", [revision]))
         driver.do(Prune())
@@ -94,31 +94,31 @@ def test_a_reader_of_the_old_state_keeps_its_bytes(driver: Driver) -> None:
         assert [next(steps) for _ in range(3)] == [False] * 3
         assert driver.reader.open("/f").data == SECRET
     assert all(steps)
-    assert holders(driver.path.parent) == set()
+    assert files_with_secret(driver.path.parent) == set()
 
 
-def test_a_power_cut_may_keep_any_sectors_of_a_wipe(tmp_path: Path) -> None:
+def test_database_stays_valid_whichever_wiped_sectors_survive_a_power_loss(tmp_path: Path) -> None:
     before, after = tmp_path / "before", tmp_path / "after"
     before.mkdir()
-    with Driver(before / "state.db", with_usual_packs) as driver:
+    with Driver(before / "state.db", open_with_default_packs) as driver:
         with driver.machine.local_transaction() as (db, _):
             db.execute("PRAGMA secure_delete = OFF")
-        kept = fill(driver, [40, 200])
+        live = write_and_forget(driver, [40, 200])
     shutil.copytree(before, after)
     with closing(StateMachine(after / "state.db")) as machine:
         assert all(wipe_state(machine))
     old, new = (before / "state.db").read_bytes(), (after / "state.db").read_bytes()
     assert len(old) == len(new)
     assert old != new
-    chance = random.Random(2)
-    torn = b"".join(chance.choice([old, new])[at : at + 512] for at in range(0, len(old), 512))
+    rng = random.Random(2)
+    torn = b"".join(rng.choice([old, new])[at : at + 512] for at in range(0, len(old), 512))
     (before / "state.db").write_bytes(torn)
-    assert_intact(before / "state.db", kept)
+    assert_intact(before / "state.db", live)
 
 
-def test_a_damaged_page_is_reported_and_not_wiped(driver: Driver) -> None:
-    fill(driver, [40], count=20)
-    assert driver.machine.empty_log()
+def test_corrupt_page_is_reported_and_not_wiped(driver: Driver) -> None:
+    write_and_forget(driver, [40], count=20)
+    assert driver.machine.empty_wal()
     with driver.path.open("r+b") as file:
         file.seek(2 * PAGE_BYTES + 5)  # where the cells of the first table begin
         file.write(b"\x0f\xff")

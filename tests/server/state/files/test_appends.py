@@ -38,52 +38,52 @@ def ref_of(data: bytes) -> ChunkRef:
     return ChunkRef(blake3(data).digest(), len(data))
 
 
-def rows(driver: Driver, table: str) -> int:
+def count_rows(driver: Driver, table: str) -> int:
     return int(driver.machine._db.execute(f"SELECT count(*) FROM {table}").fetchone()[0])
 
 
-def test_an_append_makes_the_file_and_then_lets_it_grow(driver: Driver) -> None:
-    made = append(driver, "/logs/a", b"one\n", parents=True, content_type="text/plain")
-    assert (made.code, made.revision) == (Code.CREATED, 1)
+def test_append_creates_the_file_and_then_extends_it(driver: Driver) -> None:
+    created = append(driver, "/logs/a", b"one\n", parents=True, content_type="text/plain")
+    assert (created.code, created.revision) == (Code.CREATED, 1)
     grown = append(driver, "/logs/a", b"two\n", content_type="ignored/now")
     assert (grown.code, grown.revision) == (Code.OK, 2)
     assert grown.stat is not None
-    assert made.stat is not None
-    assert (grown.stat.size, grown.stat.content_type, grown.stat.inode) == (8, "text/plain", made.stat.inode)
-    assert (grown.stat.created_ms, grown.stat.modified_ms) == (made.stat.created_ms, driver.now_ms)
+    assert created.stat is not None
+    assert (grown.stat.size, grown.stat.content_type, grown.stat.inode) == (8, "text/plain", created.stat.inode)
+    assert (grown.stat.created_ms, grown.stat.modified_ms) == (created.stat.created_ms, driver.now_ms)
     assert driver.read("/logs/a") == b"one\ntwo\n"
     assert driver.read("/logs/a", 1) == b"one\n"
 
 
-def test_nothing_to_append_is_no_change(driver: Driver) -> None:
+def test_empty_append_does_not_change_the_revision(driver: Driver) -> None:
     assert append(driver, "/f", b"").code is Code.CREATED
     assert append(driver, "/f", b"").revision == 1
     assert driver.do(Append("/f", 0, upload=upload(driver))).revision == 1
-    assert rows(driver, "upload") == 0
+    assert count_rows(driver, "upload") == 0
 
 
-def test_refusals(driver: Driver) -> None:
+def test_invalid_appends_are_rejected(driver: Driver) -> None:
     driver.put("/f", b"12345")
     driver.do(MakeDirectory("/d"))
     data = {"size": 1, "data": b"x"}
-    driver.refused(Append("/", **data), Code.IS_A_DIRECTORY)  # type: ignore[arg-type]
-    driver.refused(Append("/d", **data), Code.IS_A_DIRECTORY)  # type: ignore[arg-type]
-    driver.refused(Append("/f/g", **data), Code.NOT_A_DIRECTORY)  # type: ignore[arg-type]
-    driver.refused(Append("/no/f", **data), Code.NOT_FOUND)  # type: ignore[arg-type]
-    driver.refused(Append("/g", **data, create=False), Code.NOT_FOUND)  # type: ignore[arg-type]
-    driver.refused(Append("/f", **data, if_match=9), Code.PRECONDITION_FAILED)  # type: ignore[arg-type]
-    driver.refused(Append("/f", **data, offset=4), Code.PRECONDITION_FAILED)  # type: ignore[arg-type]
-    driver.refused(Append("/g", **data, offset=4), Code.PRECONDITION_FAILED)  # type: ignore[arg-type]
-    driver.refused(Append("/f", 2, data=b"x"), Code.INVALID)
-    driver.refused(Append("/f", 1), Code.INVALID)
-    driver.refused(Append("/f", 1, upload=99), Code.UPLOAD_NOT_FOUND)
-    driver.refused(Append("/f", 1, upload=upload(driver, chunk(1))), Code.OFFSET_MISMATCH)
-    driver.refused(Append("/f", limits.APPEND_BYTES_MAX + 1, upload=99), Code.INVALID)
+    driver.assert_rejected(Append("/", **data), Code.IS_A_DIRECTORY)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/d", **data), Code.IS_A_DIRECTORY)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/f/g", **data), Code.NOT_A_DIRECTORY)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/no/f", **data), Code.NOT_FOUND)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/g", **data, create=False), Code.NOT_FOUND)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/f", **data, if_match=9), Code.PRECONDITION_FAILED)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/f", **data, offset=4), Code.PRECONDITION_FAILED)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/g", **data, offset=4), Code.PRECONDITION_FAILED)  # type: ignore[arg-type]
+    driver.assert_rejected(Append("/f", 2, data=b"x"), Code.INVALID)
+    driver.assert_rejected(Append("/f", 1), Code.INVALID)
+    driver.assert_rejected(Append("/f", 1, upload=99), Code.UPLOAD_NOT_FOUND)
+    driver.assert_rejected(Append("/f", 1, upload=upload(driver, chunk(1))), Code.OFFSET_MISMATCH)
+    driver.assert_rejected(Append("/f", limits.APPEND_BYTES_MAX + 1, upload=99), Code.INVALID)
     assert append(driver, "/f", b"6", offset=5, if_match=1).code is Code.OK
     assert append(driver, "/g", b"1", offset=0).code is Code.CREATED
 
 
-def test_chunks_and_bytes_follow_each_other_in_one_file(driver: Driver) -> None:
+def test_chunks_and_inline_bytes_can_alternate_in_one_file(driver: Driver) -> None:
     driver.put("/f", b"a")
     append(driver, "/f", b"b")
     driver.do(Append("/f", 150, upload=upload(driver, chunk(1), chunk(2, 50))))
@@ -94,7 +94,7 @@ def test_chunks_and_bytes_follow_each_other_in_one_file(driver: Driver) -> None:
     assert driver.read("/f", 4) == [b"ab", chunk(1), chunk(2, 50), b"c"]
 
 
-def test_a_line_costs_the_same_in_a_long_file(driver: Driver) -> None:
+def test_append_cost_does_not_depend_on_the_file_size(driver: Driver) -> None:
     """The cost is measured in rows written."""
     costs = []
     driver.do(Append("/f", 100_000, upload=upload(driver, *(chunk(number) for number in range(1_000)))))
@@ -109,11 +109,11 @@ def test_a_line_costs_the_same_in_a_long_file(driver: Driver) -> None:
 def test_small_appends_share_rows(driver: Driver) -> None:
     for _ in range(100):
         append(driver, "/f", b"0123456789")
-    assert rows(driver, "content_appended") == 2
+    assert count_rows(driver, "content_appended") == 2
     assert [driver.read("/f", revision) for revision in (1, 50)] == [b"0123456789", b"0123456789" * 50]
 
 
-def test_a_copy_that_is_outgrown_goes_its_own_way(driver: Driver) -> None:
+def test_copy_and_original_diverge_when_both_are_appended_to(driver: Driver) -> None:
     driver.do(Append("/f", 100, upload=upload(driver, chunk(1))))
     append(driver, "/f", b"both")
     driver.do(Copy("/f", "/copy"))
@@ -130,34 +130,34 @@ def sealed(driver: Driver) -> Driver:
     """A file of 3, 6 and 9 bytes at revisions 1, 2 and 3, whose first 6 bytes are compacted into a chunk."""
     for data in (b"abc", b"def", b"ghi"):
         append(driver, "/f", data)
-    found = driver.reader.inline_run(driver.stat("/f").inode, 6)
+    found = driver.reader.find_inline_run(driver.stat("/f").inode, 6)
     assert found is not None
     assert found.data == b"abcdef"
-    before = driver.everything()
+    before = driver.observable_state()
     assert driver.do(CompactAppends(found.content, found.offset, ref_of(found.data))).code is Code.OK
-    assert driver.everything()[:2] == before[:2], "nobody sees a difference"
+    assert driver.observable_state()[:2] == before[:2], "nobody sees a difference"
     return driver
 
 
-def test_sealing_puts_a_chunk_in_the_place_of_bytes(sealed: Driver) -> None:
+def test_compaction_replaces_inline_bytes_with_a_chunk(sealed: Driver) -> None:
     whole = ref_of(b"abcdef")
     assert sealed.read("/f") == [whole, b"ghi"]
     assert sealed.read("/f", 1) == [ChunkRef(whole.digest, 3)]
-    assert sealed.reader.chunk_changes(0, 10) == [(1, whole)]
-    assert sealed.reader.inline_run(sealed.stat("/f").inode, 6) is None
+    assert sealed.reader.chunks_by_seq(0, 10) == [(1, whole)]
+    assert sealed.reader.find_inline_run(sealed.stat("/f").inode, 6) is None
     append(sealed, "/f", b"j")
     assert sealed.read("/f") == [whole, b"ghij"]
 
 
-def test_a_seal_must_have_the_bytes_that_it_replaces(sealed: Driver) -> None:
-    sealed.refused(CompactAppends(1, 0, ref_of(b"abcdef")), Code.NOT_FOUND)
-    sealed.refused(CompactAppends(1, 6, ref_of(b"gh!")), Code.INVALID)
-    sealed.refused(CompactAppends(1, 6, ref_of(b"ghij")), Code.NOT_FOUND)
-    sealed.refused(CompactAppends(1, 7, ref_of(b"hi")), Code.NOT_FOUND)
-    sealed.refused(CompactAppends(77, 0, ref_of(b"hi")), Code.INVALID)
+def test_compaction_chunk_must_match_the_bytes_that_it_replaces(sealed: Driver) -> None:
+    sealed.assert_rejected(CompactAppends(1, 0, ref_of(b"abcdef")), Code.NOT_FOUND)
+    sealed.assert_rejected(CompactAppends(1, 6, ref_of(b"gh!")), Code.INVALID)
+    sealed.assert_rejected(CompactAppends(1, 6, ref_of(b"ghij")), Code.NOT_FOUND)
+    sealed.assert_rejected(CompactAppends(1, 7, ref_of(b"hi")), Code.NOT_FOUND)
+    sealed.assert_rejected(CompactAppends(77, 0, ref_of(b"hi")), Code.INVALID)
 
 
-def test_the_beginning_of_a_chunk_has_no_digest_of_its_own(sealed: Driver) -> None:
+def test_prefix_of_a_chunk_is_exported_without_a_digest(sealed: Driver) -> None:
     sealed.do(Copy("/f", "/copy"))
     chunks = {}
     for revision in (1, 2, 3):
@@ -171,7 +171,7 @@ def test_the_beginning_of_a_chunk_has_no_digest_of_its_own(sealed: Driver) -> No
     }
 
 
-def test_who_needs_a_chunk_is_who_shows_some_of_it(sealed: Driver) -> None:
+def test_chunk_is_used_by_exactly_the_versions_that_include_part_of_it(sealed: Driver) -> None:
     sealed.do(Append("/f", 100, upload=upload(sealed, chunk(1))))
     held = sealed.reader.chunk_uses({chunk(1).digest})
     assert [(each.kind, each.size, each.chunk_bytes) for each in held] == [("file", 109, 100)]

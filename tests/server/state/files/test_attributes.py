@@ -9,7 +9,7 @@ import pytest
 from raftfs import limits
 from raftfs.disk.file_attributes import EXECUTABLE, SYMLINK_TYPE, modification_ms
 from raftfs.server.state import Append, Code, CommitFile, SetMetadata, StateMachine
-from raftfs.server.state.commands import Patch, PatchFile, Source
+from raftfs.server.state.commands import Patch, PatchFile, SourceFile
 from tests.server.state.driver import Driver
 
 OWNER = {"uid": "1000", "gid": "100"}
@@ -43,12 +43,14 @@ def write(driver: Driver, metadata: dict[str, str], content_type: str = "text/pl
         ({}, {"mode": EXECUTABLE}, {"mode": "0100755"}),
     ],
 )
-def test_overwriting(driver: Driver, old: dict[str, str], given: dict[str, str], expected: dict[str, str]) -> None:
+def test_overwrite_inherits_a_valid_mode_owner_and_group(
+    driver: Driver, old: dict[str, str], given: dict[str, str], expected: dict[str, str]
+) -> None:
     write(driver, old)
     assert write(driver, given) == expected
 
 
-def test_links_and_regular_files_do_not_pass_on_their_modes(driver: Driver) -> None:
+def test_symlinks_and_regular_files_do_not_inherit_each_others_mode(driver: Driver) -> None:
     write(driver, PRIVATE)
     assert write(driver, {}, SYMLINK_TYPE) == OWNER
     write(driver, {"mode": "0777"}, SYMLINK_TYPE)
@@ -57,20 +59,20 @@ def test_links_and_regular_files_do_not_pass_on_their_modes(driver: Driver) -> N
 
 def test_a_patched_file_keeps_its_owner(driver: Driver) -> None:
     write(driver, PRIVATE | {"mtime": "5"})
-    file = CommitFile("/f", 1, sources=[Source("/f", driver.reader.stat("/f").revision)])
+    file = CommitFile("/f", 1, sources=[SourceFile("/f", driver.reader.stat("/f").revision)])
     assert driver.do(PatchFile(file, [Patch(0, b"y")])).code is Code.REPLACED
     assert driver.reader.stat("/f").metadata == PRIVATE
 
 
-def test_appending_drops_what_describes_the_old_bytes(driver: Driver) -> None:
+def test_append_drops_attributes_that_describe_the_old_contents(driver: Driver) -> None:
     outdated = {"mtime": "5", "ctime": "5", "s3:sums": "1 a", "s3:upload": "u", "md5chksum": "YQ=="}
     write(driver, OWNER | outdated | {"mode": "0104750", "note": "n", "mc-attrs": "gid:0/mode:33188/mtime:5#1/uid:0"})
     driver.do(Append("/f", 1, b"y"))
-    kept = {"mode": "0100750", "note": "n", "mc-attrs": "gid:0/mode:33188/uid:0"}
-    assert driver.reader.stat("/f").metadata == OWNER | kept
+    retained = {"mode": "0100750", "note": "n", "mc-attrs": "gid:0/mode:33188/uid:0"}
+    assert driver.reader.stat("/f").metadata == OWNER | retained
 
 
-def test_a_write_is_rejected_if_the_owner_does_not_fit(driver: Driver) -> None:
+def test_write_is_rejected_if_inherited_attributes_exceed_the_metadata_limit(driver: Driver) -> None:
     write(driver, PRIVATE)
     full = {f"key{number}": "" for number in range(limits.METADATA_KEYS_MAX)}
     result = driver.do(CommitFile("/f", 1, b"y", metadata=full))
@@ -85,7 +87,7 @@ def test_an_attribute_can_be_removed(driver: Driver) -> None:
     assert write(driver, {}) == OWNER
 
 
-def test_format_4_is_unchanged(tmp_path: Path) -> None:
+def test_format_4_does_not_inherit_attributes(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", lambda path: StateMachine(path, version=4)) as driver:
         write(driver, PRIVATE)
         assert write(driver, {}) == {}
@@ -115,5 +117,5 @@ def test_format_4_is_unchanged(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_the_time_that_is_shown(metadata: dict[str, str], expected_ms: int) -> None:
+def test_modification_time_is_parsed_from_metadata_or_falls_back(metadata: dict[str, str], expected_ms: int) -> None:
     assert modification_ms(metadata, 42) == expected_ms

@@ -19,7 +19,7 @@ from raftfs.server.state.commands import CommitFile
 from tests.server.state.driver import Driver
 
 
-def test_what_would_be_more_is_refused_and_says_what_there_is(driver: Driver) -> None:
+def test_write_over_the_quota_is_rejected_with_the_current_usage(driver: Driver) -> None:
     driver.put("/a/b/f", b"123", parents=True)
     driver.do(MakeDirectory("/out"))
     driver.put("/out/g", b"1234")
@@ -35,32 +35,32 @@ def test_what_would_be_more_is_refused_and_says_what_there_is(driver: Driver) ->
         Rename("/out", "/a/out"),
         Copy("/out", "/a/out"),
     ):
-        result = driver.refused(command, Code.QUOTA_EXCEEDED)
+        result = driver.assert_rejected(command, Code.QUOTA_EXCEEDED)
         assert result.detail.startswith("the quota of /a is 6 bytes; it holds 3, and ")
     assert driver.do(Rename("/out/g", "/a/b/f", replace=True)).code is Code.REPLACED, "4 bytes instead of 3"
     driver.put("/a/g", b"")
-    assert driver.refused(CommitFile("/a/h", 0, data=b""), Code.QUOTA_EXCEEDED).detail.startswith(
+    assert driver.assert_rejected(CommitFile("/a/h", 0, data=b""), Code.QUOTA_EXCEEDED).detail.startswith(
         "the quota of /a is 2 f"
     )
     driver.do(Rename("/a/b", "/a/c"))
     assert driver.put("/a/c/f", b"123456").code is Code.REPLACED
 
 
-def test_a_quota_below_what_is_there_lets_it_shrink(driver: Driver) -> None:
+def test_usage_above_the_quota_can_shrink_but_not_grow(driver: Driver) -> None:
     driver.put("/d/f", b"12345", parents=True)
     driver.do(SetQuota("/d", bytes=2))
     assert driver.put("/d/f", b"1234").code is Code.REPLACED
-    driver.refused(CommitFile("/d/f", 5, data=b"12345"), Code.QUOTA_EXCEEDED)
+    driver.assert_rejected(CommitFile("/d/f", 5, data=b"12345"), Code.QUOTA_EXCEEDED)
     driver.do(SetQuota("/d"))
     assert driver.put("/d/f", b"12345").code is Code.REPLACED
 
 
-def test_it_goes_where_its_directory_goes(driver: Driver) -> None:
+def test_quota_follows_its_directory_through_rename_and_undelete(driver: Driver) -> None:
     driver.put("/d/f", b"1", parents=True)
     driver.do(SetQuota("/d", files=1))
     driver.do(Rename("/d", "/e"))
     driver.reopen()
-    driver.refused(CommitFile("/e/g", 0, data=b""), Code.QUOTA_EXCEEDED)
+    driver.assert_rejected(CommitFile("/e/g", 0, data=b""), Code.QUOTA_EXCEEDED)
     driver.do(Remove("/e", recursive=True))
     assert driver.reader.quota("/") == Quota("/", None, None, 0, 0)
     driver.do(Undelete("/e"))
@@ -69,7 +69,7 @@ def test_it_goes_where_its_directory_goes(driver: Driver) -> None:
     assert driver.reader.quota("/copy") == Quota("/copy", None, None, 1, 1)
 
 
-def test_all_that_are_set_are_listed_where_they_are(driver: Driver) -> None:
+def test_quotas_are_listed_by_their_current_paths(driver: Driver) -> None:
     def listed(after: str = "", limit: int = 9) -> list[str]:
         return [one.path for one in driver.reader.quotas(["/"], after, limit)[0]]
 
@@ -93,7 +93,7 @@ def test_all_that_are_set_are_listed_where_they_are(driver: Driver) -> None:
     assert listed("/a b") == ["/gone/deep", "/z/c"]
 
 
-def test_a_transaction_that_is_refused_counts_nothing(driver: Driver) -> None:
+def test_rejected_transaction_does_not_change_the_usage(driver: Driver) -> None:
     driver.do(MakeDirectory("/d"))
     driver.do(SetQuota("/d", files=3))
     files = [CommitFile(f"/d/{number}", 1, data=b"x") for number in range(4)]
@@ -103,15 +103,15 @@ def test_a_transaction_that_is_refused_counts_nothing(driver: Driver) -> None:
     assert driver.do(Transaction([], files[:3])).code is Code.OK
 
 
-def test_refusals(driver: Driver) -> None:
+def test_invalid_quotas_are_rejected(driver: Driver) -> None:
     driver.put("/f", b"")
-    driver.refused(SetQuota("/no", files=1), Code.NOT_FOUND)
-    driver.refused(SetQuota("/f", files=1), Code.NOT_A_DIRECTORY)
-    driver.refused(SetQuota("/", files=-1), Code.INVALID)
-    driver.refused(SetQuota("/", bytes=limits.QUOTA_BYTES_MAX + 1), Code.INVALID)
+    driver.assert_rejected(SetQuota("/no", files=1), Code.NOT_FOUND)
+    driver.assert_rejected(SetQuota("/f", files=1), Code.NOT_A_DIRECTORY)
+    driver.assert_rejected(SetQuota("/", files=-1), Code.INVALID)
+    driver.assert_rejected(SetQuota("/", bytes=limits.QUOTA_BYTES_MAX + 1), Code.INVALID)
 
 
-def test_moving_and_removing_write_the_same_whatever_the_size(driver: Driver) -> None:
+def test_rename_and_remove_write_a_constant_number_of_rows(driver: Driver) -> None:
     rows = []
     for count in (1, 200):
         for number in range(count):

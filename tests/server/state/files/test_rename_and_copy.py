@@ -38,15 +38,24 @@ def test_file_is_renamed_and_stays_the_same_file(tree: Driver) -> None:
     assert (after.inode, after.revision, after.created_ms) == (before.inode, before.revision, before.created_ms)
 
 
-def test_directory_is_renamed_with_all_below(tree: Driver) -> None:
+def test_directory_is_renamed_with_its_subtree(tree: Driver) -> None:
     tree.do(Rename("/d", "/e/moved"))
-    assert tree.names("/") == ["/e", "/e/moved", "/e/moved/sub", "/e/moved/sub/y", "/e/moved/x", "/e/z", "/f", "/g"]
+    assert tree.list_paths("/") == [
+        "/e",
+        "/e/moved",
+        "/e/moved/sub",
+        "/e/moved/sub/y",
+        "/e/moved/x",
+        "/e/z",
+        "/f",
+        "/g",
+    ]
     assert tree.read("/e/moved/sub/y") == b"y"
     tree.put("/e/moved/sub/new", b"n")
-    tree.refused(CommitFile("/d/sub/new", 0, data=b""), Code.NOT_FOUND)
+    tree.assert_rejected(CommitFile("/d/sub/new", 0, data=b""), Code.NOT_FOUND)
 
 
-def test_renaming_writes_the_same_whatever_the_size(tree: Driver, tmp_path: object) -> None:
+def test_rename_writes_a_constant_number_of_rows(tree: Driver, tmp_path: object) -> None:
     rows = []
     for count in (1, 200):
         for number in range(count):
@@ -64,66 +73,66 @@ def test_rename_replaces_a_file(tree: Driver) -> None:
     assert tree.reader.stat("/f") is None
 
 
-def test_rename_replaces_a_directory_with_all_in_it(tree: Driver) -> None:
+def test_rename_replaces_a_directory_with_its_subtree(tree: Driver) -> None:
     result = tree.do(Rename("/d", "/e", replace=True))
     assert result.code is Code.REPLACED
-    assert tree.names("/") == ["/e", "/e/sub", "/e/sub/y", "/e/x", "/f", "/g"]
+    assert tree.list_paths("/") == ["/e", "/e/sub", "/e/sub/y", "/e/x", "/f", "/g"]
 
 
-def test_rename_makes_parents(tree: Driver) -> None:
-    tree.refused(Rename("/f", "/p/q/f"), Code.NOT_FOUND)
+def test_rename_creates_parents_on_request(tree: Driver) -> None:
+    tree.assert_rejected(Rename("/f", "/p/q/f"), Code.NOT_FOUND)
     tree.do(Rename("/f", "/p/q/f", parents=True))
     assert tree.read("/p/q/f") == b"f"
 
 
 @pytest.mark.parametrize("move", [Rename, Copy])
-def test_onto_itself(tree: Driver, move: type[Rename] | type[Copy]) -> None:
+def test_rename_or_copy_onto_itself_changes_nothing(tree: Driver, move: type[Rename] | type[Copy]) -> None:
     for path in ("/f", "/d"):
-        tree.refused(move(path, path), Code.ALREADY_EXISTS)
-        before = tree.everything()
+        tree.assert_rejected(move(path, path), Code.ALREADY_EXISTS)
+        before = tree.observable_state()
         result = tree.do(move(path, path, replace=True))
-        assert (result.code, result.stat, tree.everything()) == (Code.OK, tree.stat(path), before)
+        assert (result.code, result.stat, tree.observable_state()) == (Code.OK, tree.stat(path), before)
 
 
 @pytest.mark.parametrize("move", [Rename, Copy])
-def test_refusals(tree: Driver, move: type[Rename] | type[Copy]) -> None:
-    tree.refused(move("/none", "/n"), Code.NOT_FOUND)
-    tree.refused(move("/none/none", "/n"), Code.NOT_FOUND)
-    tree.refused(move("/f", "/none/n"), Code.NOT_FOUND)
-    tree.refused(move("/f/none", "/n"), Code.NOT_A_DIRECTORY)
-    tree.refused(move("/f", "/g/n"), Code.NOT_A_DIRECTORY)
-    tree.refused(move("/f", "/g/n/m", parents=True), Code.NOT_A_DIRECTORY)
-    tree.refused(move("/f", "/g"), Code.ALREADY_EXISTS)
-    tree.refused(move("/f", "/d"), Code.ALREADY_EXISTS)
-    tree.refused(move("/f", "/d", replace=True), Code.IS_A_DIRECTORY)
-    tree.refused(move("/d", "/f", replace=True), Code.NOT_A_DIRECTORY)
-    tree.refused(move("/f", "/n", if_match=99), Code.PRECONDITION_FAILED)
-    tree.refused(move("/none", "/n", if_match=99), Code.NOT_FOUND)
-    tree.refused(move("bad", "/n"), Code.INVALID)
-    tree.refused(move("/f", "/n/"), Code.INVALID)
+def test_invalid_renames_and_copies_are_rejected(tree: Driver, move: type[Rename] | type[Copy]) -> None:
+    tree.assert_rejected(move("/none", "/n"), Code.NOT_FOUND)
+    tree.assert_rejected(move("/none/none", "/n"), Code.NOT_FOUND)
+    tree.assert_rejected(move("/f", "/none/n"), Code.NOT_FOUND)
+    tree.assert_rejected(move("/f/none", "/n"), Code.NOT_A_DIRECTORY)
+    tree.assert_rejected(move("/f", "/g/n"), Code.NOT_A_DIRECTORY)
+    tree.assert_rejected(move("/f", "/g/n/m", parents=True), Code.NOT_A_DIRECTORY)
+    tree.assert_rejected(move("/f", "/g"), Code.ALREADY_EXISTS)
+    tree.assert_rejected(move("/f", "/d"), Code.ALREADY_EXISTS)
+    tree.assert_rejected(move("/f", "/d", replace=True), Code.IS_A_DIRECTORY)
+    tree.assert_rejected(move("/d", "/f", replace=True), Code.NOT_A_DIRECTORY)
+    tree.assert_rejected(move("/f", "/n", if_match=99), Code.PRECONDITION_FAILED)
+    tree.assert_rejected(move("/none", "/n", if_match=99), Code.NOT_FOUND)
+    tree.assert_rejected(move("bad", "/n"), Code.INVALID)
+    tree.assert_rejected(move("/f", "/n/"), Code.INVALID)
 
 
 @pytest.mark.parametrize("move", [Rename, Copy])
-def test_not_into_itself(tree: Driver, move: type[Rename] | type[Copy]) -> None:
-    tree.refused(move("/d", "/d/new"), Code.INTO_ITSELF)
-    tree.refused(move("/d", "/d/sub/new"), Code.INTO_ITSELF)
-    tree.refused(move("/d", "/d/sub", replace=True), Code.INTO_ITSELF)
-    tree.refused(move("/d", "/d/p/q", parents=True), Code.INTO_ITSELF)
-    tree.refused(move("/", "/d/root"), Code.INTO_ITSELF)
-    tree.refused(move("/d", "/", replace=True), Code.INTO_ITSELF)
-    tree.refused(move("/d/sub", "/d", replace=True), Code.INTO_ITSELF)
+def test_rename_or_copy_into_itself_is_rejected(tree: Driver, move: type[Rename] | type[Copy]) -> None:
+    tree.assert_rejected(move("/d", "/d/new"), Code.INTO_ITSELF)
+    tree.assert_rejected(move("/d", "/d/sub/new"), Code.INTO_ITSELF)
+    tree.assert_rejected(move("/d", "/d/sub", replace=True), Code.INTO_ITSELF)
+    tree.assert_rejected(move("/d", "/d/p/q", parents=True), Code.INTO_ITSELF)
+    tree.assert_rejected(move("/", "/d/root"), Code.INTO_ITSELF)
+    tree.assert_rejected(move("/d", "/", replace=True), Code.INTO_ITSELF)
+    tree.assert_rejected(move("/d/sub", "/d", replace=True), Code.INTO_ITSELF)
     assert tree.do(move("/d", "/dd")).code is Code.CREATED
 
 
-def test_rename_with_the_right_revision(tree: Driver) -> None:
+def test_rename_succeeds_if_the_revision_matches(tree: Driver) -> None:
     assert tree.do(Rename("/f", "/n", if_match=tree.stat("/f").revision)).code is Code.CREATED
 
 
-def test_swap_through_a_third_name(tree: Driver) -> None:
+def test_directories_can_be_swapped_through_a_third_name(tree: Driver) -> None:
     for source, target in (("/d", "/tmp"), ("/e", "/d"), ("/tmp", "/e")):
         tree.do(Rename(source, target))
-    assert tree.names("/d") == ["/d/z"]
-    assert tree.names("/e") == ["/e/sub", "/e/sub/y", "/e/x"]
+    assert tree.list_paths("/d") == ["/d/z"]
+    assert tree.list_paths("/e") == ["/e/sub", "/e/sub/y", "/e/x"]
 
 
 def test_file_is_copied(tree: Driver) -> None:
@@ -152,7 +161,7 @@ def test_directory_is_copied(tree: Driver) -> None:
     tree.do(SetMetadata("/d/sub", {"k": "sub"}))
     before = tree.machine.revision
     result = tree.do(Copy("/d", "/p/copy", parents=True))
-    assert tree.names("/p") == ["/p/copy", "/p/copy/sub", "/p/copy/sub/y", "/p/copy/x"]
+    assert tree.list_paths("/p") == ["/p/copy", "/p/copy/sub", "/p/copy/sub/y", "/p/copy/x"]
     assert (tree.stat("/p/copy").metadata, tree.stat("/p/copy/sub").metadata) == ({"k": "top"}, {"k": "sub"})
     tree.put("/d/sub/y", b"changed")
     tree.do(Remove("/d/x"))
@@ -160,7 +169,7 @@ def test_directory_is_copied(tree: Driver) -> None:
     assert result.revision == before + 2, "a revision for each file"
     assert tree.stat("/p/copy").revision == result.revision
     for revision in range(before + 1, result.revision):
-        assert len(tree.names("/p", revision=revision)) == 4, "no half copies at the revisions between"
+        assert len(tree.list_paths("/p", revision=revision)) == 4, "no half copies at the revisions between"
 
 
 def test_copied_files_have_revisions_of_their_own(tree: Driver) -> None:
@@ -185,4 +194,4 @@ def test_copy_shares_chunks(driver: Driver) -> None:
     driver.do(Copy("/f", "/g"))
     driver.do(Remove("/f"))
     assert driver.read("/g") == [chunk(1)]
-    assert driver.reader.chunks(b"", 10) == [chunk(1)]
+    assert driver.reader.chunks_by_digest(b"", 10) == [chunk(1)]

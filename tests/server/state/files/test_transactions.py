@@ -25,7 +25,7 @@ from raftfs.server.state import (
     UploadBegin,
     UploadChunk,
 )
-from tests.server.state.driver import Driver, chunk, in_format
+from tests.server.state.driver import Driver, chunk, open_test_machine
 
 
 def file(path: str, data: bytes = b"", **options: object) -> CommitFile:
@@ -49,15 +49,15 @@ def test_each_operation_sees_those_before_it(driver: Driver) -> None:
     ]
     before = driver.machine.revision
     result = driver.do(Transaction([Condition("/d", exists=False)], operations))
-    assert (result.code, len(result.done)) == (Code.OK, len(operations))
+    assert (result.code, len(result.operations)) == (Code.OK, len(operations))
     assert result.revision == driver.machine.revision == before + 10, "one each, and one for each copied file"
-    assert driver.names("/") == ["/e", "/e/a", "/e/b", "/e/big"]
+    assert driver.list_paths("/") == ["/e", "/e/a", "/e/b", "/e/big"]
     assert (driver.read("/e/a"), driver.read("/e/b"), driver.read("/e/big")) == (b"ab", b"old", [chunk(1)])
     assert driver.stat("/e/b").metadata == {"k": "v"}
     assert driver.reader.upload(upload.id) is None
 
 
-REFUSED: dict[str, tuple[Operation, Code]] = {
+REJECTED: dict[str, tuple[Operation, Code]] = {
     "missing": (Remove("/no"), Code.NOT_FOUND),
     "there": (MakeDirectory("/f"), Code.ALREADY_EXISTS),
     "changed": (file("/f", if_match=99), Code.PRECONDITION_FAILED),
@@ -66,26 +66,26 @@ REFUSED: dict[str, tuple[Operation, Code]] = {
 }
 
 
-@pytest.mark.parametrize("name", REFUSED)
-def test_one_refusal_undoes_all(driver: Driver, name: str) -> None:
+@pytest.mark.parametrize("name", REJECTED)
+def test_one_rejected_operation_rolls_back_the_transaction(driver: Driver, name: str) -> None:
     driver.put("/f", b"1")
     driver.put("/d/x", b"x", parents=True)
-    wrong, code = REFUSED[name]
+    wrong, code = REJECTED[name]
     first: list[Operation] = [file("/new/a", b"a", parents=True), file("/f", b"2"), Remove("/d", recursive=True)]
-    result = driver.refused(Transaction([], [*first, wrong, file("/never")]), code)
+    result = driver.assert_rejected(Transaction([], [*first, wrong, file("/never")]), code)
     assert result.detail.startswith("do[3]: ")
-    assert not result.done
+    assert not result.operations
     # Caches and counters must be rolled back too.
     assert driver.put("/d/y", b"y").code is Code.CREATED
-    driver.refused(file("/new/b"), Code.NOT_FOUND)
+    driver.assert_rejected(file("/new/b"), Code.NOT_FOUND)
     driver.reopen()
-    assert driver.names("/") == ["/d", "/d/x", "/d/y", "/f"]
+    assert driver.list_paths("/") == ["/d", "/d/x", "/d/y", "/f"]
 
 
-def test_conditions(driver: Driver) -> None:
+def test_transaction_is_applied_only_if_all_conditions_hold(driver: Driver) -> None:
     revision = driver.put("/f", b"1").revision
     driver.do(MakeDirectory("/d"))
-    holds = [
+    satisfied = [
         Condition("/f", revision=revision),
         Condition("/f", is_directory=False),
         Condition("/d", is_directory=True),
@@ -101,29 +101,29 @@ def test_conditions(driver: Driver) -> None:
         Condition("/g"),
         Condition("/g", revision=revision),
     ):
-        result = driver.refused(Transaction([*holds, condition], [Remove("/f")]), Code.PRECONDITION_FAILED)
-        assert result.detail.startswith(f"if[{len(holds)}]: ")
-    assert driver.do(Transaction(holds, [Remove("/f")])).code is Code.OK
+        result = driver.assert_rejected(Transaction([*satisfied, condition], [Remove("/f")]), Code.PRECONDITION_FAILED)
+        assert result.detail.startswith(f"if[{len(satisfied)}]: ")
+    assert driver.do(Transaction(satisfied, [Remove("/f")])).code is Code.OK
     assert driver.do(Transaction([Condition("/f", exists=False)], [])).code is Code.OK
 
 
-def test_it_is_done_once_under_its_key_and_a_refusal_is_remembered(driver: Driver) -> None:
+def test_idempotency_key_replays_both_success_and_rejection(driver: Driver) -> None:
     command = Transaction([], [Append("/f", 1, data=b"x"), Append("/f", 1, data=b"y")])
     first = driver.do(command, key="k")
     again = driver.do(command, key="k")
-    assert (again.replayed, again.done, again.revision) == (True, first.done, first.revision)
+    assert (again.replayed, again.operations, again.revision) == (True, first.operations, first.revision)
     assert driver.read("/f") == b"xy"
     wrong = Transaction([], [file("/g"), Remove("/no")])
     assert driver.do(wrong, key="w").code is driver.do(wrong, key="w").code is Code.NOT_FOUND
 
 
-def test_no_revision_shows_half_of_it(driver: Driver) -> None:
+def test_no_revision_shows_a_partial_transaction(driver: Driver) -> None:
     driver.put("/a", b"a1")
     driver.put("/b", b"b1")
     result = driver.do(Transaction([], [file("/a", b"a2"), file("/a", b"a3"), Remove("/b"), file("/c", b"c")]))
-    assert (driver.names("/", revision=2), driver.read("/a", 2)) == (["/a", "/b"], b"a1")
+    assert (driver.list_paths("/", revision=2), driver.read("/a", 2)) == (["/a", "/b"], b"a1")
     for revision in range(3, result.revision + 1):
-        assert (driver.names("/", revision=revision), driver.read("/a", revision)) == (["/a", "/c"], b"a3")
+        assert (driver.list_paths("/", revision=revision), driver.read("/a", revision)) == (["/a", "/c"], b"a3")
     assert [one.stat.size for one in driver.reader.history("/a", limit=9).entries] == [2, 2], "not what nobody saw"
     (gone,) = driver.reader.history("/b", limit=9).entries
     assert driver.read("/b", gone.at) == b"b1"
@@ -142,15 +142,15 @@ def test_a_copy_can_be_read_at_the_revision_of_each_of_its_files(driver: Driver)
         assert driver.read(f"/e/{name}", driver.stat(f"/e/{name}").revision) == name.encode()
 
 
-def test_limits(driver: Driver) -> None:
+def test_number_of_operations_and_conditions_is_limited(driver: Driver) -> None:
     many: list[Operation] = [MakeDirectory(f"/{n}") for n in range(limits.TRANSACTION_OPERATIONS_MAX + 1)]
-    driver.refused(Transaction([], many), Code.INVALID)
-    driver.refused(Transaction([Condition("/")] * len(many), []), Code.INVALID)
-    assert len(driver.do(Transaction([], many[:-1])).done) == limits.TRANSACTION_OPERATIONS_MAX
+    driver.assert_rejected(Transaction([], many), Code.INVALID)
+    driver.assert_rejected(Transaction([Condition("/")] * len(many), []), Code.INVALID)
+    assert len(driver.do(Transaction([], many[:-1])).operations) == limits.TRANSACTION_OPERATIONS_MAX
 
 
-def test_the_copies_of_a_transaction_count_together(tmp_path: Path) -> None:
-    with Driver(tmp_path / "state.db", partial(in_format, copy_entries_max=10)) as driver:
+def test_copy_limit_applies_to_the_whole_transaction(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, copy_entries_max=10)) as driver:
         for number in range(7):
             driver.put(f"/d/{number}", b"", parents=True)
         before = driver.machine.revision
@@ -158,8 +158,8 @@ def test_the_copies_of_a_transaction_count_together(tmp_path: Path) -> None:
         assert (result.code, result.revision) == (Code.INVALID, before)
         advice = "cannot {0} more than 10 entries at once: {0} the subdirectories one by one"
         assert result.detail == f"do[1]: {advice.format('copy')}"
-        assert driver.names("/", recursive=False) == ["/d"]
+        assert driver.list_paths("/", recursive=False) == ["/d"]
         for number in range(7, 11):
             driver.put(f"/d/{number}", b"")
-        result = driver.refused(Undelete("/d", driver.machine.revision, "/e"), Code.INVALID)
+        result = driver.assert_rejected(Undelete("/d", driver.machine.revision, "/e"), Code.INVALID)
         assert result.detail == advice.format("restore")

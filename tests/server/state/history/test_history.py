@@ -37,7 +37,7 @@ def prune_all(driver: Driver, after_ms: int = 0) -> int:
     """Advance the clock, prune until nothing is due, and return the number of steps."""
     driver.now_ms += after_ms
     steps = 0
-    while driver.reader.prune_is_due(driver.now_ms + 1):
+    while driver.reader.is_prune_due(driver.now_ms + 1):
         result = driver.do(Prune())
         assert result.code is Code.OK
         assert result.pruned > 0
@@ -45,20 +45,20 @@ def prune_all(driver: Driver, after_ms: int = 0) -> int:
     return steps
 
 
-def past(driver: Driver, path: str) -> list[tuple[int, int, int | None, bool]]:
+def history_of(driver: Driver, path: str) -> list[tuple[int, int, int | None, bool]]:
     """Return (size, since, until, removed) of each version."""
     page = driver.reader.history(path, limit=100)
     assert page.next is None
     return [(entry.stat.size, entry.since, entry.until, entry.removed) for entry in page.entries]
 
 
-def test_history_of_a_file(driver: Driver) -> None:
+def test_history_lists_versions_and_removals_newest_first(driver: Driver) -> None:
     driver.put("/f", b"1")
     driver.put("/f", b"22")
     driver.do(Remove("/f"))
     driver.put("/other", b"")
     driver.put("/f", b"333")
-    assert past(driver, "/f") == [(3, 5, None, False), (2, 2, 3, True), (1, 1, 2, False)]
+    assert history_of(driver, "/f") == [(3, 5, None, False), (2, 2, 3, True), (1, 1, 2, False)]
     newest, removed, _ = driver.reader.history("/f", limit=9).entries
     assert newest.ended_ms is None
     assert removed.ended_ms == driver.stat("/other").modified_ms - 1
@@ -72,13 +72,13 @@ def test_history_follows_the_path_through_directories_that_were_replaced(driver:
     driver.do(Rename("/a", "/c"))  # 4
     driver.put("/a/f", b"333", parents=True)  # 5
     driver.do(Remove("/a", recursive=True))  # 6
-    assert past(driver, "/a/f") == [(3, 5, 6, True), (2, 3, 4, True), (1, 1, 3, False)]
-    assert past(driver, "/b/f") == [(2, 2, 3, True)]
-    assert past(driver, "/c/f") == [(2, 4, None, False)]
-    assert past(driver, "/nothing/f") == []
+    assert history_of(driver, "/a/f") == [(3, 5, 6, True), (2, 3, 4, True), (1, 1, 3, False)]
+    assert history_of(driver, "/b/f") == [(2, 2, 3, True)]
+    assert history_of(driver, "/c/f") == [(2, 4, None, False)]
+    assert history_of(driver, "/nothing/f") == []
 
 
-def test_what_was_removed_from_a_directory(driver: Driver) -> None:
+def test_removed_entries_of_a_directory_are_listed(driver: Driver) -> None:
     for name in ("again", "file", "folder/below", "moved", "replaced", "there"):
         driver.put(f"/d/{name}", name.encode(), parents=True)
     driver.put("/d/file", b"newer")
@@ -100,7 +100,7 @@ def test_what_was_removed_from_a_directory(driver: Driver) -> None:
     assert driver.reader.removed("/d", limit=9).entries == []
 
 
-def test_what_was_removed_from_all_directories(driver: Driver) -> None:
+def test_removals_are_listed_recursively(driver: Driver) -> None:
     for path in ("/d/again", "/d/e/file", "/d/e/folder/below", "/d/undone", "/other/file", "/dd"):
         driver.put(path, path.encode(), parents=True)
     for path in ("/d/again", "/d/e/file", "/other/file", "/dd", "/d/undone", "/d/e/folder", "/d/e"):
@@ -109,16 +109,20 @@ def test_what_was_removed_from_all_directories(driver: Driver) -> None:
     driver.put("/d/again", b"newer")
     driver.put("/d/e/file", b"newer", parents=True)
     driver.do(Transaction([], [Remove("/d/e/file"), MakeDirectory("/d/empty"), Remove("/d/again")]))
-    page = driver.reader.removals("/d", limit=9)
+    page = driver.reader.recent_deletions("/d", limit=9)
     found = [(one.stat.path, one.stat.size, one.removed) for one in page.entries]
     assert found == [
         ("/d/again", 5, True), ("/d/e/file", 5, True), ("/d/e", 0, True), ("/d/e/folder", 0, True)
     ], "a directory is there also if its path is in use again, and a file once"  # fmt: skip
     assert page.next is None
-    first = driver.reader.removals("/d", limit=3)
+    first = driver.reader.recent_deletions("/d", limit=3)
     assert first.next is not None
-    assert first.entries + driver.reader.removals("/d", limit=3, before=first.next).entries == page.entries
-    assert {one.stat.path for one in driver.reader.removals("/", limit=9).entries} >= {"/dd", "/other/file", "/d/e"}
+    assert first.entries + driver.reader.recent_deletions("/d", limit=3, before=first.next).entries == page.entries
+    assert {one.stat.path for one in driver.reader.recent_deletions("/", limit=9).entries} >= {
+        "/dd",
+        "/other/file",
+        "/d/e",
+    }
     for one in page.entries:
         assert driver.do(Undelete(one.stat.path, one.at, replace=True, parents=True)).code in (
             Code.CREATED,
@@ -127,18 +131,18 @@ def test_what_was_removed_from_all_directories(driver: Driver) -> None:
     assert driver.read("/d/e/folder/below") == b"/d/e/folder/below"
 
 
-def test_removals_are_forgotten_with_the_history(driver: Driver) -> None:
+def test_removals_are_pruned_with_the_history(driver: Driver) -> None:
     driver.do(SetSettings({"history_age_s": 3600}))
     driver.put("/old")
     driver.do(Remove("/old"))
     driver.do(MakeDirectory("/later"), at_ms=driver.now_ms + 7_200_000)
     driver.do(Remove("/later"), at_ms=driver.now_ms + 7_200_000)
-    assert [one.stat.path for one in driver.reader.removals("/", limit=9).entries] == ["/later", "/old"]
+    assert [one.stat.path for one in driver.reader.recent_deletions("/", limit=9).entries] == ["/later", "/old"]
     driver.do(Prune(), at_ms=driver.now_ms + 7_200_000)
-    assert [one.stat.path for one in driver.reader.removals("/", limit=9).entries] == ["/later"]
+    assert [one.stat.path for one in driver.reader.recent_deletions("/", limit=9).entries] == ["/later"]
 
 
-def test_history_comes_page_by_page(driver: Driver) -> None:
+def test_history_is_paginated(driver: Driver) -> None:
     for number in range(7):
         driver.put("/f", b"x" * number)
         if number % 3 == 2:
@@ -156,7 +160,7 @@ def test_history_comes_page_by_page(driver: Driver) -> None:
     assert len(whole) == 7
 
 
-def test_removed_file_comes_back_as_it_was(driver: Driver) -> None:
+def test_undeleted_file_is_unchanged(driver: Driver) -> None:
     driver.put("/f", b"1", metadata={"k": "v"})
     before = driver.stat("/f")
     driver.do(Remove("/f"))
@@ -167,7 +171,7 @@ def test_removed_file_comes_back_as_it_was(driver: Driver) -> None:
     assert driver.reader.stat("/f", 2) is None
 
 
-def test_removed_directory_comes_back_whole_at_once(driver: Driver) -> None:
+def test_undelete_of_a_directory_writes_a_constant_number_of_rows(driver: Driver) -> None:
     for number in range(50):
         driver.put(f"/d/sub/{number}", b"x", parents=True)
     before = driver.all_entries("/d")
@@ -178,7 +182,7 @@ def test_removed_directory_comes_back_whole_at_once(driver: Driver) -> None:
     assert driver.all_entries("/d") == before
 
 
-def test_undelete_elsewhere_twice_and_of_a_part(driver: Driver) -> None:
+def test_directory_can_be_undeleted_elsewhere_repeatedly_and_in_part(driver: Driver) -> None:
     driver.put("/d/f", b"1", parents=True)
     driver.put("/d/g", b"2")
     driver.do(Remove("/d", recursive=True))
@@ -186,35 +190,35 @@ def test_undelete_elsewhere_twice_and_of_a_part(driver: Driver) -> None:
     assert driver.do(Undelete("/d", target="/first")).code is Code.CREATED
     assert driver.do(Undelete("/d", target="/second")).code is Code.CREATED
     driver.put("/first/f", b"changed")
-    assert driver.names("/") == ["/alone", "/alone/g", "/first", "/first/f", "/first/g", "/second", "/second/f",
+    assert driver.list_paths("/") == ["/alone", "/alone/g", "/first", "/first/f", "/first/g", "/second", "/second/f",
                                  "/second/g"]  # fmt: skip
     assert driver.read("/second/f") == b"1"
 
 
-def test_older_version_comes_back_over_the_present_one(driver: Driver) -> None:
+def test_older_version_can_be_restored_over_the_current_one(driver: Driver) -> None:
     driver.put("/f", b"old")
     driver.put("/f", b"new")
-    driver.refused(Undelete("/f", revision=1), Code.ALREADY_EXISTS)
+    driver.assert_rejected(Undelete("/f", revision=1), Code.ALREADY_EXISTS)
     result = driver.do(Undelete("/f", revision=1, replace=True))
     assert (result.code, result.revision, driver.read("/f")) == (Code.REPLACED, 3, b"old")
-    assert past(driver, "/f") == [(3, 3, None, False), (3, 2, 3, False), (3, 1, 2, False)]
+    assert history_of(driver, "/f") == [(3, 3, None, False), (3, 2, 3, False), (3, 1, 2, False)]
 
 
-def test_undelete_refuses(driver: Driver) -> None:
+def test_invalid_undeletes_are_rejected(driver: Driver) -> None:
     driver.put("/f", b"")
     driver.put("/d/x", b"", parents=True)
-    driver.refused(Undelete("/f"), Code.NOT_FOUND)  # it was never removed
-    driver.refused(Undelete("/g"), Code.NOT_FOUND)
-    driver.refused(Undelete("/g", revision=1), Code.NOT_FOUND)
-    driver.refused(Undelete("/f", revision=99), Code.INVALID)
-    driver.refused(Undelete("/"), Code.INVALID)
-    driver.refused(Undelete("/f/"), Code.INVALID)
-    driver.refused(Undelete("/f", revision=2, target="/no/f"), Code.NOT_FOUND)
-    driver.refused(Undelete("/f", revision=2, target="/d", replace=True), Code.IS_A_DIRECTORY)
-    driver.refused(Undelete("/d", revision=2, target="/f", replace=True), Code.NOT_A_DIRECTORY)
+    driver.assert_rejected(Undelete("/f"), Code.NOT_FOUND)  # it was never removed
+    driver.assert_rejected(Undelete("/g"), Code.NOT_FOUND)
+    driver.assert_rejected(Undelete("/g", revision=1), Code.NOT_FOUND)
+    driver.assert_rejected(Undelete("/f", revision=99), Code.INVALID)
+    driver.assert_rejected(Undelete("/"), Code.INVALID)
+    driver.assert_rejected(Undelete("/f/"), Code.INVALID)
+    driver.assert_rejected(Undelete("/f", revision=2, target="/no/f"), Code.NOT_FOUND)
+    driver.assert_rejected(Undelete("/f", revision=2, target="/d", replace=True), Code.IS_A_DIRECTORY)
+    driver.assert_rejected(Undelete("/d", revision=2, target="/f", replace=True), Code.NOT_A_DIRECTORY)
 
 
-def test_old_history_goes(driver: Driver) -> None:
+def test_history_is_pruned_after_the_retention_period(driver: Driver) -> None:
     driver.put("/f", b"1")
     driver.put("/f", b"2")
     assert prune_all(driver, 29 * DAY_MS) == 1  # the scan by count
@@ -222,14 +226,14 @@ def test_old_history_goes(driver: Driver) -> None:
     assert prune_all(driver, DAY_MS) == 1
     with pytest.raises(Pruned, match="revision 1 was pruned; the history is complete from revision 2 on"):
         driver.reader.stat("/f", 1)
-    assert driver.reader.oldest_whole() == 2
-    driver.refused(Undelete("/f", revision=1, replace=True), Code.PRUNED)
-    driver.refused(SnapshotCreate("s", 1), Code.PRUNED)
-    assert past(driver, "/f") == [(1, 2, None, False)]
+    assert driver.reader.oldest_intact_revision() == 2
+    driver.assert_rejected(Undelete("/f", revision=1, replace=True), Code.PRUNED)
+    driver.assert_rejected(SnapshotCreate("s", 1), Code.PRUNED)
+    assert history_of(driver, "/f") == [(1, 2, None, False)]
     assert prune_all(driver, 99 * DAY_MS) == 0
 
 
-def test_only_so_many_versions_stay(driver: Driver) -> None:
+def test_versions_beyond_the_limit_are_pruned(driver: Driver) -> None:
     driver.do(SetSettings({"history_versions": 3}))
     for number in range(10):
         driver.put("/f", str(number).encode())
@@ -237,18 +241,18 @@ def test_only_so_many_versions_stay(driver: Driver) -> None:
         driver.do(Remove("/g"))
     assert prune_all(driver) == 0  # a client may still be reading
     prune_all(driver, limits.HISTORY_READ_S * 1000)
-    assert [entry[1] for entry in past(driver, "/f")] == [28, 25, 22, 19]
-    assert [entry[1] for entry in past(driver, "/g")] == [29, 26, 23]
-    assert driver.reader.oldest_whole() == 21
+    assert [entry[1] for entry in history_of(driver, "/f")] == [28, 25, 22, 19]
+    assert [entry[1] for entry in history_of(driver, "/g")] == [29, 26, 23]
+    assert driver.reader.oldest_intact_revision() == 21
     for path in ("/f", "/g"):  # it is no longer known whether the path existed
         with pytest.raises(Pruned):
             driver.reader.stat(path, 17)
     with pytest.raises(Pruned):
         driver.all_entries("/", revision=17)
-    driver.refused(Undelete("/g", revision=17), Code.PRUNED)
+    driver.assert_rejected(Undelete("/g", revision=17), Code.PRUNED)
 
 
-def test_old_bytes_stay_however_often_metadata_change(driver: Driver) -> None:
+def test_frequent_metadata_changes_do_not_prune_old_contents(driver: Driver) -> None:
     driver.do(SetSettings({"history_versions": 2}))
     for data in (b"1", b"22", b"333", b"4444"):
         driver.put("/f", data)
@@ -259,7 +263,7 @@ def test_old_bytes_stay_however_often_metadata_change(driver: Driver) -> None:
     assert found == [(4, "4"), (4, "3"), (4, "2"), (3, "4"), (3, "3"), (2, "4"), (2, "3")]
 
 
-def test_undelete_does_not_pass_over_a_pruned_directory(driver: Driver) -> None:
+def test_undelete_does_not_skip_a_pruned_directory(driver: Driver) -> None:
     driver.put("/d/f", b"older", parents=True)
     driver.do(Remove("/d", recursive=True))
     driver.put("/e/f", b"last", parents=True)
@@ -269,12 +273,12 @@ def test_undelete_does_not_pass_over_a_pruned_directory(driver: Driver) -> None:
     driver.put("/d", b"")
     driver.do(Remove("/d"))
     prune_all(driver, limits.HISTORY_READ_S * 1000)
-    driver.refused(Undelete("/d/f", parents=True), Code.PRUNED)
+    driver.assert_rejected(Undelete("/d/f", parents=True), Code.PRUNED)
     driver.do(Undelete("/d/f", revision=1, parents=True))
     assert driver.read("/d/f") == b"older"
 
 
-def test_what_a_snapshot_shows_stays_until_it_goes(driver: Driver) -> None:
+def test_snapshot_protects_its_rows_until_it_is_deleted(driver: Driver) -> None:
     driver.put("/d/f", b"1", parents=True)
     result = driver.do(SnapshotCreate("before"))
     assert (result.code, result.revision) == (Code.CREATED, 1)
@@ -283,49 +287,51 @@ def test_what_a_snapshot_shows_stays_until_it_goes(driver: Driver) -> None:
     driver.do(Remove("/d", recursive=True))
     prune_all(driver, 31 * DAY_MS)
     assert [entry.at for entry in driver.reader.history("/d/f", limit=9).entries] == [1]
-    assert driver.names("/", revision=1) == ["/d", "/d/f"]
+    assert driver.list_paths("/", revision=1) == ["/d", "/d/f"]
     assert driver.read("/d/f", 1) == b"1"
     assert driver.do(Undelete("/d", revision=1)).code is Code.CREATED
-    driver.refused(Undelete("/d", target="/e"), Code.PRUNED)  # its last state had more entries than the snapshot
+    driver.assert_rejected(
+        Undelete("/d", target="/e"), Code.PRUNED
+    )  # its last state had more entries than the snapshot
     assert driver.do(SnapshotDelete("before")).code is Code.OK
     prune_all(driver, 31 * DAY_MS)
     with pytest.raises(Pruned):
-        driver.names("/", revision=1)
+        driver.list_paths("/", revision=1)
     assert driver.read("/d/f") == b"1"
 
 
 def test_snapshots_are_extended_and_expire(driver: Driver) -> None:
     driver.put("/f", b"1")
-    made = driver.do(SnapshotCreate("s", expires_ms=1_000))
+    created = driver.do(SnapshotCreate("s", expires_ms=1_000))
     driver.put("/f", b"2")
-    driver.refused(SnapshotCreate("s"), Code.ALREADY_EXISTS)
+    driver.assert_rejected(SnapshotCreate("s"), Code.ALREADY_EXISTS)
     extended = driver.do(SnapshotCreate("s", revision=1, expires_ms=100 * DAY_MS))
-    assert made.snapshot is not None
+    assert created.snapshot is not None
     assert extended.snapshot is not None
-    assert (extended.code, extended.snapshot.created_ms) == (Code.OK, made.snapshot.created_ms)
+    assert (extended.code, extended.snapshot.created_ms) == (Code.OK, created.snapshot.created_ms)
     prune_all(driver, 99 * DAY_MS)
     assert driver.reader.snapshots() == [extended.snapshot]
     assert driver.read("/f", 1) == b"1"
     prune_all(driver, 2 * DAY_MS)
     assert driver.reader.snapshots() == []
-    driver.refused(SnapshotDelete("s"), Code.SNAPSHOT_NOT_FOUND)
+    driver.assert_rejected(SnapshotDelete("s"), Code.SNAPSHOT_NOT_FOUND)
     for name in ("", "a/b", "..", "x" * 256):
-        driver.refused(SnapshotCreate(name), Code.INVALID)
+        driver.assert_rejected(SnapshotCreate(name), Code.INVALID)
 
 
-def test_settings(driver: Driver) -> None:
+def test_settings_can_be_changed_validated_and_reset(driver: Driver) -> None:
     defaults = driver.reader.settings()
     assert defaults == {"history_age_s": 30 * 24 * 3600, "history_versions": 20}
     driver.do(SetSettings({"history_age_s": 5}))
     assert driver.reader.settings() == {**defaults, "history_age_s": 5}
-    driver.refused(SetSettings({"history_versions": 1, "colour": 3}), Code.INVALID)
-    driver.refused(SetSettings({"history_versions": -1}), Code.INVALID)
+    driver.assert_rejected(SetSettings({"history_versions": 1, "colour": 3}), Code.INVALID)
+    driver.assert_rejected(SetSettings({"history_versions": -1}), Code.INVALID)
     assert driver.reader.settings() == {**defaults, "history_age_s": 5}
     driver.do(SetSettings({"history_age_s": None}))
     assert driver.reader.settings() == defaults
 
 
-def test_chunks_go_with_the_last_version_that_has_them(driver: Driver) -> None:
+def test_chunks_are_released_with_the_last_version_that_references_them(driver: Driver) -> None:
     upload = driver.do(UploadBegin("/f", DAY_MS)).upload
     assert upload is not None
     for number in range(1, 4):
@@ -338,12 +344,12 @@ def test_chunks_go_with_the_last_version_that_has_them(driver: Driver) -> None:
     assert driver.read("/copy") == [chunk(1), chunk(2), chunk(3)]
     driver.do(Remove("/copy"))
     prune_all(driver, DAY_MS)
-    assert driver.reader.is_referenced(chunk(1).digest)
+    assert driver.reader.is_chunk_referenced(chunk(1).digest)
     prune_all(driver, 30 * DAY_MS)
-    assert driver.reader.chunks(b"", 9) == []
+    assert driver.reader.chunks_by_digest(b"", 9) == []
 
 
-def test_removing_a_tree_is_quick_and_the_work_behind_it_bounded(driver: Driver) -> None:
+def test_removing_a_tree_is_cheap_and_each_prune_step_is_bounded(driver: Driver) -> None:
     for number in range(2_000):
         driver.put(f"/d/{number % 7}/{number}", b"some bytes", parents=True)
     driver.do(MakeDirectory("/" + "/".join("deep" for _ in range(300)), parents=True))
@@ -353,7 +359,7 @@ def test_removing_a_tree_is_quick_and_the_work_behind_it_bounded(driver: Driver)
     assert driver.machine._db.total_changes - written < 20
     driver.now_ms += 31 * DAY_MS
     steps = 0
-    while driver.reader.prune_is_due(driver.now_ms):
+    while driver.reader.is_prune_due(driver.now_ms):
         written = driver.machine._db.total_changes
         driver.do(Prune())
         assert driver.machine._db.total_changes - written < 10 * limits.PRUNE_ROWS_MAX
@@ -368,7 +374,7 @@ def disk_bytes(database: Path) -> int:
     return sum(path.stat().st_size for path in (database, *packs))
 
 
-def test_space_goes_back_to_the_disk(driver: Driver) -> None:
+def test_pruning_returns_space_to_the_disk(driver: Driver) -> None:
     size = limits.INLINE_BYTES_MAX
     count = 3 * limits.STATE_SPARE_BYTES // size
     for number in range(count):
@@ -380,4 +386,4 @@ def test_space_goes_back_to_the_disk(driver: Driver) -> None:
     driver.reclaim()
     assert disk_bytes(driver.path) < 1.1 * limits.STATE_SPARE_BYTES
     driver.reopen()  # compares each page with its checksum
-    assert driver.names("/") == []
+    assert driver.list_paths("/") == []

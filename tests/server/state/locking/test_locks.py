@@ -14,14 +14,14 @@ from raftfs.server.state import (
     Code,
     CommitFile,
     Delegate,
-    GiveBack,
+    DelegatedLock,
     LeaseAcquire,
     LeaseRelease,
     Lock,
     LockSet,
-    OwnLock,
     Remove,
     Rename,
+    ReturnDelegation,
     check_copy,
     copy_database,
 )
@@ -42,27 +42,27 @@ def locks(driver: Driver, path: str = "/f") -> list[tuple[int, int, str, int, st
     return [(one.start, one.stop, "write" if one.is_write else "read", one.owner, one.lease) for one in found]
 
 
-def test_one_writes_or_many_read(driver: Driver) -> None:
+def test_range_has_one_writer_or_many_readers(driver: Driver) -> None:
     one, other = lease(driver), lease(driver, "/other")
     revision = driver.machine.revision
     assert driver.do(LockSet("/f", one, 1, "read", 0, 10)).code is Code.OK
     assert driver.do(LockSet("/f", other, 1, "read", 5, 15)).code is Code.OK
     assert driver.do(LockSet("/f", one, 2, "read", 0, LAST)).code is Code.OK
-    held = driver.refused(LockSet("/f", one, 1, "write", 0, 6), Code.LEASE_HELD)
+    held = driver.assert_rejected(LockSet("/f", one, 1, "write", 0, 6), Code.LEASE_HELD)
     assert "/other has locked bytes 5 to 15 of /f" in held.detail or "/one has locked" in held.detail
     driver.do(LockSet("/f", one, 2, "none", 0, LAST))
     assert driver.do(LockSet("/f", one, 1, "write", 0, 5)).code is Code.OK
-    driver.refused(LockSet("/f", other, 1, "read", 4, 5), Code.LEASE_HELD)
+    driver.assert_rejected(LockSet("/f", other, 1, "read", 4, 5), Code.LEASE_HELD)
     assert driver.do(LockSet("/g", other, 1, "write", 0, 5)).code is Code.OK, "another file"
     assert locks(driver) == [(0, 5, "write", 1, "/one"), (5, 10, "read", 1, "/one"), (5, 15, "read", 1, "/other")]
     assert driver.machine.revision == revision, "files are as before"
 
 
-def test_a_copy_of_a_state_with_locks_is_whole_unless_a_value_is_missing(driver: Driver) -> None:
+def test_database_copy_with_locks_passes_its_check_unless_a_value_is_null(driver: Driver) -> None:
     driver.do(LockSet("/f", lease(driver), 1, "write", 0, 10))
     copy_database(driver.path, copy := driver.path.with_name("copy.db"))
     for check in ("quick_check", "integrity_check"):
-        assert check_copy(copy, check) == driver.reader.applied()
+        assert check_copy(copy, check) == driver.reader.applied_position()
 
     def run(*statements: str) -> None:
         with closing(sqlite3.connect(copy)) as db:
@@ -75,18 +75,18 @@ def test_a_copy_of_a_state_with_locks_is_whole_unless_a_value_is_missing(driver:
         check_copy(copy)
 
 
-def test_they_end_with_their_lease(driver: Driver) -> None:
+def test_locks_end_with_their_lease(driver: Driver) -> None:
     one, other = lease(driver), lease(driver, "/other")
     driver.do(LockSet("/f", one, 1, "write", 0, 10))
     driver.do(LockSet("/g", other, 1, "write", 0, 10))
     driver.do(LeaseRelease(other.name, other.token))
     assert locks(driver, "/g") == []
-    driver.refused(LockSet("/g", other, 1, "write", 0, 10), Code.LEASE_LOST)
+    driver.assert_rejected(LockSet("/g", other, 1, "write", 0, 10), Code.LEASE_LOST)
     driver.now_ms += TTL_MS + 1
     assert locks(driver) == []
     again = lease(driver, "/other")
     assert driver.do(LockSet("/f", again, 1, "write", 0, 10)).code is Code.OK
-    driver.refused(LockSet("/f", one, 1, "none", 0, 10), Code.LEASE_LOST)
+    driver.assert_rejected(LockSet("/f", one, 1, "none", 0, 10), Code.LEASE_LOST)
 
 
 @pytest.mark.parametrize(
@@ -96,65 +96,65 @@ def test_they_end_with_their_lease(driver: Driver) -> None:
     ],
     ids=str,
 )  # fmt: skip
-def test_refusals(driver: Driver, wrong: dict[str, int | str]) -> None:
-    asked = {"path": "/f", "lease": lease(driver), "owner": 1, "kind": "write", "start": 0, "stop": 10}
-    driver.refused(LockSet(**asked | wrong), Code.INVALID)  # type: ignore[arg-type]
+def test_invalid_lock_requests_are_rejected(driver: Driver, wrong: dict[str, int | str]) -> None:
+    request = {"path": "/f", "lease": lease(driver), "owner": 1, "kind": "write", "start": 0, "stop": 10}
+    driver.assert_rejected(LockSet(**request | wrong), Code.INVALID)  # type: ignore[arg-type]
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_ranges_are_what_a_list_of_bytes_says(driver: Driver, seed: int) -> None:
+def test_lock_ranges_match_a_per_byte_model(driver: Driver, seed: int) -> None:
     """The model records the owner and kind of the locks on each of 20 bytes."""
     draw = random.Random(seed)
     owners = [(claim, owner) for claim in (lease(driver), lease(driver, "/other")) for owner in (1, 2)]
-    model: dict[int, dict[tuple[str, int], str]] = {place: {} for place in range(20)}
+    model: dict[int, dict[tuple[str, int], str]] = {offset: {} for offset in range(20)}
     for _ in range(100):
         (claim, owner), kind = draw.choice(owners), draw.choice(["read", "write", "none"])
         start, stop = sorted(draw.sample(range(21), 2))
         me = claim.name, owner
-        in_the_way = [
+        conflicts = [
             other
-            for place in range(start, stop)
-            for who, other in model[place].items()
+            for offset in range(start, stop)
+            for who, other in model[offset].items()
             if who != me and kind != "none" and "write" in (kind, other)
         ]
         command = LockSet("/f", claim, owner, kind, start, stop)
-        if in_the_way:
-            driver.refused(command, Code.LEASE_HELD)
+        if conflicts:
+            driver.assert_rejected(command, Code.LEASE_HELD)
             continue
         assert driver.do(command).code is Code.OK
-        for place in range(start, stop):
-            model[place].pop(me, None)
+        for offset in range(start, stop):
+            model[offset].pop(me, None)
             if kind != "none":
-                model[place][me] = kind
-        seen: dict[int, dict[tuple[str, int], str]] = {place: {} for place in range(20)}
+                model[offset][me] = kind
+        seen: dict[int, dict[tuple[str, int], str]] = {offset: {} for offset in range(20)}
         for first, last, held, number, name in locks(driver):
-            for place in range(first, last):
-                assert (name, number) not in seen[place]
-                seen[place][name, number] = held
+            for offset in range(first, last):
+                assert (name, number) not in seen[offset]
+                seen[offset][name, number] = held
         assert seen == model
 
 
-def test_a_delegation_keeps_all_locks_away_until_it_is_given_back(driver: Driver) -> None:
+def test_delegation_blocks_all_locks_until_it_is_returned(driver: Driver) -> None:
     one, other = lease(driver), lease(driver, "/other")
     driver.do(LockSet("/f", one, 1, "read", 0, 5))
-    driver.refused(Delegate("/f", other, 1), Code.LEASE_HELD)
+    driver.assert_rejected(Delegate("/f", other, 1), Code.LEASE_HELD)
     assert driver.do(Delegate("/f", one, 1)).code is Code.OK, "its own locks are not in the way"
-    driver.refused(Delegate("/f", other, 1), Code.LEASE_HELD)
+    driver.assert_rejected(Delegate("/f", other, 1), Code.LEASE_HELD)
     for claim in (one, other):
         assert driver.do(LockSet("/f", claim, 2, "read", 50, 60), key=claim.name).code is Code.DELEGATED
-    assert driver.do(GiveBack("/f", one, 1, [OwnLock(3, True, 0, 10)])).code is Code.OK
+    assert driver.do(ReturnDelegation("/f", one, 1, [DelegatedLock(3, True, 0, 10)])).code is Code.OK
     assert locks(driver) == [(0, 10, "write", 3, "/one")]
     assert driver.do(LockSet("/f", other, 2, "read", 50, 60), key="/other").code is Code.OK, "not remembered"
 
 
-def test_a_late_return_ends_no_newer_delegation(driver: Driver) -> None:
+def test_late_return_does_not_end_a_newer_delegation(driver: Driver) -> None:
     one, other = lease(driver), lease(driver, "/other")
     driver.do(LockSet("/f", one, 1, "read", 0, 5))
     driver.do(Delegate("/f", one, 2))
-    for late in (GiveBack("/f", one, 1, []), GiveBack("/f", other, 2, [OwnLock(1, True, 0, 9)])):
+    for late in (ReturnDelegation("/f", one, 1, []), ReturnDelegation("/f", other, 2, [DelegatedLock(1, True, 0, 9)])):
         assert driver.do(late).code is Code.OK
     assert [found.number for found in driver.reader.delegations(one, driver.now_ms)] == [2]
-    driver.do(GiveBack("/f", one, 2))
+    driver.do(ReturnDelegation("/f", one, 2))
     assert (driver.reader.delegation("/f", driver.now_ms), locks(driver)) == (None, [(0, 5, "read", 1, "/one")])
 
 
@@ -162,34 +162,34 @@ def test_a_delegation_ends_with_its_lease(driver: Driver) -> None:
     driver.do(Delegate("/f", one := lease(driver), 1))
     driver.now_ms += TTL_MS
     assert driver.do(Delegate("/f", lease(driver, "/other"), 1)).code is Code.OK
-    driver.refused(GiveBack("/f", one, 1, [OwnLock(1, True, 0, 9)]), Code.LEASE_LOST)
+    driver.assert_rejected(ReturnDelegation("/f", one, 1, [DelegatedLock(1, True, 0, 9)]), Code.LEASE_LOST)
     assert locks(driver) == []
 
 
 @pytest.mark.parametrize(
-    "wrong", [[OwnLock(1, True, 5, 5)], [OwnLock(-1, True, 0, 5)], [OwnLock(1, True, 0, 5)] * 2,
-              [OwnLock(number, False, 0, 5) for number in range(101)]],
+    "wrong", [[DelegatedLock(1, True, 5, 5)], [DelegatedLock(-1, True, 0, 5)], [DelegatedLock(1, True, 0, 5)] * 2,
+              [DelegatedLock(number, False, 0, 5) for number in range(101)]],
 )  # fmt: skip
-def test_locks_that_cannot_be_are_not_taken_back(driver: Driver, wrong: list[OwnLock]) -> None:
+def test_returning_a_delegation_with_invalid_locks_is_rejected(driver: Driver, wrong: list[DelegatedLock]) -> None:
     driver.do(Delegate("/f", one := lease(driver), 1))
-    driver.refused(GiveBack("/f", one, 1, wrong), Code.INVALID)
+    driver.assert_rejected(ReturnDelegation("/f", one, 1, wrong), Code.INVALID)
 
 
-def make_file(driver: Driver, path: str) -> int:
+def create_file(driver: Driver, path: str) -> int:
     stat = driver.do(CommitFile(path, 0, b"", parents=True)).stat
     assert stat is not None
     return stat.inode
 
 
 def test_a_lock_by_inode_follows_its_file(driver: Driver) -> None:
-    one, other, inode = lease(driver), lease(driver, "/other"), make_file(driver, "/a/f")
+    one, other, inode = lease(driver), lease(driver, "/other"), create_file(driver, "/a/f")
     assert driver.do(LockSet("/a/f", one, 1, "write", 0, 10, inode)).code is Code.OK
     driver.do(Rename("/a", "/b"))
-    driver.refused(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
-    driver.refused(Delegate("/b/f", other, 1, inode), Code.LEASE_HELD)
+    driver.assert_rejected(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
+    driver.assert_rejected(Delegate("/b/f", other, 1, inode), Code.LEASE_HELD)
     driver.do(Remove("/b/f"))
-    driver.refused(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
-    assert driver.do(LockSet("/b/f", other, 1, "write", 0, 10, make_file(driver, "/b/f"))).code is Code.OK
+    driver.assert_rejected(LockSet("/b/f", other, 1, "read", 0, 1, inode), Code.LEASE_HELD)
+    assert driver.do(LockSet("/b/f", other, 1, "write", 0, 10, create_file(driver, "/b/f"))).code is Code.OK
     driver.do(LockSet("/a/f", one, 1, "none", 0, LAST, inode))
     assert driver.do(LockSet("/b/f", other, 1, "read", 0, 1, inode)).code is Code.OK
 
@@ -197,14 +197,14 @@ def test_a_lock_by_inode_follows_its_file(driver: Driver) -> None:
 @pytest.mark.parametrize("first_by_inode", [False, True])
 def test_locks_by_path_and_by_inode_exclude_each_other(driver: Driver, first_by_inode: bool) -> None:
     """Mounts of older releases lock by path."""
-    one, other, inode = lease(driver), lease(driver, "/other"), make_file(driver, "/f")
+    one, other, inode = lease(driver), lease(driver, "/other"), create_file(driver, "/f")
     first, second = (inode, None) if first_by_inode else (None, inode)
     driver.do(LockSet("/f", one, 1, "write", 0, 10, first))
-    driver.refused(LockSet("/f", other, 1, "read", 5, 6, second), Code.LEASE_HELD)
-    driver.refused(Delegate("/f", other, 1, second), Code.LEASE_HELD)
+    driver.assert_rejected(LockSet("/f", other, 1, "read", 5, 6, second), Code.LEASE_HELD)
+    driver.assert_rejected(Delegate("/f", other, 1, second), Code.LEASE_HELD)
     assert [lock.stop for lock in driver.reader.locks("/f", driver.now_ms, second)] == [10]
     driver.do(Delegate("/f", one, 7, first))
     assert [found.inode for found in driver.reader.delegations(one, driver.now_ms)] == [first]
-    driver.refused(LockSet("/f", other, 1, "read", 20, 21, second), Code.DELEGATED)
-    driver.do(GiveBack("/f", one, 7, [], first))
+    driver.assert_rejected(LockSet("/f", other, 1, "read", 20, 21, second), Code.DELEGATED)
+    driver.do(ReturnDelegation("/f", one, 7, [], first))
     assert driver.do(LockSet("/f", other, 1, "write", 0, 10, second)).code is Code.OK

@@ -23,12 +23,12 @@ from raftfs.server.state import (
     Rename,
     SetMetadata,
     Undelete,
-    seen_from,
+    changes_for_prefix,
 )
 from raftfs.server.state.queries.events import MovedOut
-from tests.server.state.driver import Driver, in_format
+from tests.server.state.driver import Driver, open_test_machine
 
-DONE: list[tuple[Command, Change]] = [
+EXPECTED_CHANGES: list[tuple[Command, Change]] = [
     (MakeDirectory("/d/e", parents=True), Change("created", "/d/e", True, 0, 1)),
     (CommitFile("/d/f", 1, data=b"1"), Change("created", "/d/f", False, 1, 2)),
     (CommitFile("/d/f", 2, data=b"12"), Change("modified", "/d/f", False, 2, 3)),
@@ -42,22 +42,22 @@ DONE: list[tuple[Command, Change]] = [
 ]
 
 
-def test_each_kind_of_change(driver: Driver) -> None:
-    for revision, (command, change) in enumerate(DONE, start=1):
+def test_each_command_produces_the_matching_change(driver: Driver) -> None:
+    for revision, (command, change) in enumerate(EXPECTED_CHANGES, start=1):
         assert driver.do(command).revision == revision
         assert driver.reader.events(revision - 1) == [(revision, revision - 1, driver.now_ms, [change])]
     driver.do(MakeDirectory("/d/e", exist_ok=True))  # changes nothing
     driver.do(Remove("/nothing"))
     driver.reopen()
     events = driver.reader.events(0)
-    assert [event.changes for event in events] == [[change] for _, change in DONE]
+    assert [event.changes for event in events] == [[change] for _, change in EXPECTED_CHANGES]
     assert driver.reader.events(4) == events[4:]
-    assert driver.reader.events(len(DONE)) == []
+    assert driver.reader.events(len(EXPECTED_CHANGES)) == []
     with pytest.raises(InvalidRequest, match="does not exist yet"):
-        driver.reader.events(len(DONE) + 1)
+        driver.reader.events(len(EXPECTED_CHANGES) + 1)
 
 
-def test_a_command_that_takes_several_revisions_is_one_event(driver: Driver) -> None:
+def test_command_with_several_revisions_is_one_event(driver: Driver) -> None:
     """This also holds when watching from a revision inside the command, such as one taken from a file's ETag."""
     for name in "abc":
         driver.do(CommitFile(f"/d/{name}", 0, data=b"", parents=True))
@@ -68,7 +68,7 @@ def test_a_command_that_takes_several_revisions_is_one_event(driver: Driver) -> 
     assert [driver.reader.events(since) for since in (4, 5, 6)] == [[event], [event], []]
 
 
-def test_pages_follow_each_other(driver: Driver) -> None:
+def test_event_pages_are_contiguous_and_limited_in_size(driver: Driver) -> None:
     number = limits.EVENTS_PAGE_MAX + 10
     for count in range(number):
         driver.put("/f", b"%d" % count)
@@ -80,8 +80,8 @@ def test_pages_follow_each_other(driver: Driver) -> None:
     assert 0 < len(driver.reader.events(number)) < 30, "a page has a size, too"
 
 
-def test_events_go_by_number_and_by_age(tmp_path: Path) -> None:
-    with Driver(tmp_path / "state.db", partial(in_format, events_max=3, events_min=0)) as driver:
+def test_events_are_pruned_by_count_and_by_age(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, events_max=3, events_min=0)) as driver:
         for name in "abcde":
             driver.put(f"/{name}")
         assert [event.revision for event in driver.reader.events(2)] == [3, 4, 5]
@@ -98,9 +98,9 @@ def test_events_go_by_number_and_by_age(tmp_path: Path) -> None:
             driver.reader.events(4)
 
 
-def test_the_newest_events_stay_whatever_their_age(tmp_path: Path) -> None:
+def test_newest_events_are_retained_regardless_of_age(tmp_path: Path) -> None:
     """A clock that is far ahead for one command must not delete events that a client still needs."""
-    with Driver(tmp_path / "state.db", partial(in_format, events_min=2)) as driver:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, events_min=2)) as driver:
         for name in "abcde":
             driver.put(f"/{name}")
         driver.now_ms += 2 * limits.EVENT_AGE_MS_MAX
@@ -110,23 +110,25 @@ def test_the_newest_events_stay_whatever_their_age(tmp_path: Path) -> None:
             driver.reader.events(2)
 
 
-def moved(kind: str, source: str, target: str, *, replaced: bool = False) -> Change:
+def directory_change(kind: str, source: str, target: str, *, replaced: bool = False) -> Change:
     return Change(kind, target, is_directory=True, size=0, revision=7, source=source, replaced=replaced)
 
 
-def test_whoever_sees_a_part_hears_of_no_other_name() -> None:
+def test_watch_of_a_subtree_reveals_no_paths_outside_it() -> None:
     reset = Change("reset", "/a/b", is_directory=True, size=0, revision=0)
-    inside = moved("renamed", "/a/b/c", "/a/b/d")
-    looks = {
+    inside = directory_change("renamed", "/a/b/c", "/a/b/d")
+    expected = {
         inside: inside,
-        moved("renamed", "/a/b/c", "/secret"): MovedOut("removed", "/a/b/c", True, 0, 7),
-        moved("copied", "/a/b/c", "/secret"): None,
-        moved("renamed", "/secret", "/a/b/c", replaced=True): Change("copied", "/a/b/c", True, 0, 7, replaced=True),
-        moved("copied", "/secret", "/a/b"): Change("copied", "/a/b", True, 0, 7),
-        moved("renamed", "/a", "/secret"): MovedOut("reset", "/a/b", True, 0, 0),
-        moved("renamed", "/secret", "/a"): reset,
-        moved("copied", "/a", "/secret"): None,
-        moved("copied", "/secret", "/a"): reset,
+        directory_change("renamed", "/a/b/c", "/secret"): MovedOut("removed", "/a/b/c", True, 0, 7),
+        directory_change("copied", "/a/b/c", "/secret"): None,
+        directory_change("renamed", "/secret", "/a/b/c", replaced=True): Change(
+            "copied", "/a/b/c", True, 0, 7, replaced=True
+        ),
+        directory_change("copied", "/secret", "/a/b"): Change("copied", "/a/b", True, 0, 7),
+        directory_change("renamed", "/a", "/secret"): MovedOut("reset", "/a/b", True, 0, 0),
+        directory_change("renamed", "/secret", "/a"): reset,
+        directory_change("copied", "/a", "/secret"): None,
+        directory_change("copied", "/secret", "/a"): reset,
         Change("removed", "/a", True, 0, 1): reset,
         Change("restored", "/a", True, 0, 1): reset,
         Change("removed", "/a", False, 0, 1): None,
@@ -134,13 +136,13 @@ def test_whoever_sees_a_part_hears_of_no_other_name() -> None:
         Change("metadata", "/", True, 0, 1): None,
         Change("created", "/a/bc", False, 0, 1): None,
     }
-    for change, seen in looks.items():
-        assert seen_from([change], "/a/b") == ([] if seen is None else [seen]), change
-        assert seen_from([change], "/") == [change]
+    for change, seen in expected.items():
+        assert changes_for_prefix([change], "/a/b") == ([] if seen is None else [seen]), change
+        assert changes_for_prefix([change], "/") == [change]
 
 
-def test_a_time_has_a_revision(tmp_path: Path) -> None:
-    with Driver(tmp_path / "state.db", partial(in_format, events_min=0)) as driver:
+def test_revision_at_maps_event_times_to_revisions(tmp_path: Path) -> None:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, events_min=0)) as driver:
         assert driver.reader.revision_at(0) == 0
         for name in "abc":
             driver.put(f"/{name}/{name}", parents=True)

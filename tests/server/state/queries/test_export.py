@@ -14,7 +14,7 @@ from raftfs.server.state import (
     ChunkRef,
     CommitFile,
     CompactAppends,
-    Exported,
+    ExportedEntry,
     MakeDirectory,
     Remove,
     Rename,
@@ -26,17 +26,17 @@ from raftfs.server.state.queries.export import Export
 from raftfs.server.state.storage import namespace, schema
 from tests.server.state.driver import Driver, chunk
 
-SMALL_PAGES = 1_000
+SMALL_PAGE_BYTES = 1_000
 
 
 def upload(tree: Driver, path: str, chunks: list[ChunkRef]) -> None:
-    begun = tree.do(UploadBegin(path, 3_600_000)).upload
-    assert begun is not None
+    started = tree.do(UploadBegin(path, 3_600_000)).upload
+    assert started is not None
     offset = 0
     for one in chunks:
-        assert tree.do(UploadChunk(begun.id, offset, one)).upload is not None
+        assert tree.do(UploadChunk(started.id, offset, one)).upload is not None
         offset += one.length
-    tree.do(CommitFile(path, offset, upload=begun.id))
+    tree.do(CommitFile(path, offset, upload=started.id))
 
 
 @pytest.fixture
@@ -51,8 +51,8 @@ def tree(driver: Driver) -> Driver:
     return driver
 
 
-def everything(tree: Driver, path: str = "/", *, limit: int = 1000, **query: object) -> list[Exported]:
-    found: list[Exported] = []
+def export_all(tree: Driver, path: str = "/", *, limit: int = 1000, **query: object) -> list[ExportedEntry]:
+    found: list[ExportedEntry] = []
     cursor = None
     while True:
         page = tree.reader.export(path, limit=limit, cursor=cursor, **query)  # type: ignore[arg-type]
@@ -63,8 +63,8 @@ def everything(tree: Driver, path: str = "/", *, limit: int = 1000, **query: obj
             return found
 
 
-def test_it_shows_what_there_is_in_path_order_with_its_digests(tree: Driver) -> None:
-    found = everything(tree)
+def test_export_lists_entries_in_path_order_with_their_chunks(tree: Driver) -> None:
+    found = export_all(tree)
     order = ["/", "/a", "/a/empty", "/a/nothing", "/a/small", "/a-first", "/large"]
     assert [one.stat.path for one in found] == order
     by_path = {one.stat.path: one for one in found}
@@ -75,22 +75,22 @@ def test_it_shows_what_there_is_in_path_order_with_its_digests(tree: Driver) -> 
     assert [one.stat for one in found[1:]] == tree.all_entries("/")
 
 
-def test_bytes_of_small_files_come_only_when_they_are_newer(tree: Driver) -> None:
-    assert all(one.data is None for one in everything(tree))
-    assert {one.stat.path: one.data for one in everything(tree, since=0) if one.data is not None} == {
+def test_export_includes_small_file_data_only_if_changed_after_since(tree: Driver) -> None:
+    assert all(one.data is None for one in export_all(tree))
+    assert {one.stat.path: one.data for one in export_all(tree, since=0) if one.data is not None} == {
         "/a/small": b"some bytes",
         "/a/nothing": b"",
         "/a-first": b"sorts before what is in /a if paths are compared as text",
     }
     since = tree.machine.revision
     tree.put("/a/small", b"changed")
-    newer = {one.stat.path for one in everything(tree, since=since) if one.data is not None}
+    newer = {one.stat.path for one in export_all(tree, since=since) if one.data is not None}
     assert newer == {"/a/small"}
 
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 1000])
 def test_all_pages_show_the_revision_of_the_first(tree: Driver, limit: int) -> None:
-    before, revision = everything(tree), tree.machine.revision
+    before, revision = export_all(tree), tree.machine.revision
     page = tree.reader.export("/", limit=limit)
     found = list(page.entries)
     while page.next is not None:
@@ -101,12 +101,12 @@ def test_all_pages_show_the_revision_of_the_first(tree: Driver, limit: int) -> N
         page = tree.reader.export("/", limit=limit, cursor=page.next)
         assert page.revision == revision
         found += page.entries
-    assert found == before == everything(tree, revision=revision)
+    assert found == before == export_all(tree, revision=revision)
 
 
-def test_a_file_with_many_chunks_goes_over_several_pages(tree: Driver) -> None:
+def test_file_with_many_chunks_spans_several_pages(tree: Driver) -> None:
     revision = tree.machine.revision
-    export = Export("/", None, revision, None, page_bytes=SMALL_PAGES)
+    export = Export("/", None, revision, None, page_bytes=SMALL_PAGE_BYTES)
     db = schema.open_reader(tree.path)
     top = namespace.find(db, "/")
     assert top is not None
@@ -127,22 +127,22 @@ def test_a_file_with_many_chunks_goes_over_several_pages(tree: Driver) -> None:
     ]
 
 
-def test_a_file_or_a_directory_alone(tree: Driver) -> None:
-    assert [one.stat.path for one in everything(tree, "/a/small")] == ["/a/small"]
-    assert [one.stat.path for one in everything(tree, "/a", limit=1)] == ["/a", "/a/empty", "/a/nothing", "/a/small"]
+def test_export_can_be_limited_to_a_file_or_a_subtree(tree: Driver) -> None:
+    assert [one.stat.path for one in export_all(tree, "/a/small")] == ["/a/small"]
+    assert [one.stat.path for one in export_all(tree, "/a", limit=1)] == ["/a", "/a/empty", "/a/nothing", "/a/small"]
 
 
-def test_many_files_are_read_in_groups(driver: Driver) -> None:
+def test_export_is_complete_when_small_files_need_several_queries(driver: Driver) -> None:
     for number in range(230):
         driver.do(CommitFile(f"/{number % 7}/{number}", 3, data=b"%03d" % number, parents=True))
     driver.put("/3/3", b"changed")
     driver.do(Remove("/3/10"))
-    assert [one.stat for one in everything(driver, limit=150)[1:]] == driver.all_entries("/")
-    before = everything(driver, limit=150, revision=driver.machine.revision - 2, since=0)
+    assert [one.stat for one in export_all(driver, limit=150)[1:]] == driver.all_entries("/")
+    before = export_all(driver, limit=150, revision=driver.machine.revision - 2, since=0)
     assert {one.data for one in before if not one.stat.is_directory} == {b"%03d" % number for number in range(230)}
 
 
-def test_what_cannot_be_is_refused(tree: Driver) -> None:
+def test_invalid_path_limit_revision_or_cursor_is_rejected(tree: Driver) -> None:
     with pytest.raises(NotFound):
         tree.reader.export("/gone", limit=1)
     for limit in (0, 10_001):
@@ -162,27 +162,27 @@ def test_what_cannot_be_is_refused(tree: Driver) -> None:
         tree.reader.export("/", limit=1, cursor=ours, revision=0)
 
 
-def test_random_histories_are_shown_as_they_were(tmp_path: Path) -> None:
+def test_export_at_an_old_revision_matches_the_export_taken_then(tmp_path: Path) -> None:
     seed = random.randrange(2**32)
     print(f"seed {seed}")
-    dice = random.Random(seed)
+    rng = random.Random(seed)
     with Driver(tmp_path / "random.db") as driver:
         seen = {}
         for step in range(120):
-            names = [f"/{dice.choice('abc')}", f"/{dice.choice('abc')}/{dice.choice('xyz')}"]
+            names = [f"/{rng.choice('abc')}", f"/{rng.choice('abc')}/{rng.choice('xyz')}"]
             commands = [
                 MakeDirectory(names[0], exist_ok=True),
                 CommitFile(names[1], 4, data=b"%04d" % step, parents=True),
-                Rename(dice.choice(names), f"/{dice.choice('abcd')}", replace=True),
-                Remove(dice.choice(names), recursive=True),
+                Rename(rng.choice(names), f"/{rng.choice('abcd')}", replace=True),
+                Remove(rng.choice(names), recursive=True),
             ]
-            driver.do(dice.choice(commands))
-            seen[driver.machine.revision] = everything(driver, since=0)
+            driver.do(rng.choice(commands))
+            seen[driver.machine.revision] = export_all(driver, since=0)
         for revision, was in seen.items():
-            assert everything(driver, revision=revision, since=0, limit=dice.choice([1, 2, 1000])) == was
+            assert export_all(driver, revision=revision, since=0, limit=rng.choice([1, 2, 1000])) == was
 
 
-def test_pieces_that_become_a_chunk_between_two_pages_count_once(driver: Driver) -> None:
+def test_appends_compacted_between_two_pages_are_exported_once(driver: Driver) -> None:
     """The next page then starts in the middle of the new chunk."""
     pieces = [bytes([number]) * 700 for number in range(60)]
     for piece in pieces:
@@ -191,12 +191,12 @@ def test_pieces_that_become_a_chunk_between_two_pages_count_once(driver: Driver)
     db = driver.reader._db
     root = namespace.find(db, "/", revision)
     assert root is not None
-    found, cursor = list[Exported](), None
+    found, cursor = list[ExportedEntry](), None
     while cursor is not None or not found:
-        page = Export("/", revision, revision, None, SMALL_PAGES).read(db, root, cursor, 100)
+        page = Export("/", revision, revision, None, SMALL_PAGE_BYTES).read(db, root, cursor, 100)
         if not found:
             found, cursor = list(page.entries), page.next
-            tail = driver.reader.inline_run(driver.stat("/log").inode, size)
+            tail = driver.reader.find_inline_run(driver.stat("/log").inode, size)
             assert tail is not None
             driver.do(CompactAppends(tail.content, tail.offset, ChunkRef(blake3(tail.data).digest(), len(tail.data))))
             continue

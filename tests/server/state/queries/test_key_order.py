@@ -18,18 +18,18 @@ PATHS = st.lists(NAMES, min_size=1, max_size=4).map("/".join)
 KEYS = st.text("a-/0\u00e9\U0001f600", max_size=8)
 
 
-def keys(driver: Driver, limit: int = 100, top: str = "/top", **options: object) -> list[str]:
+def list_all_keys(driver: Driver, limit: int = 100, top: str = "/top", **options: object) -> list[str]:
     """Return the keys of all pages, relative to ``top``."""
     found, after = list[str](), options.pop("after", None)
     while True:
-        page = driver.reader.keys(top, limit=limit, after=after, **options)  # type: ignore[arg-type]
+        page = driver.reader.list_keys(top, limit=limit, after=after, **options)  # type: ignore[arg-type]
         found += [one.path[len(top) + 1 :] + ("/" if one.is_directory else "") for one in page.entries]
         if page.next is None:
             return found
         after = page.next
 
 
-def expected(files: set[str], empty: set[str]) -> list[str]:
+def sorted_keys(files: set[str], empty: set[str]) -> list[str]:
     return sorted(files | {f"{name}/" for name in empty}, key=str.encode)
 
 
@@ -41,7 +41,9 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
 
 @settings(max_examples=60)
 @given(st.lists(PATHS, max_size=12), st.sets(PATHS, max_size=3), KEYS, st.integers(1, 5))
-def test_any_tree(shared: Driver, names: list[str], folders: set[str], after: str, limit: int) -> None:
+def test_key_listing_of_a_random_tree_matches_sorted_keys(
+    shared: Driver, names: list[str], folders: set[str], after: str, limit: int
+) -> None:
     shared.do(Remove("/top", "any", recursive=True))
     shared.do(MakeDirectory("/top"))
     for name in names:
@@ -52,46 +54,48 @@ def test_any_tree(shared: Driver, names: list[str], folders: set[str], after: st
     files = {one.path[5:] for one in entries if not one.is_directory}
     directories = {one.path[5:] for one in entries if one.is_directory}
     empty = {name for name in directories if not any(one.path[5:].startswith(f"{name}/") for one in entries)}
-    everything = expected(files, empty)
+    everything = sorted_keys(files, empty)
     if everything:
-        assert keys(shared, limit, recursive=True) == everything
-    assert keys(shared, limit, recursive=True, after=after) == [key for key in everything if key > after]
+        assert list_all_keys(shared, limit, recursive=True) == everything
+    assert list_all_keys(shared, limit, recursive=True, after=after) == [key for key in everything if key > after]
     prefix = after.partition("/")[0]
-    assert keys(shared, limit, recursive=True, after="", prefix=prefix) == [
+    assert list_all_keys(shared, limit, recursive=True, after="", prefix=prefix) == [
         key for key in everything if key.startswith(prefix)
     ]
     direct = sorted({key.partition("/")[0] + ("/" if "/" in key else "") for key in everything}, key=str.encode)
-    assert keys(shared, limit, recursive=False, after="") == direct
+    assert list_all_keys(shared, limit, recursive=False, after="") == direct
     for before, key in pairwise(direct):
-        assert keys(shared, limit, recursive=False, after=before)[0] == key
+        assert list_all_keys(shared, limit, recursive=False, after=before)[0] == key
 
 
-def test_directories_that_are_keys(driver: Driver) -> None:
+def test_directory_is_a_key_only_if_it_is_empty_or_has_metadata(driver: Driver) -> None:
     for path in ("/top/full/file", "/top/kept/file"):
         driver.put(path, parents=True)
     driver.do(MakeDirectory("/top/empty"))
     driver.do(SetMetadata("/top/kept", {"k": "v"}))
-    assert keys(driver, recursive=True) == ["empty/", "full/file", "kept/", "kept/file"]
-    assert [one.path for one in driver.reader.keys("/top/kept", limit=5, recursive=True).entries] == [
+    assert list_all_keys(driver, recursive=True) == ["empty/", "full/file", "kept/", "kept/file"]
+    assert [one.path for one in driver.reader.list_keys("/top/kept", limit=5, recursive=True).entries] == [
         "/top/kept", "/top/kept/file"
     ]  # fmt: skip
-    assert [one.path for one in driver.reader.keys("/top/empty", limit=5, recursive=False).entries] == ["/top/empty"]
+    assert [one.path for one in driver.reader.list_keys("/top/empty", limit=5, recursive=False).entries] == [
+        "/top/empty"
+    ]
     with pytest.raises(NotFound):
-        driver.reader.keys("/none", limit=5, recursive=True)
+        driver.reader.list_keys("/none", limit=5, recursive=True)
     with pytest.raises(NotADirectory):
-        driver.reader.keys("/top/full/file", limit=5, recursive=True)
+        driver.reader.list_keys("/top/full/file", limit=5, recursive=True)
 
 
-def test_an_old_revision(driver: Driver) -> None:
+def test_keys_can_be_listed_at_an_old_revision(driver: Driver) -> None:
     driver.put("/top/a-b", parents=True)
     driver.put("/top/a/b", parents=True)
     before = driver.machine.revision
     driver.do(Remove("/top/a", "any", recursive=True))
-    assert keys(driver, recursive=True, revision=before) == ["a-b", "a/b"]
-    assert keys(driver, recursive=True) == ["a-b"]
+    assert list_all_keys(driver, recursive=True, revision=before) == ["a-b", "a/b"]
+    assert list_all_keys(driver, recursive=True) == ["a-b"]
 
 
-def test_the_history_of_all_keys(driver: Driver) -> None:
+def test_key_history_lists_deleted_replaced_and_renamed_files_at_any_page_size(driver: Driver) -> None:
     for path, data in (("a-b", b"1"), ("a/b", b"22"), ("a/b", b"333"), ("c", b"4")):
         driver.put(f"/top/{path}", data, parents=True)
     driver.do(Remove("/top/a", "any", recursive=True))
@@ -118,7 +122,7 @@ def test_the_history_of_all_keys(driver: Driver) -> None:
     assert [one.stat.path for one in only.entries] == ["/top/a-b"]
 
 
-def test_directories_that_are_keys_are_in_the_history_as_they_are(driver: Driver) -> None:
+def test_key_history_lists_only_current_directory_keys(driver: Driver) -> None:
     for path in ("/top/full/file", "/top/kept/file"):
         driver.put(path, parents=True)
     for path in ("/top/empty", "/top/gone"):
@@ -136,7 +140,7 @@ def test_directories_that_are_keys_are_in_the_history_as_they_are(driver: Driver
         assert found == ["empty", "full/file", "kept", "kept/file"]
 
 
-def test_directories_that_were_each_in_the_other(driver: Driver) -> None:
+def test_key_history_terminates_for_directories_that_once_contained_each_other(driver: Driver) -> None:
     driver.put("/top/a/b/f", b"1", parents=True)
     driver.do(Rename("/top/a/b", "/top/b"))
     driver.do(Rename("/top/a", "/top/b/a"))

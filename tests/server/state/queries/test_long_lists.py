@@ -13,7 +13,7 @@ from tests.server.state.driver import Driver
 
 ENTRIES = 200_000
 PAGE_MEMORY_BYTES_MAX = 8 * 1024 * 1024
-STEP = 100  # the interval of SQLite's progress handler
+INSTRUCTIONS_PER_STEP = 100  # the interval of SQLite's progress handler
 
 
 @pytest.fixture(scope="module")
@@ -21,12 +21,12 @@ def long(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Driver]:
     with Driver(tmp_path_factory.mktemp("long") / "state.db") as driver:
         driver.do(MakeDirectory("/d"))
         driver.put("/d/f000000", b"x")
-        fill(driver, driver.stat("/d").inode, driver.stat("/d/f000000").inode)
+        insert_files(driver, driver.stat("/d").inode, driver.stat("/d/f000000").inode)
         driver.reopen()
         yield driver
 
 
-def fill(driver: Driver, parent: int, inode: int) -> None:
+def insert_files(driver: Driver, parent: int, inode: int) -> None:
     """Insert the rows of ENTRIES files directly, instead of committing each file."""
     db = driver.machine._db
     numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < :entries - 1)"
@@ -43,7 +43,7 @@ def fill(driver: Driver, parent: int, inode: int) -> None:
 def test_each_page_costs_the_same(long: Driver, changes: bool) -> None:
     """With ``changes``, the later pages are read at a past revision."""
     steps, names, cursor = [0], 0, None
-    long.reader._db.set_progress_handler(lambda: steps.append(steps.pop() + 1), STEP)
+    long.reader._db.set_progress_handler(lambda: steps.append(steps.pop() + 1), INSTRUCTIONS_PER_STEP)
     costs = []
     while True:
         page: Page = long.reader.list("/d", limit=PAGE_ENTRIES_DEFAULT, cursor=cursor)
@@ -60,7 +60,7 @@ def test_each_page_costs_the_same(long: Driver, changes: bool) -> None:
     assert max(costs[1:]) < 1.3 * min(costs[1:-1]), costs
 
 
-def test_the_memory_of_a_page_is_bounded(long: Driver) -> None:
+def test_memory_use_of_a_page_is_bounded(long: Driver) -> None:
     cursor = long.reader.list("/d", limit=PAGE_ENTRIES_DEFAULT).next
     tracemalloc.start()
     try:

@@ -8,7 +8,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest, IsADirectory, NotADirectory, NotFound
 from raftfs.server.state import CommitFile, Copy, Envelope, MakeDirectory, Remove, Rename, SetMetadata, encode
 from raftfs.server.state.queries.glob import Glob
-from raftfs.server.state.queries.listing import Query, encode_cursor
+from raftfs.server.state.queries.listing import ListingQuery, encode_cursor
 from tests.server.state.driver import Driver
 
 
@@ -19,21 +19,21 @@ def tree(driver: Driver) -> Driver:
     return driver
 
 
-def test_nothing_there(tree: Driver) -> None:
+def test_stat_and_open_return_none_for_a_missing_path(tree: Driver) -> None:
     for path in ("/none", "/none/none", "/c/below-a-file", "/a/b/none"):
         assert tree.reader.stat(path) is None
         assert tree.reader.open(path) is None
         assert tree.reader.stat(path, 1) is None
 
 
-def test_root(driver: Driver) -> None:
+def test_root_is_a_directory_at_revision_0(driver: Driver) -> None:
     stat = driver.stat("/")
     assert (stat.is_directory, stat.revision, stat.path) == (True, 0, "/")
     with pytest.raises(IsADirectory):
         driver.reader.open("/")
 
 
-def test_old_revisions_of_a_path(driver: Driver) -> None:
+def test_path_can_be_read_at_each_old_revision(driver: Driver) -> None:
     driver.put("/f", b"1")
     driver.put("/f", b"2")
     driver.do(Rename("/f", "/g"))
@@ -49,7 +49,7 @@ def test_old_revisions_of_a_path(driver: Driver) -> None:
     assert driver.read("/g", 6) == b"2"
 
 
-def test_old_revisions_below_a_renamed_and_a_replaced_directory(tree: Driver) -> None:
+def test_old_revisions_are_readable_below_renamed_and_replaced_directories(tree: Driver) -> None:
     before = tree.machine.revision
     tree.do(Rename("/a", "/moved"))
     moved = tree.machine.revision
@@ -59,14 +59,14 @@ def test_old_revisions_below_a_renamed_and_a_replaced_directory(tree: Driver) ->
     assert tree.read("/a/b/one.py", before) == b"/a/b/one.py"
     assert tree.read("/moved/b/one.py", moved) == b"/a/b/one.py"
     assert tree.read("/moved/b/one.py", moved + 1) == b"new"
-    assert tree.names("/moved") == []
-    assert tree.names("/", revision=before) == [
+    assert tree.list_paths("/moved") == []
+    assert tree.list_paths("/", revision=before) == [
         "/a", "/a/b", "/a/b/one.py", "/a/b/two.txt", "/a/zero.py", "/a-b", "/a-b/x.py", "/c"
     ]  # fmt: skip
 
 
 @pytest.mark.parametrize("revision", [-1, 6, 2**70])
-def test_revision_that_is_not_there(tree: Driver, revision: int) -> None:
+def test_nonexistent_revision_is_rejected(tree: Driver, revision: int) -> None:
     assert tree.machine.revision == 5
     for read in (tree.reader.stat, tree.reader.open):
         with pytest.raises(InvalidRequest):
@@ -75,21 +75,21 @@ def test_revision_that_is_not_there(tree: Driver, revision: int) -> None:
         tree.reader.list("/", limit=1, revision=revision)
 
 
-def test_list_is_ordered_by_bytes_and_by_path(tree: Driver) -> None:
-    assert tree.names("/", recursive=False) == ["/a", "/a-b", "/c"]
-    assert tree.names("/a") == ["/a/b", "/a/b/one.py", "/a/b/two.txt", "/a/zero.py"]
+def test_listing_is_depth_first_with_names_in_byte_order(tree: Driver) -> None:
+    assert tree.list_paths("/", recursive=False) == ["/a", "/a-b", "/c"]
+    assert tree.list_paths("/a") == ["/a/b", "/a/b/one.py", "/a/b/two.txt", "/a/zero.py"]
 
 
 @pytest.mark.parametrize("limit", [1, 2, 3, 7, 8, 9])
 @pytest.mark.parametrize("recursive", [False, True])
-def test_pages_join_to_the_whole(tree: Driver, limit: int, recursive: bool) -> None:
+def test_pages_concatenate_to_the_full_listing(tree: Driver, limit: int, recursive: bool) -> None:
     pages = tree.pages("/", limit=limit, recursive=recursive)
     assert all(len(page.entries) == limit for page in pages[:-1])
     assert [stat for page in pages for stat in page.entries] == tree.all_entries("/", recursive=recursive)
     assert {page.revision for page in pages} == {tree.machine.revision}
 
 
-def test_list_that_ends_with_a_full_page_has_no_next(tree: Driver) -> None:
+def test_full_last_page_has_no_next_cursor(tree: Driver) -> None:
     assert tree.reader.list("/", limit=3).next is None
 
 
@@ -115,7 +115,7 @@ def test_later_pages_show_the_revision_of_the_first(tree: Driver, recursive: boo
     assert seen == whole
 
 
-def test_cursor_works_for_a_directory_that_is_gone(tree: Driver) -> None:
+def test_cursor_stays_valid_after_the_directory_is_deleted(tree: Driver) -> None:
     page = tree.reader.list("/a", limit=1)
     tree.do(Remove("/a", recursive=True))
     assert [stat.path for stat in tree.reader.list("/a", limit=9, cursor=page.next).entries] == ["/a/zero.py"]
@@ -123,7 +123,7 @@ def test_cursor_works_for_a_directory_that_is_gone(tree: Driver) -> None:
         tree.reader.list("/a", limit=9)
 
 
-def test_cursor_is_refused_for_another_list(tree: Driver) -> None:
+def test_cursor_of_another_listing_is_rejected(tree: Driver) -> None:
     cursor = tree.reader.list("/a", limit=1, recursive=True).next
     assert cursor is not None
     for path, query in (
@@ -138,25 +138,25 @@ def test_cursor_is_refused_for_another_list(tree: Driver) -> None:
 
 
 @pytest.mark.parametrize("cursor", ["", "x", "!!!!", "\u00e9", "kA==", "AAAA" * 50, "gA"])
-def test_damaged_cursor_is_refused(tree: Driver, cursor: str) -> None:
+def test_malformed_cursor_is_rejected(tree: Driver, cursor: str) -> None:
     with pytest.raises(InvalidRequest):
         tree.reader.list("/a", limit=1, cursor=cursor)
 
 
 @pytest.mark.parametrize(("revision", "last"), [(5, []), (99, ["b"]), (-1, ["b"])])
-def test_forged_cursor_is_refused(tree: Driver, revision: int, last: list[str]) -> None:
-    query = Query("/a", True, None)
+def test_forged_cursor_is_rejected(tree: Driver, revision: int, last: list[str]) -> None:
+    query = ListingQuery("/a", True, None)
     with pytest.raises(InvalidRequest):
         tree.reader.list("/a", limit=1, recursive=True, cursor=encode_cursor(query, revision, last))
 
 
-def test_a_list_continues_after_an_entry_that_does_not_exist(tree: Driver) -> None:
-    cursor = encode_cursor(Query("/a", True, None), tree.machine.revision, ["", "x"])
+def test_listing_resumes_after_an_entry_that_does_not_exist(tree: Driver) -> None:
+    cursor = encode_cursor(ListingQuery("/a", True, None), tree.machine.revision, ["", "x"])
     continued = tree.reader.list("/a", limit=100, recursive=True, cursor=cursor)
     assert continued.entries == tree.reader.list("/a", limit=100, recursive=True).entries != []
 
 
-def test_list_refusals(tree: Driver) -> None:
+def test_listing_rejects_a_file_a_missing_path_and_an_invalid_limit(tree: Driver) -> None:
     with pytest.raises(NotADirectory):
         tree.reader.list("/c", limit=1)
     for path in ("/none", "/c/x"):
@@ -167,25 +167,25 @@ def test_list_refusals(tree: Driver) -> None:
             tree.reader.list("/", limit=limit)
 
 
-def test_large_directory_is_paged(driver: Driver) -> None:
+def test_large_directory_is_paginated(driver: Driver) -> None:
     names = [f"/d/{number:04}" for number in range(3_000)]
     driver.do(MakeDirectory("/d"))
-    driver.entry(*(encode(Envelope(CommitFile(name, 0, data=b""), 1)) for name in names))
-    assert driver.names("/d", limit=700, recursive=False) == names
-    assert driver.names("/", limit=999) == ["/d", *names]
+    driver.apply_entry(*(encode(Envelope(CommitFile(name, 0, data=b""), 1)) for name in names))
+    assert driver.list_paths("/d", limit=700, recursive=False) == names
+    assert driver.list_paths("/", limit=999) == ["/d", *names]
 
 
-def test_recursive_list_of_many_large_directories_reads_ahead_only_so_far(driver: Driver) -> None:
+def test_recursive_listing_is_complete_when_read_ahead_is_dropped(driver: Driver) -> None:
     """Each nested directory has more entries than one query returns, so dropped entries must be reread."""
     paths, parent = [], ""
     for _ in range(12):
         driver.do(MakeDirectory(f"{parent}/0-dir"))
-        driver.entry(*(encode(Envelope(CommitFile(f"{parent}/{n:04}", 0, data=b""), 1)) for n in range(600)))
+        driver.apply_entry(*(encode(Envelope(CommitFile(f"{parent}/{n:04}", 0, data=b""), 1)) for n in range(600)))
         paths += [f"{parent}/0-dir", *(f"{parent}/{n:04}" for n in range(600))]
         parent += "/0-dir"
     expected = sorted(paths, key=lambda path: [name.encode() for name in path.split("/")])
-    assert driver.names("/", limit=10_000) == expected
-    assert driver.names("/", limit=500) == expected
+    assert driver.list_paths("/", limit=10_000) == expected
+    assert driver.list_paths("/", limit=500) == expected
 
 
 @pytest.mark.parametrize(
@@ -209,22 +209,24 @@ def test_recursive_list_of_many_large_directories_reads_ahead_only_so_far(driver
     ],
 )
 @pytest.mark.parametrize("limit", [1, 100])
-def test_glob(tree: Driver, glob: str, recursive: bool, expected: list[str], limit: int) -> None:
-    assert tree.names("/", glob=glob, recursive=recursive, limit=limit) == expected
+def test_glob_selects_the_matching_paths(
+    tree: Driver, glob: str, recursive: bool, expected: list[str], limit: int
+) -> None:
+    assert tree.list_paths("/", glob=glob, recursive=recursive, limit=limit) == expected
 
 
 @pytest.mark.parametrize("glob", ["", "x" * 1025])
-def test_bad_globs(tree: Driver, glob: str) -> None:
+def test_empty_or_overlong_glob_is_rejected(tree: Driver, glob: str) -> None:
     with pytest.raises(InvalidRequest):
         tree.reader.list("/", limit=1, glob=glob)
 
 
-def test_glob_with_a_slash_needs_a_recursive_list(tree: Driver) -> None:
+def test_glob_with_a_slash_requires_a_recursive_listing(tree: Driver) -> None:
     with pytest.raises(InvalidRequest):
         tree.reader.list("/", limit=1, glob="a/*")
 
 
-def test_glob_that_would_make_a_naive_matcher_backtrack_for_ever() -> None:
+def test_pathological_glob_does_not_backtrack_exponentially() -> None:
     glob = Glob("*a" * 400 + "/" + "**/" * 50 + "b")
     positions = glob.start()
     for name in ["a" * 255] * 200:
@@ -232,7 +234,7 @@ def test_glob_that_would_make_a_naive_matcher_backtrack_for_ever() -> None:
     assert not glob.accepts(positions)
 
 
-def test_glob_of_many_double_stars_costs_no_more_than_one() -> None:
+def test_consecutive_double_stars_are_collapsed() -> None:
     glob = Glob("**/" * 300 + "b")
     assert len(glob.start()) == 2
     assert glob.accepts(glob.step(glob.step(glob.start(), "a"), "b"))
@@ -259,33 +261,35 @@ def test_page_with_few_matches_ends_early(driver: Driver) -> None:
 def test_page_with_large_metadata_ends_early(driver: Driver) -> None:
     metadata = {"k": "v" * 8_000}
     count = limits.PAGE_BYTES_MAX // 8_000 + 50
-    driver.entry(*(encode(Envelope(CommitFile(f"/{n:04}", 0, data=b"", metadata=metadata), 1)) for n in range(count)))
+    driver.apply_entry(
+        *(encode(Envelope(CommitFile(f"/{n:04}", 0, data=b"", metadata=metadata), 1)) for n in range(count))
+    )
     pages = driver.pages("/", limit=limits.PAGE_ENTRIES_MAX)
     assert len(pages) == 2
     assert sum(len(page.entries) for page in pages) == count
 
 
-def test_snapshot_sees_one_moment(driver: Driver) -> None:
+def test_read_transaction_does_not_see_concurrent_writes(driver: Driver) -> None:
     driver.put("/f", b"1")
-    with driver.reader.snapshot():
-        before = driver.reader.applied()
+    with driver.reader.transaction():
+        before = driver.reader.applied_position()
         driver.put("/f", b"2")
         assert driver.read("/f") == b"1"
-        assert driver.reader.applied() == before
-        with driver.reader.snapshot():
+        assert driver.reader.applied_position() == before
+        with driver.reader.transaction():
             assert driver.stat("/f").revision == 1
         assert driver.stat("/f").revision == 1
     assert driver.read("/f") == b"2"
 
 
-def test_snapshot_ends_after_an_error(driver: Driver) -> None:
-    with pytest.raises(NotFound), driver.reader.snapshot():
+def test_read_transaction_ends_after_an_error(driver: Driver) -> None:
+    with pytest.raises(NotFound), driver.reader.transaction():
         driver.reader.list("/none", limit=1)
     driver.put("/f", b"2")
     assert driver.read("/f") == b"2"
 
 
-def test_no_read_sorts_or_scans(driver: Driver) -> None:
+def test_lookup_and_listing_queries_neither_sort_nor_scan(driver: Driver) -> None:
     """Every query uses an index, so its cost does not grow with the directory."""
     queries = [
         "SELECT inode FROM dirent WHERE parent = 1 AND name = 'x'",

@@ -39,7 +39,7 @@ from raftfs.server.state import (
     SetSettings,
     SnapshotCreate,
     SnapshotDelete,
-    Source,
+    SourceFile,
     Stat,
     StateMachine,
     Transaction,
@@ -51,11 +51,25 @@ from raftfs.server.state import (
     UploadExpire,
     encode,
 )
-from tests.server.state.driver import Driver, chunk, in_format
-from tests.server.state.reference_model.entries import Content, Expected, Names, Node, below, in_order, joined, split
+from tests.server.state.driver import Driver, chunk, open_test_machine
+from tests.server.state.reference_model.entries import (
+    Content,
+    Expected,
+    ModelEntry,
+    Names,
+    join_parts,
+    sorted_paths,
+    split,
+    subtree_usage,
+)
 from tests.server.state.reference_model.event_mirror import Mirror
 from tests.server.state.reference_model.namespace import Model
-from tests.server.state.reference_model.retention import Kept, check_left, check_nothing_else_is_left, check_references
+from tests.server.state.reference_model.retention import (
+    RetentionGuarantee,
+    check_nothing_else_is_left,
+    check_nothing_overdue,
+    check_references,
+)
 
 # "a" < "a-" < "a/b" as bytes, but not as paths.
 names = st.sampled_from(["a", "a-", "b", "\u00e9"])
@@ -96,7 +110,9 @@ commit_fields: dict[str, st.SearchStrategy[Any]] = {
     "if_match": revisions,
     "if_absent": st.booleans(),
     "parents": st.booleans(),
-    "sources": st.one_of(st.just([]), st.just([]), st.lists(st.builds(Source, paths, st.integers(1, 30)), max_size=1)),
+    "sources": st.one_of(
+        st.just([]), st.just([]), st.lists(st.builds(SourceFile, paths, st.integers(1, 30)), max_size=1)
+    ),
 }
 move_fields: dict[str, st.SearchStrategy[Any]] = {
     "source": paths_or_root,
@@ -163,66 +179,66 @@ def joined_path(names: Names) -> str:
     return "/" + "/".join(names)
 
 
-def in_small_steps(path: Path) -> StateMachine:
-    return in_format(path, prune_rows_max=3)
+def open_with_small_prune_steps(path: Path) -> StateMachine:
+    return open_test_machine(path, prune_rows_max=3)
 
 
 class Comparison(RuleBasedStateMachine):
     """Runs the state machine and the model side by side."""
 
-    open_machine: ClassVar[Callable[[Path], StateMachine]] = in_small_steps
+    open_machine: ClassVar[Callable[[Path], StateMachine]] = open_with_small_prune_steps
 
     def __init__(self) -> None:
         super().__init__()
-        self.folder = tempfile.TemporaryDirectory()
-        self.driver = Driver(Path(self.folder.name) / "state.db", type(self).open_machine)
+        self.directory = tempfile.TemporaryDirectory()
+        self.driver = Driver(Path(self.directory.name) / "state.db", type(self).open_machine)
         self.model = Model()
         self.inodes: dict[int, int] = {}
-        self.sealed: dict[ChunkRef, bytes] = {}
-        self.kept = Kept()
+        self.compacted: dict[ChunkRef, bytes] = {}
+        self.retention = RetentionGuarantee()
         self.mirrors = [Mirror(), Mirror("/a"), Mirror("/a/b")]
 
     def teardown(self) -> None:
         try:
-            self.end()
+            self.check_and_prune_all()
         finally:
             self.close()
 
-    def end(self) -> None:
+    def check_and_prune_all(self) -> None:
         """Compare the whole history, and then prune all of it."""
         self.compare_history()
         self.prune(500_000, whole=True)
         self.compare_history()
         for name in list(self.model.snapshots):
-            self.one(SnapshotDelete(name))
-        self.one(SetSettings({"history_age_s": 0}))
+            self.apply_command(SnapshotDelete(name))
+        self.apply_command(SetSettings({"history_age_s": 0}))
         self.prune(0, whole=True)
         check_nothing_else_is_left(self.driver.reader, self.model)
 
     def close(self) -> None:
         self.driver.close()
-        self.folder.cleanup()
+        self.directory.cleanup()
 
     @rule(batch=st.lists(envelopes, min_size=1, max_size=4))
     def entry(self, batch: list[Envelope]) -> None:
-        results = self.driver.entry(*(encode(envelope) for envelope in batch))
+        results = self.driver.apply_entry(*(encode(envelope) for envelope in batch))
         assert len(results) == len(batch)
         for envelope, result in zip(batch, results, strict=True):
             self.model.next_upload = result.upload.id if result.upload else 0
             self.compare_result(result, self.model.apply(envelope, result))
-        self.see_what_is_left()  # a forgotten old version may be deleted at once
+        self.read_pruning_progress()  # a forgotten old version may be deleted at once
         for mirror in self.mirrors:
             mirror.follow(self.driver.reader)
             mirror.compare(self.model.tree)
 
-    def see_what_is_left(self) -> None:
+    def read_pruning_progress(self) -> None:
         self.model.oldest, self.model.whole = self.driver.reader._db.execute(
             "SELECT oldest, whole FROM pruning"
         ).fetchone()
 
     # Rules that pick existing entries, so that long sequences of commands succeed.
 
-    def one(self, command: Command, key: str | None = None) -> None:
+    def apply_command(self, command: Command, key: str | None = None) -> None:
         self.entry([Envelope(command, self.model.now_ms + 1, key, b"f" if key else b"")])
 
     def pick(self, choices: Sequence[Names], number: int) -> str:
@@ -230,61 +246,63 @@ class Comparison(RuleBasedStateMachine):
 
     @precondition(lambda self: len(self.model.uploads) < 2)
     @rule(path=paths)
-    def begin_upload(self, path: str) -> None:
-        self.one(UploadBegin(path, 1_000_000))
+    def start_upload(self, path: str) -> None:
+        self.apply_command(UploadBegin(path, 1_000_000))
 
     @precondition(lambda self: self.model.uploads)
     @rule(number=picks, chunk_number=st.integers(1, 9))
     def send_chunk(self, number: int, chunk_number: int) -> None:
         upload_id = sorted(self.model.uploads)[number % len(self.model.uploads)]
-        self.one(UploadChunk(upload_id, self.model.uploads[upload_id].offset, chunk(chunk_number)))
+        self.apply_command(UploadChunk(upload_id, self.model.uploads[upload_id].offset, chunk(chunk_number)))
 
     @precondition(lambda self: self.model.uploads)
     @rule(number=picks, path=paths, abort=st.booleans(), key=keys)
     def end_upload(self, number: int, path: str, abort: bool, key: str | None) -> None:
         upload_id = sorted(self.model.uploads)[number % len(self.model.uploads)]
         size = self.model.uploads[upload_id].offset
-        self.one(UploadAbort(upload_id) if abort else CommitFile(path, size, upload=upload_id, parents=True), key)
+        self.apply_command(
+            UploadAbort(upload_id) if abort else CommitFile(path, size, upload=upload_id, parents=True), key
+        )
 
     @precondition(lambda self: len(self.model.tree) > 1)
     @rule(number=picks, right=st.booleans(), data=st.binary(max_size=8))
     def replace_file(self, number: int, right: bool, data: bytes) -> None:
-        path = self.pick(in_order(self.model.tree)[1:], number)
+        path = self.pick(sorted_paths(self.model.tree)[1:], number)
         revision = self.model.tree[split(path)].revision
-        self.one(CommitFile(path, len(data), data=data, if_match=revision + (not right)))
+        self.apply_command(CommitFile(path, len(data), data=data, if_match=revision + (not right)))
 
     @property
     def files(self) -> list[Names]:
-        return [path for path in in_order(self.model.tree) if not self.model.tree[path].is_directory]
+        return [path for path in sorted_paths(self.model.tree) if not self.model.tree[path].is_directory]
 
     @precondition(lambda self: self.files)
     @rule(number=picks, data=st.binary(min_size=1, max_size=8), upload=st.booleans())
     def append(self, number: int, data: bytes, upload: bool) -> None:
-        path, begun = self.pick(self.files, number), sorted(self.model.uploads)
-        if upload and begun:
-            self.one(Append(path, self.model.uploads[begun[0]].offset, upload=begun[0]))
+        path, uploads = self.pick(self.files, number), sorted(self.model.uploads)
+        if upload and uploads:
+            self.apply_command(Append(path, self.model.uploads[uploads[0]].offset, upload=uploads[0]))
         else:
-            self.one(Append(path, len(data), data=data, offset=self.model.tree[split(path)].size))
+            self.apply_command(Append(path, len(data), data=data, offset=self.model.tree[split(path)].size))
 
     @precondition(lambda self: self.files)
     @rule(number=picks, to=paths, data=st.binary(min_size=1, max_size=8))
-    def outgrow(self, number: int, to: str, data: bytes) -> None:
+    def append_to_diverging_copies(self, number: int, to: str, data: bytes) -> None:
         """Copy a file, and then append to the original and the copy in turn."""
         path = self.pick(self.files, number)
-        self.one(Copy(path, to, replace=True, parents=True))
+        self.apply_command(Copy(path, to, replace=True, parents=True))
         for each in (path, to, path):
-            self.one(Append(each, len(data), data=data))
+            self.apply_command(Append(each, len(data), data=data))
 
     @precondition(lambda self: self.files)
     @rule(number=picks, percents=st.sampled_from([50, 100]))
-    def seal(self, number: int, percents: int) -> None:
+    def compact_appends(self, number: int, percents: int) -> None:
         """Convert inline bytes to a chunk, as a leader does when they accumulate."""
         stat = self.driver.stat(self.pick(self.files, number))
-        found = self.driver.reader.inline_run(stat.inode, stat.size * percents // 100)
+        found = self.driver.reader.find_inline_run(stat.inode, stat.size * percents // 100)
         if found is not None:
             ref = ChunkRef(blake3(found.data).digest(), len(found.data))
-            self.sealed[ref] = found.data
-            self.one(CompactAppends(found.content, found.offset, ref))
+            self.compacted[ref] = found.data
+            self.apply_command(CompactAppends(found.content, found.offset, ref))
 
     @precondition(lambda self: self.files and self.model.uploads)
     @rule(number=picks, to=picks, first=picks, also_own=st.booleans())
@@ -295,61 +313,61 @@ class Comparison(RuleBasedStateMachine):
         ranges, copied = [], ()
         for content in (found.content, upload) if also_own else (found.content,):
             stop = 2**40 if content == upload else found.stat.size
-            chunks, _ = self.driver.reader.whole_chunks(content, 0, stop, 9)
+            chunks, _ = self.driver.reader.reusable_chunks(content, 0, stop, 9)
             if chunks:
                 _, offset, chunk = chunks[first % len(chunks)]
                 ranges.append(ContentRange(content, offset, chunk.length))
                 copied = (*copied, chunk)
         if ranges:
             self.model.copied = copied
-            self.one(UploadCopy(upload, self.model.uploads[upload].offset, ranges))
+            self.apply_command(UploadCopy(upload, self.model.uploads[upload].offset, ranges))
 
     @precondition(lambda self: len(self.model.tree) > 1)
     @rule(number=picks)
     def remove(self, number: int) -> None:
-        self.one(Remove(self.pick(in_order(self.model.tree)[1:], number), recursive=True))
+        self.apply_command(Remove(self.pick(sorted_paths(self.model.tree)[1:], number), recursive=True))
 
     @precondition(lambda self: len(self.model.tree) > 1)
     @rule(number=picks, to=paths, move=st.sampled_from([Rename, Copy]))
     def move(self, number: int, to: str, move: type[Rename] | type[Copy]) -> None:
-        self.one(move(self.pick(in_order(self.model.tree)[1:], number), to, replace=True, parents=True))
+        self.apply_command(move(self.pick(sorted_paths(self.model.tree)[1:], number), to, replace=True, parents=True))
 
     @precondition(lambda self: self.model.revision > 0)
     @rule(number=picks, back=picks, to=st.one_of(st.none(), paths))
     def undelete(self, number: int, back: int, to: str | None) -> None:
         revision = back % self.model.revision
         if len(self.model.history[revision]) > 1:
-            path = self.pick(in_order(self.model.history[revision])[1:], number)
-            self.one(Undelete(path, None if back % 3 else revision, to, replace=True, parents=True))
+            path = self.pick(sorted_paths(self.model.history[revision])[1:], number)
+            self.apply_command(Undelete(path, None if back % 3 else revision, to, replace=True, parents=True))
 
     @rule(number=picks, back=picks, count=st.integers(1, 4))
     def forget(self, number: int, back: int, count: int) -> None:
         """Forget some entries of a path's history, usually the newest."""
         then = self.model.history[max(0, self.model.revision - back % 10)]
-        path = in_order(then)[number % len(then)]
-        told = self.model.told(path)[(number % 3 == 0) * (back % 3) :]
-        self.one(Forget(joined_path(path), [one.revision for one in told[:count]] or [1]))
+        path = sorted_paths(then)[number % len(then)]
+        listed = self.model.history_of(path)[(number % 3 == 0) * (back % 3) :]
+        self.apply_command(Forget(joined_path(path), [one.revision for one in listed[:count]] or [1]))
 
     @rule(age_s=st.sampled_from([0, 100, 86_400, 10**8]), versions=st.integers(0, 3))
     def change_retention(self, age_s: int, versions: int) -> None:
-        self.one(SetSettings({"history_age_s": age_s, "history_versions": versions}))
+        self.apply_command(SetSettings({"history_age_s": age_s, "history_versions": versions}))
 
     @rule(wait_ms=waits, whole=st.booleans())
     def prune(self, wait_ms: int, whole: bool) -> None:
         """Run one prune step or, with ``whole``, all that are due."""
         self.model.now_ms += wait_ms
         while True:
-            due = self.driver.reader.prune_is_due(self.model.now_ms)
-            (result,) = self.driver.entry(encode(Envelope(Prune(), self.model.now_ms)))
+            due = self.driver.reader.is_prune_due(self.model.now_ms)
+            (result,) = self.driver.apply_entry(encode(Envelope(Prune(), self.model.now_ms)))
             assert (result.code, result.revision, result.pruned > 0) == (Code.OK, self.model.revision, due), result
             self.model.expire_snapshots()
-            self.see_what_is_left()
-            self.kept.note(self.model)
+            self.read_pruning_progress()
+            self.retention.record_prune(self.model)
             if not whole or not due:
                 break
         if not due:
-            check_left(self.driver.reader, self.model)
-        self.kept.check(self.driver.reader, self.model)
+            check_nothing_overdue(self.driver.reader, self.model)
+        self.retention.check(self.driver.reader, self.model)
 
     @rule()
     def restart(self) -> None:
@@ -362,10 +380,10 @@ class Comparison(RuleBasedStateMachine):
     )
     def list_while_things_change(self, back: int, limit: int, recursive: bool, batch: list[Envelope]) -> None:
         revision = max(0, self.model.revision - back)
-        if not self.model.is_kept(revision):
+        if not self.model.is_retained(revision):
             return
-        tree = self.model.history[self.model.shown(revision)]
-        expected = [path for path in in_order(tree) if path and (recursive or len(path) == 1)]
+        tree = self.model.history[self.model.shown_revision(revision)]
+        expected = [path for path in sorted_paths(tree) if path and (recursive or len(path) == 1)]
         page = self.driver.reader.list("/", limit=limit, recursive=recursive, revision=revision)
         pages: list[Page] = [page]
         if batch:
@@ -381,18 +399,18 @@ class Comparison(RuleBasedStateMachine):
         revision = max(0, self.model.revision - back)
         self.compare_path(path, None, self.model.tree)
         with self.allowing_for_pruned(revision):
-            self.compare_path(path, revision, self.model.history[self.model.shown(revision)])
+            self.compare_path(path, revision, self.model.history[self.model.shown_revision(revision)])
 
     @invariant()
-    def agree(self) -> None:
-        applied = self.driver.reader.applied()
+    def check_agreement(self) -> None:
+        applied = self.driver.reader.applied_position()
         assert applied.revision == self.driver.machine.revision == self.model.revision
         self.compare_tree(None)
-        held = {ref for _, ref in self.driver.reader.chunk_changes(0, 100)}
-        assert held == set(self.driver.reader.chunks(b"", 100))
+        held = {ref for _, ref in self.driver.reader.chunks_by_seq(0, 100)}
+        assert held == set(self.driver.reader.chunks_by_digest(b"", 100))
         check_references(self.driver.reader)
         self.compare_quotas()
-        assert all(self.driver.reader.is_referenced(chunk(n).digest) == (chunk(n) in held) for n in (1, 2, 3))
+        assert all(self.driver.reader.is_chunk_referenced(chunk(n).digest) == (chunk(n) in held) for n in (1, 2, 3))
         for number in range(self.model.last_upload + 2):
             upload, expected = self.driver.reader.upload(number), self.model.uploads.get(number)
             assert (upload is None) == (expected is None)
@@ -401,7 +419,7 @@ class Comparison(RuleBasedStateMachine):
                     expected.path, expected.offset, expected.expires_at_ms
                 )  # fmt: skip
         for key in ("k1", "k2", "k3"):
-            stored = self.driver.reader.outcome(key)
+            stored = self.driver.reader.stored_result(key)
             assert (stored and stored[0]) == (self.model.outcomes[key][0] if key in self.model.outcomes else None)
 
     def compare_quotas(self) -> None:
@@ -411,7 +429,7 @@ class Comparison(RuleBasedStateMachine):
                 assert quota is None
                 continue
             assert quota is not None
-            assert (quota.files, quota.bytes) == below(self.model.tree, names), names
+            assert (quota.files, quota.bytes) == subtree_usage(self.model.tree, names), names
             assert (quota.files_max, quota.bytes_max) == self.model.quotas.get(node.identity, (None, None))
 
     def compare_result(self, result: Result, expected: Expected) -> None:
@@ -424,9 +442,9 @@ class Comparison(RuleBasedStateMachine):
             self.compare_stat(result.stat, expected.path, expected.node)
         upload = (result.upload.id, result.upload.offset) if result.upload else None
         assert upload == expected.upload, (result, expected)
-        made = result.snapshot and (result.snapshot.name, result.snapshot.revision, result.snapshot.expires_at_ms)
-        assert made == expected.snapshot, (result, expected)
-        for done, one in zip(result.done, expected.done, strict=True):
+        snapshot = result.snapshot and (result.snapshot.name, result.snapshot.revision, result.snapshot.expires_at_ms)
+        assert snapshot == expected.snapshot, (result, expected)
+        for done, one in zip(result.operations, expected.done, strict=True):
             assert one.node is not None
             assert (done.code, done.is_directory, done.size, done.revision) == (
                 one.code, one.node.is_directory, one.node.size, one.node.revision
@@ -438,17 +456,17 @@ class Comparison(RuleBasedStateMachine):
         try:
             yield
         except Pruned:
-            assert not self.model.is_kept(revision)
+            assert not self.model.is_retained(revision)
         else:
-            assert revision >= self.model.oldest or self.model.is_kept(revision)
+            assert revision >= self.model.oldest or self.model.is_retained(revision)
 
     def check_versions(self) -> None:
         """Assert that every version in a path's history can be read."""
-        for path in map(joined_path, in_order(self.model.tree)):
+        for path in map(joined_path, sorted_paths(self.model.tree)):
             for version in self.driver.reader.history(path, limit=1_000).entries:
                 assert self.driver.stat(path, version.at) == version.stat
 
-    def compare_told(self) -> None:
+    def compare_key_history(self) -> None:
         """Assert that the history of all files lists nothing that was forgotten, and everything else not pruned."""
         page = self.driver.reader.key_history("/", limit=10_000)
         assert page.after is None
@@ -457,32 +475,34 @@ class Comparison(RuleBasedStateMachine):
         ]
         found = versions + [(split(one.path), one.revision, one.revision) for one in page.removals]
         assert len(set(found)) == len(found)
-        for one, following in pairwise(versions):
-            assert one[0] != following[0] or one[2] > following[2], "the newest comes first"
-        told = {
-            (names, one.revision, place): one
+        for one, older in pairwise(versions):
+            assert one[0] != older[0] or one[2] > older[2], "the newest comes first"
+        expected = {
+            (names, one.revision, position): one
             for names in {names for tree in self.model.history for names in tree}
-            for one in self.model.told(names)
-            for place in self.model.places(names, one)
+            for one in self.model.history_of(names)
+            for position in self.model.allowed_starts(names, one)
         }
-        assert set(found) <= told.keys(), "history tells what it must not"
-        names_found = {place[:2] for place in found}
+        assert set(found) <= expected.keys(), "history tells what it must not"
+        names_found = {position[:2] for position in found}
         missing = [
-            one for place, one in told.items() if place[:2] not in names_found and not self.model.may_be_pruned(one)
+            one
+            for position, one in expected.items()
+            if position[:2] not in names_found and not self.model.may_be_pruned(one)
         ]
         assert not missing, f"history does not tell {missing}"
 
     def compare_history(self) -> None:
         self.check_versions()
-        self.compare_told()
+        self.compare_key_history()
         for revision in range(self.model.revision + 1):
             with self.allowing_for_pruned(revision):
                 self.compare_tree(revision)
 
     def compare_tree(self, revision: int | None) -> None:
-        tree = self.model.tree if revision is None else self.model.history[self.model.shown(revision)]
+        tree = self.model.tree if revision is None else self.model.history[self.model.shown_revision(revision)]
         found = self.driver.all_entries("/", revision=revision)
-        expected = [path for path in in_order(tree) if path]
+        expected = [path for path in sorted_paths(tree) if path]
         assert [split(stat.path) for stat in found] == expected
         for stat, path in zip(found, expected, strict=True):
             self.compare_stat(stat, stat.path, tree[path])
@@ -490,24 +510,27 @@ class Comparison(RuleBasedStateMachine):
                 self.compare_content(stat.path, revision, tree[path])
         self.compare_path("/", revision, tree)
 
-    def compare_path(self, path: str, revision: int | None, tree: dict[Names, Node]) -> None:
+    def compare_path(self, path: str, revision: int | None, tree: dict[Names, ModelEntry]) -> None:
         stat, node = self.driver.reader.stat(path, revision), tree.get(split(path))
         assert (stat is None) == (node is None), (path, revision)
         if stat is not None and node is not None:
             self.compare_stat(stat, path, node)
 
-    def compare_content(self, path: str, revision: int | None, node: Node) -> None:
-        assert self.unsealed(self.driver.parts(path, revision)) == self.unsealed(node.content), (path, revision)
+    def compare_content(self, path: str, revision: int | None, node: ModelEntry) -> None:
+        assert self.expand_compacted(self.driver.parts(path, revision)) == self.expand_compacted(node.content), (
+            path,
+            revision,
+        )
 
-    def unsealed(self, content: Content) -> Content:
+    def expand_compacted(self, content: Content) -> Content:
         """Replace compacted chunks with their bytes, as a reader sees them. The last chunk may be used only in part."""
-        known = {ref.digest: data for ref, data in self.sealed.items()}
-        return joined(
+        known = {ref.digest: data for ref, data in self.compacted.items()}
+        return join_parts(
             *(known[part.digest][: part.length] if not isinstance(part, bytes) and part.digest in known else part
               for part in content)
         )  # fmt: skip
 
-    def compare_stat(self, stat: Stat, path: str, node: Node) -> None:
+    def compare_stat(self, stat: Stat, path: str, node: ModelEntry) -> None:
         assert (stat.path, stat.is_directory, stat.size, stat.revision, stat.created_ms, stat.modified_ms) == (
             path, node.is_directory, node.size, node.revision, node.created_ms, node.modified_ms
         )  # fmt: skip

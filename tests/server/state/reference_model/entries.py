@@ -11,7 +11,7 @@ Content = tuple[bytes | ChunkRef, ...]
 
 
 @dataclass(frozen=True)
-class Node:
+class ModelEntry:
     """A file (``content``: bytes and chunks in order) or directory (None). Each inode must map to one ``identity``.
     ``contents_rev``: the revision of the file's data, if it differs from ``revision``."""
 
@@ -37,7 +37,7 @@ class Node:
         return sum(len(part) if isinstance(part, bytes) else part.length for part in self.content or ())
 
 
-def joined(*parts: bytes | ChunkRef) -> Content:
+def join_parts(*parts: bytes | ChunkRef) -> Content:
     """Return the parts as a content, merging adjacent bytes and dropping empty ones."""
     content: list[bytes | ChunkRef] = []
     for part in parts:
@@ -48,7 +48,7 @@ def joined(*parts: bytes | ChunkRef) -> Content:
     return tuple(content)
 
 
-def without(metadata: tuple[tuple[str, str], ...], *names: str) -> tuple[tuple[str, str], ...]:
+def without_keys(metadata: tuple[tuple[str, str], ...], *names: str) -> tuple[tuple[str, str], ...]:
     return tuple((name, value) for name, value in metadata if name not in names)
 
 
@@ -73,14 +73,14 @@ class Expected:
     code: Code
     revision: int
     path: str | None = None
-    node: Node | None = None
+    node: ModelEntry | None = None
     upload: tuple[int, int] | None = None
     replayed: bool = False
     snapshot: tuple[str, int, int | None] | None = None
     done: tuple[Expected, ...] = ()
 
 
-class Refuse(Exception):
+class ModelRejection(Exception):
     def __init__(self, code: Code, upload: tuple[int, int] | None = None) -> None:
         super().__init__(code)
         self.code = code
@@ -91,7 +91,7 @@ def split(path: str) -> Names:
     return tuple(path.split("/")[1:]) if path != "/" else ()
 
 
-def in_order(tree: dict[Names, Node]) -> list[Names]:
+def sorted_paths(tree: dict[Names, ModelEntry]) -> list[Names]:
     return sorted(tree, key=lambda names: [name.encode() for name in names])
 
 
@@ -99,34 +99,34 @@ Quotas = dict[int, tuple[int | None, int | None]]
 """A directory's identity → its limits for files and bytes."""
 
 
-def below(tree: dict[Names, Node], names: Names) -> tuple[int, int]:
+def subtree_usage(tree: dict[Names, ModelEntry], names: Names) -> tuple[int, int]:
     """Return the number of files and bytes at and below a path."""
     found = [node for path, node in tree.items() if path[: len(names)] == names]
     return sum(not node.is_directory for node in found), sum(node.size for node in found)
 
 
-def check_room(
-    tree: dict[Names, Node], quotas: Quotas, names: Names, more: tuple[int, int], source: Names = ()
+def check_quota(
+    tree: dict[Names, ModelEntry], quotas: Quotas, names: Names, more: tuple[int, int], source: Names = ()
 ) -> None:
     """Reject replacing the entry at ``names`` with the usage ``more``, moved from ``source``, if it exceeds a quota."""
-    without = {tree[source[:depth]].identity for depth in range(len(source))}
-    replaced = below(tree, names)
+    exempt = {tree[source[:depth]].identity for depth in range(len(source))}
+    replaced = subtree_usage(tree, names)
     for depth in range(len(names)):
         directory = tree.get(names[:depth])
-        if directory is None or directory.identity in without:
+        if directory is None or directory.identity in exempt:
             continue
-        there = below(tree, names[:depth])
-        for number, most in enumerate(quotas.get(directory.identity, ())):
+        usage = subtree_usage(tree, names[:depth])
+        for number, limit in enumerate(quotas.get(directory.identity, ())):
             added = more[number] - replaced[number]
-            if most is not None and added > 0 and there[number] + added > most:
-                raise Refuse(Code.QUOTA_EXCEEDED)
+            if limit is not None and added > 0 and usage[number] + added > limit:
+                raise ModelRejection(Code.QUOTA_EXCEEDED)
 
 
-def files_in_copying_order(tree: dict[Names, Node], top: Names) -> list[Names]:
+def files_in_copying_order(tree: dict[Names, ModelEntry], top: Names) -> list[Names]:
     """Return a directory's files by name, followed by those of its subdirectories, last subdirectory first."""
     if not tree[top].is_directory:
         return [top]
-    entries = in_order({path: node for path, node in tree.items() if path[:-1] == top and path != top})
+    entries = sorted_paths({path: node for path, node in tree.items() if path[:-1] == top and path != top})
     files = [path for path in entries if not tree[path].is_directory]
     for path in reversed([path for path in entries if tree[path].is_directory]):
         files += files_in_copying_order(tree, path)

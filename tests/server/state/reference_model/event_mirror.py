@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from raftfs.errors import Pruned
-from raftfs.server.state import Change, Event, Reader, seen_from
-from tests.server.state.reference_model.entries import Names, Node, split
+from raftfs.server.state import Change, Event, Reader, changes_for_prefix
+from tests.server.state.reference_model.entries import ModelEntry, Names, split
 
 Shape = tuple[bool, int]
-_TO_LOOK_AT = ("copied", "restored", "reset")
+_KINDS_NEEDING_RESCAN = ("copied", "restored", "reset")
 
 
 class Mirror:
@@ -24,35 +24,35 @@ class Mirror:
             for event in events:
                 assert event.since == self.revision < event.revision, "an event is missing, or comes twice"
                 try:
-                    self._take(event, reader)
+                    self._apply_event(event, reader)
                 except Pruned:  # the directory's entries at that revision are pruned: rescan the current tree
-                    self._look(self.top, reader)
-                    self.revision = reader.applied().revision
+                    self._rescan(self.top, reader)
+                    self.revision = reader.applied_position().revision
                     return
                 self.revision = event.revision
 
-    def compare(self, tree: dict[Names, Node]) -> None:
+    def compare(self, tree: dict[Names, ModelEntry]) -> None:
         expected = {
-            names: (node.is_directory, node.size) for names, node in tree.items() if names and self._shows(names)
+            names: (node.is_directory, node.size) for names, node in tree.items() if names and self._covers(names)
         }
         assert self.tree == expected, f"{self.prefix} at revision {self.revision}"
 
-    def _shows(self, names: Names) -> bool:
+    def _covers(self, names: Names) -> bool:
         return names[: len(self.top)] == self.top
 
-    def _take(self, event: Event, reader: Reader) -> None:
-        changes = seen_from(event.changes, self.prefix)
-        if len(changes) > 1 and any(change.kind in _TO_LOOK_AT and not change.source for change in changes):
+    def _apply_event(self, event: Event, reader: Reader) -> None:
+        changes = changes_for_prefix(event.changes, self.prefix)
+        if len(changes) > 1 and any(change.kind in _KINDS_NEEDING_RESCAN and not change.source for change in changes):
             # A rescan at the event's revision also reflects the event's later changes.
-            self._look(self.top, reader, event.revision)
+            self._rescan(self.top, reader, event.revision)
             return
         for change in changes:
             names = split(change.path)
-            assert self._shows(names), f"{change} tells {self.prefix} what it must not see"
+            assert self._covers(names), f"{change} tells {self.prefix} what it must not see"
             if change.source is not None or change.kind == "removed":
                 self._move(change, names)
-            elif change.kind in _TO_LOOK_AT:
-                self._look(names, reader, event.revision)
+            elif change.kind in _KINDS_NEEDING_RESCAN:
+                self._rescan(names, reader, event.revision)
             else:
                 assert (names in self.tree or not names) == (change.kind != "created"), change
                 self._put(names, (change.is_directory, change.size))
@@ -70,7 +70,7 @@ class Mirror:
 
     def _move(self, change: Change, names: Names) -> None:
         source = names if change.source is None else split(change.source)
-        assert self._shows(source), f"{change} tells {self.prefix} what it must not see"
+        assert self._covers(source), f"{change} tells {self.prefix} what it must not see"
         moved = self._drop(source)
         assert moved, f"{change}, and nothing was there"
         if change.kind == "removed":
@@ -82,7 +82,7 @@ class Mirror:
         for below, shape in moved.items():
             self._put(names + below, shape)
 
-    def _look(self, names: Names, reader: Reader, revision: int | None = None) -> None:
+    def _rescan(self, names: Names, reader: Reader, revision: int | None = None) -> None:
         """List a subtree, as a watcher must when an event does not include a directory's entries."""
         self._drop(names)
         path = "/" + "/".join(names)

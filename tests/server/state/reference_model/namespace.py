@@ -44,21 +44,21 @@ from tests.server.state.reference_model import history as history_model
 from tests.server.state.reference_model.entries import (
     Content,
     Expected,
+    ModelEntry,
+    ModelRejection,
     Names,
-    Node,
     Quotas,
-    Refuse,
     Upload,
-    joined,
+    join_parts,
     split,
 )
-from tests.server.state.reference_model.history import Told
+from tests.server.state.reference_model.history import HistoryItem
 
 
 @dataclass
 class Model:
-    tree: dict[Names, Node] = field(default_factory=lambda: {(): Node(0, 0, 0, 0)})
-    history: list[dict[Names, Node]] = field(default_factory=list)
+    tree: dict[Names, ModelEntry] = field(default_factory=lambda: {(): ModelEntry(0, 0, 0, 0)})
+    history: list[dict[Names, ModelEntry]] = field(default_factory=list)
     uploads: dict[int, Upload] = field(default_factory=dict)
     outcomes: dict[str, tuple[bytes, Expected]] = field(default_factory=dict)
     snapshots: dict[str, tuple[int, int | None]] = field(default_factory=dict)
@@ -74,11 +74,11 @@ class Model:
     last_upload: int = 0
     forgotten: dict[tuple[Names, int], int] = field(default_factory=dict)
     """(path, revision) of a version or removal → the last revision up to which history omits it"""
-    back: dict[tuple[Names, int], tuple[int, set[int]]] = field(default_factory=dict)
+    reinstated: dict[tuple[Names, int], tuple[int, set[int]]] = field(default_factory=dict)
     """(path, revision) of a version → the revision at which forgetting its successors made it current again, and the
     revisions at which it had become current before"""
     ended: set[int] = field(default_factory=set)  # identities of removed files whose last version was forgotten
-    answer: Result = field(default_factory=lambda: Result(Code.OK, 0))  # the machine's result; see ``apply``
+    actual: Result = field(default_factory=lambda: Result(Code.OK, 0))  # the machine's result; see ``apply``
     copied: tuple[ChunkRef, ...] = ()  # the chunks of the next UploadCopy, whose content ids only the machine knows
 
     def __post_init__(self) -> None:
@@ -89,18 +89,18 @@ class Model:
     def revision(self) -> int:
         return len(self.history) - 1
 
-    def shown(self, revision: int) -> int:
+    def shown_revision(self, revision: int) -> int:
         """Return the revision that a read at ``revision`` sees."""
         found = [jump[-1] for jump in self.jumps if revision in jump and revision >= self.oldest]
         return found[0] if found else revision
 
     @property
-    def found(self) -> Code:
-        return self.answer.code
+    def actual_code(self) -> Code:
+        return self.actual.code
 
-    def apply(self, envelope: Envelope, answer: Result) -> Expected:
+    def apply(self, envelope: Envelope, actual: Result) -> Expected:
         """Return the expected result. The machine's ``actual`` result decides where data may have been pruned."""
-        self.answer = answer
+        self.actual = actual
         self.now_ms = max(self.now_ms, envelope.time_ms)
         key = envelope.key
         if key is not None and key in self.outcomes:
@@ -110,8 +110,8 @@ class Model:
             return replace(expected, replayed=True)
         before = self.revision
         try:
-            expected = self.carry_out(envelope.command)
-        except Refuse as refuse:
+            expected = self.execute(envelope.command)
+        except ModelRejection as refuse:
             expected = Expected(refuse.code, self.revision, upload=refuse.upload)
         self.jumps.append(range(before + 1, self.revision + 1))
         if key is not None and expected.code not in (
@@ -120,12 +120,12 @@ class Model:
             self.outcomes[key] = (envelope.fingerprint, expected)
         return expected
 
-    def carry_out(self, command: Command) -> Expected:
+    def execute(self, command: Command) -> Expected:
         handlers: dict[type, Callable[[Any], Expected]] = {
             MakeDirectory: self.make_directory,
             CommitFile: self.commit_file,
             Append: self.append,
-            CompactAppends: self.seal,
+            CompactAppends: self.compact_appends,
             Remove: self.remove,
             Rename: self.rename,
             Copy: self.copy,
@@ -145,7 +145,7 @@ class Model:
         }
         return handlers[type(command)](command)
 
-    def is_kept(self, revision: int) -> bool:
+    def is_retained(self, revision: int) -> bool:
         """Return True if the revision must still be completely readable."""
         return revision >= self.whole or any(revision == kept for kept, _ in self.snapshots.values())
 
@@ -154,7 +154,7 @@ class Model:
         """The revisions at which a command ended."""
         return {0, *(jump[-1] for jump in self.jumps if jump)}
 
-    def was_seen(self, names: Names, node: Node, last: int) -> bool:
+    def was_visible(self, names: Names, node: ModelEntry, last: int) -> bool:
         """Return True if the path had this inode at a visible revision of the binding that ends with ``last``."""
         while (there := self.history[last].get(names)) is not None and there.identity == node.identity:
             if last in self.visible:
@@ -162,23 +162,23 @@ class Model:
             last -= 1
         return False
 
-    def told(self, names: Names) -> list[Told]:
+    def history_of(self, names: Names) -> list[HistoryItem]:
         """Return the history of a path, assuming that nothing was pruned."""
         return [
             one
-            for one in history_model.tell(self.history, self.visible, names)
+            for one in history_model.path_history(self.history, self.visible, names)
             if one.since > self.forgotten.get((names, one.revision), -1)
         ]
 
-    def places(self, names: Names, told: Told) -> set[int]:
+    def allowed_starts(self, names: Names, item: HistoryItem) -> set[int]:
         """Return the ``since`` values that history may report. A reinstated version keeps its old one while known."""
-        back, before = self.back.get((names, told.revision), (0, set()))
-        return {told.since, *before} if back == told.since else {told.since}
+        back, before = self.reinstated.get((names, item.revision), (0, set()))
+        return {item.since, *before} if back == item.since else {item.since}
 
-    def may_be_pruned(self, told: Told) -> bool:
-        if told.node is None:
-            return told.revision <= self.whole
-        return not any(map(self.is_kept, self.visible.intersection(range(told.since, told.until))))
+    def may_be_pruned(self, item: HistoryItem) -> bool:
+        if item.node is None:
+            return item.revision <= self.whole
+        return not any(map(self.is_retained, self.visible.intersection(range(item.since, item.until))))
 
     # Helpers shared by the commands.
 
@@ -198,23 +198,23 @@ class Model:
         for depth in range(len(names)):
             node = self.tree.get(names[:depth])
             if node is not None and not node.is_directory:
-                raise Refuse(Code.NOT_A_DIRECTORY)
+                raise ModelRejection(Code.NOT_A_DIRECTORY)
             missing = node is None
         if missing and not parents:
-            raise Refuse(Code.NOT_FOUND)
+            raise ModelRejection(Code.NOT_FOUND)
 
-    def require(self, names: Names) -> Node:
+    def require(self, names: Names) -> ModelEntry:
         self.check_parent(names, parents=False)
         if names not in self.tree:
-            raise Refuse(Code.NOT_FOUND)
+            raise ModelRejection(Code.NOT_FOUND)
         return self.tree[names]
 
-    def check_match(self, node: Node | None, if_match: int | None) -> None:
+    def check_match(self, node: ModelEntry | None, if_match: int | None) -> None:
         if if_match is not None and (node is None or node.revision != if_match):
-            raise Refuse(Code.PRECONDITION_FAILED)
+            raise ModelRejection(Code.PRECONDITION_FAILED)
 
-    def new_directory(self, revision: int) -> Node:
-        return Node(self.new_identity(), revision, self.now_ms, self.now_ms)
+    def new_directory(self, revision: int) -> ModelEntry:
+        return ModelEntry(self.new_identity(), revision, self.now_ms, self.now_ms)
 
     def add_parents(self, names: Names, revision: int) -> None:
         for depth in range(1, len(names)):
@@ -232,7 +232,7 @@ class Model:
         if node is not None:
             if node.is_directory and command.exist_ok:
                 return Expected(Code.OK, self.revision, command.path, node)
-            raise Refuse(Code.ALREADY_EXISTS)
+            raise ModelRejection(Code.ALREADY_EXISTS)
         self.add_parents(names, self.revision + 1)
         self.tree[names] = self.new_directory(self.revision + 1)
         return Expected(Code.CREATED, self.commit(), command.path, self.tree[names])
@@ -240,22 +240,22 @@ class Model:
     def commit_file(self, command: CommitFile) -> Expected:
         names = split(command.path)
         if not names:
-            raise Refuse(Code.IS_A_DIRECTORY)
+            raise ModelRejection(Code.IS_A_DIRECTORY)
         self.check_parent(names, command.parents)
         old = self.tree.get(names)
         if old is not None and old.is_directory:
-            raise Refuse(Code.IS_A_DIRECTORY)
+            raise ModelRejection(Code.IS_A_DIRECTORY)
         self.check_match(old, command.if_match)
         if command.if_absent and old is not None:
-            raise Refuse(Code.PRECONDITION_FAILED)
-        entries.check_room(self.tree, self.quotas, names, (1, command.size))
+            raise ModelRejection(Code.PRECONDITION_FAILED)
+        entries.check_quota(self.tree, self.quotas, names, (1, command.size))
         for source in command.sources:
             there = self.tree.get(split(source.path))
             if there is None or there.revision != source.revision:
-                raise Refuse(Code.SOURCE_CHANGED)
+                raise ModelRejection(Code.SOURCE_CHANGED)
         content = self.take_content(command)
         self.add_parents(names, self.revision + 1)
-        self.tree[names] = Node(
+        self.tree[names] = ModelEntry(
             old.identity if old else self.new_identity(),
             self.revision + 1,
             old.created_ms if old else self.now_ms,
@@ -270,88 +270,88 @@ class Model:
     def take_content(self, command: CommitFile | Append) -> Content:
         if command.upload is None:
             assert command.data is not None
-            return joined(command.data)
+            return join_parts(command.data)
         upload = self.require_upload(command.upload)
         if upload.offset != command.size:
-            raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+            raise ModelRejection(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
         del self.uploads[command.upload]
         return upload.chunks
 
     def append(self, command: Append) -> Expected:
         names = split(command.path)
         if not names:
-            raise Refuse(Code.IS_A_DIRECTORY)
+            raise ModelRejection(Code.IS_A_DIRECTORY)
         self.check_parent(names, command.parents)
         old = self.tree.get(names)
         if old is not None and old.is_directory:
-            raise Refuse(Code.IS_A_DIRECTORY)
+            raise ModelRejection(Code.IS_A_DIRECTORY)
         self.check_match(old, command.if_match)
         if old is None and not command.create:
-            raise Refuse(Code.NOT_FOUND)
+            raise ModelRejection(Code.NOT_FOUND)
         if command.offset not in (None, old.size if old else 0):
-            raise Refuse(Code.PRECONDITION_FAILED)
-        entries.check_room(self.tree, self.quotas, names, (1, command.size + (old.size if old else 0)))
+            raise ModelRejection(Code.PRECONDITION_FAILED)
+        entries.check_quota(self.tree, self.quotas, names, (1, command.size + (old.size if old else 0)))
         content = self.take_content(command)
         if old is not None and command.size == 0:
             return Expected(Code.OK, self.revision, command.path, old)
         revision = self.revision + 1
         if old is None:
             self.add_parents(names, revision)
-            new = Node(self.new_identity(), revision, self.now_ms, self.now_ms, content, command.content_type)
+            new = ModelEntry(self.new_identity(), revision, self.now_ms, self.now_ms, content, command.content_type)
         else:
             new = replace(
-                old, revision=revision, modified_ms=self.now_ms, content=joined(*(old.content or ()), *content),
-                metadata=entries.without(old.metadata, "ctime", "mtime"), contents_rev=0,
+                old, revision=revision, modified_ms=self.now_ms, content=join_parts(*(old.content or ()), *content),
+                metadata=entries.without_keys(old.metadata, "ctime", "mtime"), contents_rev=0,
             )  # fmt: skip
         self.tree[names] = new
         return Expected(Code.OK if old else Code.CREATED, self.commit(), command.path, new)
 
-    def seal(self, command: CompactAppends) -> Expected:
+    def compact_appends(self, command: CompactAppends) -> Expected:
         return Expected(Code.OK, self.revision)
 
     def remove(self, command: Remove) -> Expected:
         names = split(command.path)
         if not names:
-            raise Refuse(Code.INVALID)
+            raise ModelRejection(Code.INVALID)
         node = self.require(names)
         if node.is_directory and command.kind == "file":
-            raise Refuse(Code.IS_A_DIRECTORY)
+            raise ModelRejection(Code.IS_A_DIRECTORY)
         if not node.is_directory and command.kind == "directory":
-            raise Refuse(Code.NOT_A_DIRECTORY)
+            raise ModelRejection(Code.NOT_A_DIRECTORY)
         self.check_match(node, command.if_match)
         if not command.recursive and any(path[:-1] == names for path in self.tree if path):
-            raise Refuse(Code.NOT_EMPTY)
+            raise ModelRejection(Code.NOT_EMPTY)
         self.drop(names)
         return Expected(Code.OK, self.commit(), command.path, node)
 
-    def check_replaced(self, node: Node, old: Node | None, replace: bool) -> None:
+    def check_replaced(self, node: ModelEntry, old: ModelEntry | None, replace: bool) -> None:
         if old is not None:
             if not replace:
-                raise Refuse(Code.ALREADY_EXISTS)
+                raise ModelRejection(Code.ALREADY_EXISTS)
             if old.is_directory != node.is_directory:
-                raise Refuse(Code.IS_A_DIRECTORY if old.is_directory else Code.NOT_A_DIRECTORY)
+                raise ModelRejection(Code.IS_A_DIRECTORY if old.is_directory else Code.NOT_A_DIRECTORY)
 
-    def check_move(self, command: Rename | Copy) -> tuple[Names, Names, Node]:
+    def check_move(self, command: Rename | Copy) -> tuple[Names, Names, ModelEntry]:
         source, target = split(command.source), split(command.target)
         if not source:
-            raise Refuse(Code.INTO_ITSELF)
+            raise ModelRejection(Code.INTO_ITSELF)
         node = self.require(source)
         self.check_match(node, command.if_match)
         if not target:
-            raise Refuse(Code.INTO_ITSELF)
+            raise ModelRejection(Code.INTO_ITSELF)
         self.check_parent(target, command.parents)
         if target != source and target[: len(source)] == source:
-            raise Refuse(Code.INTO_ITSELF)
+            raise ModelRejection(Code.INTO_ITSELF)
         self.check_replaced(node, self.tree.get(target), command.replace)
         if target in self.tree and target != source and source[: len(target)] == target:
-            raise Refuse(Code.INTO_ITSELF)
+            raise ModelRejection(Code.INTO_ITSELF)
         return source, target, node
 
     def rename(self, command: Rename) -> Expected:
         source, target, node = self.check_move(command)
         if source == target:
             return Expected(Code.OK, self.revision, command.target, node)
-        entries.check_room(self.tree, self.quotas, target, entries.below(self.tree, source), source)
+        entries.check_quota(self.tree, self.quotas, target, entries.subtree_usage(self.tree, source), source)
         code = Code.REPLACED if target in self.tree else Code.CREATED
         self.drop(target)
         self.add_parents(target, self.revision + 1)
@@ -364,10 +364,10 @@ class Model:
         source, target, node = self.check_move(command)
         if source == target:
             return Expected(Code.OK, self.revision, command.target, node)
-        return self.place_copy(self.tree, source, target, command.target)
+        return self.add_copy(self.tree, source, target, command.target)
 
-    def place_copy(self, tree: dict[Names, Node], source: Names, target: Names, path_of_target: str) -> Expected:
-        entries.check_room(self.tree, self.quotas, target, entries.below(tree, source))
+    def add_copy(self, tree: dict[Names, ModelEntry], source: Names, target: Names, path_of_target: str) -> Expected:
+        entries.check_quota(self.tree, self.quotas, target, entries.subtree_usage(tree, source))
         code = Code.REPLACED if target in self.tree else Code.CREATED
         originals = {path: entry for path, entry in tree.items() if path[: len(source)] == source}
         files = entries.files_in_copying_order(originals, source)
@@ -378,7 +378,7 @@ class Model:
         self.add_parents(target, last)
         for path, entry in originals.items():
             number = self.revision + 1 + files.index(path) if path in files else last
-            made = replace(
+            copied = replace(
                 entry,
                 identity=self.new_identity(),
                 revision=number,
@@ -387,15 +387,15 @@ class Model:
                 contents_rev=0,
             )
             if old is not None and not old.is_directory:
-                made = replace(made, identity=old.identity, created_ms=old.created_ms)
-            self.tree[target + path[len(source) :]] = made
+                copied = replace(copied, identity=old.identity, created_ms=old.created_ms)
+            self.tree[target + path[len(source) :]] = copied
         return Expected(code, self.commit(count), path_of_target, self.tree[target])
 
     def set_metadata(self, command: SetMetadata) -> Expected:
         names = split(command.path)
         node = self.require(names)
         if command.content_type is not None and node.is_directory:
-            raise Refuse(Code.INVALID)
+            raise ModelRejection(Code.INVALID)
         self.check_match(node, command.if_match)
         merged = {**dict(node.metadata), **command.metadata}
         new = replace(
@@ -406,7 +406,7 @@ class Model:
         if new == node:
             return Expected(Code.OK, self.revision, command.path, node)
         if "ctime" not in command.metadata:
-            new = replace(new, metadata=entries.without(new.metadata, "ctime"))
+            new = replace(new, metadata=entries.without_keys(new.metadata, "ctime"))
         new = replace(new, revision=self.revision + 1, contents_rev=node.contents_revision)
         self.tree[names] = replace(new, modified_ms=self.now_ms) if node.is_directory else new
         return Expected(Code.OK, self.commit(), command.path, self.tree[names])
@@ -417,21 +417,21 @@ class Model:
             self.check_match(node, condition.revision)
             is_wrong = node is not None and condition.is_directory not in (None, node.is_directory)
             if is_wrong or condition.exists != (node is not None):
-                raise Refuse(Code.PRECONDITION_FAILED)
+                raise ModelRejection(Code.PRECONDITION_FAILED)
         tree, uploads, revision = dict(self.tree), dict(self.uploads), self.revision
         done = []
         try:
             for operation in command.operations:
-                done.append(self.carry_out(operation))
-        except Refuse as refuse:
+                done.append(self.execute(operation))
+        except ModelRejection as refuse:
             self.tree, self.uploads = tree, uploads
             del self.history[revision + 1 :], self.times[revision + 1 :]
-            raise Refuse(refuse.code) from None
+            raise ModelRejection(refuse.code) from None
         return Expected(Code.OK, self.revision, done=tuple(done))
 
     def require_upload(self, upload_id: int) -> Upload:
         if upload_id not in self.uploads:
-            raise Refuse(Code.UPLOAD_NOT_FOUND)
+            raise ModelRejection(Code.UPLOAD_NOT_FOUND)
         return self.uploads[upload_id]
 
     def upload_begin(self, command: UploadBegin) -> Expected:
@@ -446,25 +446,25 @@ class Model:
 
     def upload_chunk(self, command: UploadChunk) -> Expected:
         upload = self.require_upload(command.upload)
-        kept = upload.chunks
+        retained = upload.chunks
         if command.offset != upload.offset:
-            offsets = [sum(chunk.length for chunk in kept[:number]) for number in range(len(kept))]
+            offsets = [sum(chunk.length for chunk in retained[:number]) for number in range(len(retained))]
             if command.offset not in offsets:
-                raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+                raise ModelRejection(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
             number = offsets.index(command.offset)
-            if kept[number] == command.chunk:
+            if retained[number] == command.chunk:
                 return Expected(Code.OK, self.revision, upload=(command.upload, upload.offset))
             if command.offset + command.chunk.length <= upload.offset:
-                raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
-            kept = kept[:number]
-        upload = replace(upload, chunks=(*kept, command.chunk), expires_at_ms=self.now_ms + upload.expires_ms)
+                raise ModelRejection(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+            retained = retained[:number]
+        upload = replace(upload, chunks=(*retained, command.chunk), expires_at_ms=self.now_ms + upload.expires_ms)
         self.uploads[command.upload] = upload
         return Expected(Code.OK, self.revision, upload=(command.upload, upload.offset))
 
     def upload_copy(self, command: UploadCopy) -> Expected:
         upload = self.require_upload(command.upload)
         if command.offset != upload.offset:
-            raise Refuse(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
+            raise ModelRejection(Code.OFFSET_MISMATCH, (command.upload, upload.offset))
         upload = replace(upload, chunks=(*upload.chunks, *self.copied), expires_at_ms=self.now_ms + upload.expires_ms)
         self.uploads[command.upload] = upload
         return Expected(Code.OK, self.revision, upload=(command.upload, upload.offset))
@@ -484,21 +484,21 @@ class Model:
         path_of_target = command.path if command.target is None else command.target
         source, target = split(command.path), split(path_of_target)
         if not source or not target:
-            raise Refuse(Code.INVALID)
+            raise ModelRejection(Code.INVALID)
         if (command.revision or 0) > self.revision:
-            raise Refuse(Code.INVALID)
-        revision = self.last_there(source) if command.revision is None else self.shown(command.revision)
-        if not self.is_kept(revision) and (revision < self.oldest or self.found is Code.PRUNED):
-            raise Refuse(Code.PRUNED)
+            raise ModelRejection(Code.INVALID)
+        revision = self.last_revision_of(source) if command.revision is None else self.shown_revision(command.revision)
+        if not self.is_retained(revision) and (revision < self.oldest or self.actual_code is Code.PRUNED):
+            raise ModelRejection(Code.PRUNED)
         tree = self.history[revision]
         if source not in tree:
-            raise Refuse(Code.NOT_FOUND)
+            raise ModelRejection(Code.NOT_FOUND)
         self.check_parent(target, command.parents)
         self.check_replaced(tree[source], self.tree.get(target), command.replace)
         if revision < self.oldest or not self.was_removed(source, revision):
-            return self.place_copy(tree, source, target, path_of_target)
+            return self.add_copy(tree, source, target, path_of_target)
         tree = {path: node for path, node in tree.items() if node.identity not in self.ended}
-        entries.check_room(self.tree, self.quotas, target, entries.below(tree, source))
+        entries.check_quota(self.tree, self.quotas, target, entries.subtree_usage(tree, source))
         code = Code.REPLACED if target in self.tree else Code.CREATED
         self.drop(target)
         self.add_parents(target, self.revision + 1)
@@ -507,19 +507,21 @@ class Model:
         )
         return Expected(code, self.commit(), path_of_target, self.tree[target])
 
-    def last_there(self, names: Names) -> int:
+    def last_revision_of(self, names: Names) -> int:
         """Return the last revision at which the path had an entry that was removed or replaced at the next revision."""
         for revision in range(self.revision - 1, -1, -1):
             node, after = self.history[revision].get(names), self.history[revision + 1].get(names)
             if node is not None and (after is None or after.identity != node.identity):
-                if not self.was_seen(names, node, revision):
+                if not self.was_visible(names, node, revision):
                     continue  # one command created and removed it
-                if revision < self.oldest or (revision < self.whole and self.found in (Code.PRUNED, Code.NOT_FOUND)):
-                    raise Refuse(self.found if self.found is Code.NOT_FOUND else Code.PRUNED)
+                if revision < self.oldest or (
+                    revision < self.whole and self.actual_code in (Code.PRUNED, Code.NOT_FOUND)
+                ):
+                    raise ModelRejection(self.actual_code if self.actual_code is Code.NOT_FOUND else Code.PRUNED)
                 if revision <= self.forgotten.get((names, node.revision), -1):
-                    raise Refuse(Code.PRUNED)
+                    raise ModelRejection(Code.PRUNED)
                 return revision
-        raise Refuse(Code.NOT_FOUND)
+        raise ModelRejection(Code.NOT_FOUND)
 
     def was_removed(self, names: Names, revision: int) -> bool:
         """Return True if the entry was itself removed right after ``revision``, and never reappeared. Undelete then
@@ -536,20 +538,20 @@ class Model:
         expires_at_ms = None if command.expires_ms is None else self.now_ms + command.expires_ms
         revision = self.revision if command.revision is None else command.revision
         if revision > self.revision:
-            raise Refuse(Code.INVALID)
-        revision = self.shown(revision)
+            raise ModelRejection(Code.INVALID)
+        revision = self.shown_revision(revision)
         present = self.snapshots.get(command.name)
         if present is not None and present[0] != revision:
-            raise Refuse(Code.ALREADY_EXISTS)
-        if present is None and not self.is_kept(revision):
-            raise Refuse(Code.PRUNED)
+            raise ModelRejection(Code.ALREADY_EXISTS)
+        if present is None and not self.is_retained(revision):
+            raise ModelRejection(Code.PRUNED)
         self.snapshots[command.name] = (revision, expires_at_ms)
         code = Code.CREATED if present is None else Code.OK
         return Expected(code, self.revision, snapshot=(command.name, revision, expires_at_ms))
 
     def snapshot_delete(self, command: SnapshotDelete) -> Expected:
         if command.name not in self.snapshots:
-            raise Refuse(Code.SNAPSHOT_NOT_FOUND)
+            raise ModelRejection(Code.SNAPSHOT_NOT_FOUND)
         return Expected(Code.OK, self.revision, snapshot=(command.name, *self.snapshots.pop(command.name)))
 
     def expire_snapshots(self) -> None:
@@ -562,7 +564,7 @@ class Model:
     def set_quota(self, command: SetQuota) -> Expected:
         node = self.tree.get(split(command.path))
         if node is None or not node.is_directory:
-            raise Refuse(Code.NOT_FOUND if node is None else Code.NOT_A_DIRECTORY)
+            raise ModelRejection(Code.NOT_FOUND if node is None else Code.NOT_A_DIRECTORY)
         self.quotas[node.identity] = command.files, command.bytes
         return Expected(Code.OK, self.revision)
 

@@ -32,81 +32,86 @@ STEPS = 150
 T = TypeVar("T")
 
 
-def a_path(chance: random.Random) -> str:
-    return "/" + "/".join(chance.choices(["a", "b", "c"], k=chance.randint(1, 3)))
+def random_path(rng: random.Random) -> str:
+    return "/" + "/".join(rng.choices(["a", "b", "c"], k=rng.randint(1, 3)))
 
 
-def there(life: Comparison, chance: random.Random, revision: int | None = None) -> str:
+def existing_path(run: Comparison, rng: random.Random, revision: int | None = None) -> str:
     """Return a path that exists now, or existed at ``revision``."""
-    tree = life.model.tree if revision is None else life.model.history[revision]
-    return "/" + "/".join(chance.choice(sorted(tree)))
+    tree = run.model.tree if revision is None else run.model.history[revision]
+    return "/" + "/".join(rng.choice(sorted(tree)))
 
 
-def changes(life: Comparison, chance: random.Random) -> list[tuple[int, Callable[[], Operation]]]:
+def operation_factories(run: Comparison, rng: random.Random) -> list[tuple[int, Callable[[], Operation]]]:
     """Return (weight, factory) for the operations that a transaction can contain."""
-    then = chance.randint(0, life.model.revision)
-    data = chance.randbytes(chance.randint(0, 3))
+    then = rng.randint(0, run.model.revision)
+    data = rng.randbytes(rng.randint(0, 3))
     return [
-        (8, lambda: CommitFile(a_path(chance), len(data), data=data, parents=True)),
-        (4, lambda: CommitFile(there(life, chance), len(data), data=data)),
-        (1, lambda: CommitFile(there(life, chance), len(data), data=data, if_match=then)),
-        (3, lambda: Append(there(life, chance), len(data), data=data)),
-        (1, lambda: MakeDirectory(a_path(chance), parents=True)),
-        (3, lambda: Remove(there(life, chance), recursive=True)),
-        (2, lambda: Rename(there(life, chance), a_path(chance), replace=True, parents=True)),
-        (2, lambda: Copy(there(life, chance), a_path(chance), replace=True, parents=True)),
-        (1, lambda: SetMetadata(there(life, chance), {"k": str(then)})),
+        (8, lambda: CommitFile(random_path(rng), len(data), data=data, parents=True)),
+        (4, lambda: CommitFile(existing_path(run, rng), len(data), data=data)),
+        (1, lambda: CommitFile(existing_path(run, rng), len(data), data=data, if_match=then)),
+        (3, lambda: Append(existing_path(run, rng), len(data), data=data)),
+        (1, lambda: MakeDirectory(random_path(rng), parents=True)),
+        (3, lambda: Remove(existing_path(run, rng), recursive=True)),
+        (2, lambda: Rename(existing_path(run, rng), random_path(rng), replace=True, parents=True)),
+        (2, lambda: Copy(existing_path(run, rng), random_path(rng), replace=True, parents=True)),
+        (1, lambda: SetMetadata(existing_path(run, rng), {"k": str(then)})),
     ]
 
 
-def something(life: Comparison, chance: random.Random) -> Command:
+def random_command(run: Comparison, rng: random.Random) -> Command:
     """Return a command that is likely to have an effect."""
-    then = chance.randint(0, life.model.revision)
+    then = rng.randint(0, run.model.revision)
     makers: list[tuple[int, Callable[[], Command]]] = [
-        *changes(life, chance),
-        (5, lambda: Transaction([], [drawn(changes(life, chance), chance) for _ in range(chance.randint(1, 4))])),
-        (3, lambda: Undelete(there(life, chance, then), None, None, replace=True, parents=True)),
-        (2, lambda: Undelete(there(life, chance, then), then, a_path(chance), replace=True, parents=True)),
-        (1, lambda: SnapshotCreate(chance.choice("stu"), chance.choice([None, then]), chance.choice([None, 10**5]))),
-        (1, lambda: SnapshotDelete(chance.choice("stu"))),
-        (1, lambda: SetSettings({"history_age_s": chance.choice([0, 200, 2_000]), "history_versions": then % 4})),
+        *operation_factories(run, rng),
+        (
+            5,
+            lambda: Transaction(
+                [], [draw_weighted(operation_factories(run, rng), rng) for _ in range(rng.randint(1, 4))]
+            ),
+        ),
+        (3, lambda: Undelete(existing_path(run, rng, then), None, None, replace=True, parents=True)),
+        (2, lambda: Undelete(existing_path(run, rng, then), then, random_path(rng), replace=True, parents=True)),
+        (1, lambda: SnapshotCreate(rng.choice("stu"), rng.choice([None, then]), rng.choice([None, 10**5]))),
+        (1, lambda: SnapshotDelete(rng.choice("stu"))),
+        (1, lambda: SetSettings({"history_age_s": rng.choice([0, 200, 2_000]), "history_versions": then % 4})),
         (1, lambda: UploadBegin("/upload", 10**9)),
-        (1, lambda: SetQuota(there(life, chance), chance.choice([None, 5, 20]), chance.choice([None, 10, 100]))),
+        (1, lambda: SetQuota(existing_path(run, rng), rng.choice([None, 5, 20]), rng.choice([None, 10, 100]))),
     ]
-    return drawn(makers, chance)
+    return draw_weighted(makers, rng)
 
 
-def drawn(makers: Sequence[tuple[int, Callable[[], T]]], chance: random.Random) -> T:
-    (make,) = chance.choices([make for _, make in makers], [weight for weight, _ in makers])
+def draw_weighted(makers: Sequence[tuple[int, Callable[[], T]]], rng: random.Random) -> T:
+    (make,) = rng.choices([make for _, make in makers], [weight for weight, _ in makers])
     return make()
 
 
-def live(kind: type[Comparison], seed: int) -> None:
+def run_random_history(kind: type[Comparison], seed: int) -> None:
     """Run a long random history, and compare all of it periodically and at the end."""
-    life = kind()
+    run = kind()
     try:
-        _live(life, random.Random(seed))
+        _run_steps(run, random.Random(seed))
     finally:
-        life.close()
+        run.close()
 
 
-def _live(life: Comparison, chance: random.Random) -> None:
+def _run_steps(run: Comparison, rng: random.Random) -> None:
     for step in range(STEPS):
-        if life.model.uploads and chance.random() < 0.3:
-            life.send_chunk(chance.randrange(9), chance.randint(1, 3))
-            if life.files:
-                life.compose(chance.randrange(9), 0, chance.randrange(9), chance.random() < 0.5)
-            life.end_upload(chance.randrange(9), a_path(chance), chance.random() < 0.2, None)
-        if life.files and chance.random() < 0.1:
-            life.outgrow(chance.randrange(9), a_path(chance), b"more")
-            life.seal(chance.randrange(9), chance.choice([50, 100]))
-        if chance.random() < 0.1:
-            life.forget(chance.randrange(99), chance.randrange(99), chance.randint(1, 4))
-        life.one(something(life, chance), chance.choice(["k1", "k2", "k3"]) if chance.random() < 0.1 else None)
-        if chance.random() < 0.3:
-            life.prune(chance.choice([0, 50_000, 400_000]), whole=chance.random() < 0.3)
+        if run.model.uploads and rng.random() < 0.3:
+            run.send_chunk(rng.randrange(9), rng.randint(1, 3))
+            if run.files:
+                run.compose(rng.randrange(9), 0, rng.randrange(9), rng.random() < 0.5)
+            run.end_upload(rng.randrange(9), random_path(rng), rng.random() < 0.2, None)
+        if run.files and rng.random() < 0.1:
+            run.append_to_diverging_copies(rng.randrange(9), random_path(rng), b"more")
+            run.compact_appends(rng.randrange(9), rng.choice([50, 100]))
+        if rng.random() < 0.1:
+            run.forget(rng.randrange(99), rng.randrange(99), rng.randint(1, 4))
+        run.apply_command(random_command(run, rng), rng.choice(["k1", "k2", "k3"]) if rng.random() < 0.1 else None)
+        if rng.random() < 0.3:
+            run.prune(rng.choice([0, 50_000, 400_000]), whole=rng.random() < 0.3)
         if step % 10 == 0:
-            life.restart()
-            life.agree()
-            life.compare_history()
-    life.end()
+            run.restart()
+            run.check_agreement()
+            run.compare_history()
+    run.check_and_prune_all()

@@ -54,7 +54,7 @@ _REFERENCES = {
             SELECT inode FROM version UNION SELECT inode FROM directory_gone)""",
 }
 
-_JUDGED = """n.inode = p.inode AND n.ended_ms <= :read_ms
+_SCANNED = """n.inode = p.inode AND n.ended_ms <= :read_ms
     AND NOT EXISTS (SELECT 1 FROM forgotten WHERE inode = n.inode AND revision = n.rev_from)"""
 _SAME = "n.content IS p.content AND n.size = p.size"
 _SHOWN = "EXISTS (SELECT 1 FROM snapshot WHERE revision >= p.rev_from AND revision < p.rev_to)"
@@ -66,12 +66,12 @@ _OVERDUE = {
     "a name past its time": f"SELECT * FROM dirent_past p WHERE ended_ms <= :age_ms AND NOT {_SHOWN}",
     "other metadata of the same bytes too many": f"""
         SELECT * FROM version_past p WHERE NOT {_SHOWN} AND :versions < (
-            SELECT count(*) FROM version_past n WHERE {_JUDGED} AND {_SAME} AND n.rev_from >= p.rev_from)""",
+            SELECT count(*) FROM version_past n WHERE {_SCANNED} AND {_SAME} AND n.rev_from >= p.rev_from)""",
     # The successor's content may be among these, and does not count.
     "a version too many": f"""
         SELECT * FROM version_past p WHERE NOT {_SHOWN} AND :versions + 1 < (
-            SELECT count(DISTINCT n.content || ' ' || n.size) FROM version_past n WHERE {_JUDGED}
-            AND n.rev_from >= (SELECT max(n.rev_from) FROM version_past n WHERE {_JUDGED} AND {_SAME}))""",
+            SELECT count(DISTINCT n.content || ' ' || n.size) FROM version_past n WHERE {_SCANNED}
+            AND n.rev_from >= (SELECT max(n.rev_from) FROM version_past n WHERE {_SCANNED} AND {_SAME}))""",
     "a version that was forgotten": f"""
         SELECT * FROM version_past p JOIN forgotten f ON f.inode = p.inode AND f.revision = p.rev_from
         WHERE ended_ms <= :read_ms AND NOT {_SHOWN}""",
@@ -85,7 +85,7 @@ _OVERDUE = {
 }
 
 
-def _refuse(reader: Reader, rules: dict[str, str], **values: int) -> None:
+def _assert_no_rows(reader: Reader, rules: dict[str, str], **values: int) -> None:
     for complaint, query in rules.items():
         found = reader._db.execute(query, values).fetchall()
         assert not found, f"{complaint}: {found}"
@@ -93,7 +93,7 @@ def _refuse(reader: Reader, rules: dict[str, str], **values: int) -> None:
 
 def check_references(reader: Reader) -> None:
     """Assert that everything is stored exactly as long as it is referenced."""
-    _refuse(reader, _REFERENCES)
+    _assert_no_rows(reader, _REFERENCES)
 
 
 def _cutoffs(model: Model) -> tuple[int, int]:
@@ -101,11 +101,11 @@ def _cutoffs(model: Model) -> tuple[int, int]:
     return model.now_ms - age_ms, model.now_ms - min(age_ms, HISTORY_READ_S * 1000)
 
 
-def check_left(reader: Reader, model: Model) -> None:
+def check_nothing_overdue(reader: Reader, model: Model) -> None:
     """Assert that no prunable row remains. Call this when no pruning is due."""
     age_ms, read_ms = _cutoffs(model)
     versions = model.settings.get("history_versions", HISTORY_VERSIONS_DEFAULT)
-    _refuse(reader, _OVERDUE, age_ms=age_ms, read_ms=read_ms, versions=versions)
+    _assert_no_rows(reader, _OVERDUE, age_ms=age_ms, read_ms=read_ms, versions=versions)
 
 
 def check_nothing_else_is_left(reader: Reader, model: Model) -> None:
@@ -120,14 +120,14 @@ def check_nothing_else_is_left(reader: Reader, model: Model) -> None:
 
 
 @dataclass
-class Kept:
+class RetentionGuarantee:
     """The weakest retention settings that any Prune has used. Everything within them must still exist."""
 
     age_ms: int = 0
     read_ms: int = 0
     versions: int = HISTORY_VERSIONS_DEFAULT
 
-    def note(self, model: Model) -> None:
+    def record_prune(self, model: Model) -> None:
         age_ms, read_ms = _cutoffs(model)
         self.age_ms, self.read_ms = max(self.age_ms, age_ms), max(self.read_ms, read_ms)
         self.versions = min(self.versions, model.settings.get("history_versions", HISTORY_VERSIONS_DEFAULT))

@@ -24,29 +24,29 @@ from raftfs.server.state import Reader, StateMachine
 from raftfs.server.state.commands import CommitFile, Envelope, MakeDirectory, Remove, encode
 from raftfs.server.state.storage import page_checksums, schema
 from raftfs.server.state.storage.pack_writer import PackSizes
-from tests.server.state.table_dump import every_row
-from tests.support.stages import first
+from tests.server.state.table_dump import dump_rows
+from tests.support.stages import quick_first
 
 PACKS = ("state.db-packs/1.pack", "state.db-packs/2.pack", "state.db-packs/3.pack")
 FILES = ("state.db", "state.db-wal", "state.db-shm", "state.db-sums", *PACKS)
 ENTRIES = 40
-Damage = Callable[[Path, int], None]
+Corruption = Callable[[Path, int], None]
 
 
-def flip(path: Path, at: int) -> None:
+def flip_bit(path: Path, at: int) -> None:
     data = bytearray(path.read_bytes())
     data[at] ^= 1 << at % 8
     path.write_bytes(data)
 
 
-def zero(path: Path, at: int) -> None:
+def zero_sector(path: Path, at: int) -> None:
     data = bytearray(path.read_bytes())
     start = at - at % 512
     data[start : start + 512] = bytes(min(512, len(data) - start))
     path.write_bytes(data)
 
 
-def cut(path: Path, at: int) -> None:
+def truncate(path: Path, at: int) -> None:
     with path.open("r+b") as file:
         file.truncate(at)
 
@@ -55,53 +55,53 @@ def delete(path: Path, at: int) -> None:
     path.unlink()
 
 
-DAMAGES: dict[str, Damage] = {"flip": flip, "zero": zero, "cut": cut, "delete": delete}
+CORRUPTIONS: dict[str, Corruption] = {"flip": flip_bit, "zero": zero_sector, "cut": truncate, "delete": delete}
 
 
-def entry(index: int) -> bytes:
-    path, dice = f"/f{index % 20}", random.Random(index)
+def random_envelope(index: int) -> bytes:
+    path, rng = f"/f{index % 20}", random.Random(index)
     command: object
     if index % 7 == 3:
         command = MakeDirectory(f"/d{index}", exist_ok=True)
     elif index % 11 == 5:
         command = Remove(path)
     else:
-        data = dice.randbytes(dice.choice((0, 10, 300, 5000, 30_000)))
+        data = rng.randbytes(rng.choice((0, 10, 300, 5000, 30_000)))
         command = CommitFile(path, len(data), data=data)
     return encode(Envelope(command, index, key=f"key {index}", fingerprint=b"x"))  # type: ignore[arg-type]
 
 
-def rows(path: Path) -> str:
+def hash_rows(path: Path) -> str:
     found = hashlib.sha256()
-    for row in every_row(path):
+    for row in dump_rows(path):
         found.update(repr(row).encode())
     return found.hexdigest()
 
 
-def machine_at(path: Path) -> StateMachine:
-    return StateMachine(path, version=FORMAT_VERSION, packs=PackSizes(most=100_000))
+def open_machine(path: Path) -> StateMachine:
+    return StateMachine(path, version=FORMAT_VERSION, packs=PackSizes(pack_bytes_max=100_000))
 
 
-class Made:
+class StoppedState:
     """The files of a state, copied after a close or a simulated crash. ``history``: the hash of its rows by index."""
 
-    def __init__(self, folder: Path, *, kind: str) -> None:
-        self.folder = folder / "dead"
+    def __init__(self, directory: Path, *, kind: str) -> None:
+        self.directory = directory / "dead"
         self.history: dict[int, str] = {}
-        live = folder / "live"
+        live = directory / "live"
         live.mkdir()
-        machine = machine_at(live / "state.db")
+        machine = open_machine(live / "state.db")
         with closing(Reader(live / "state.db")) as reader:
-            self.history[0] = rows(live / "state.db")
+            self.history[0] = hash_rows(live / "state.db")
             for index in range(1, ENTRIES + 1):
-                machine.apply(index, 1, [entry(index)])
-                self.history[index] = rows(live / "state.db")
+                machine.apply(index, 1, [random_envelope(index)])
+                self.history[index] = hash_rows(live / "state.db")
                 self._checkpoint(machine, reader, index, kind)
             if kind != "closed":
-                shutil.copytree(live, self.folder)
+                shutil.copytree(live, self.directory)
         machine.close()
         if kind == "closed":
-            shutil.copytree(live, self.folder)
+            shutil.copytree(live, self.directory)
 
     @staticmethod
     def _checkpoint(machine: StateMachine, reader: Reader, index: int, kind: str) -> None:
@@ -109,17 +109,17 @@ class Made:
             machine.checkpoint()
         elif index == 30 and kind == "copied":
             # The whole WAL is copied, but a reader prevents emptying it, so new frames follow the copied ones.
-            with reader.snapshot():
-                reader.applied()
-                schema.copy_log(machine._db, machine._path, wait=False)
+            with reader.transaction():
+                reader.applied_position()
+                schema.checkpoint_wal(machine._db, machine._path, wait=False)
         elif index == 30 and kind == "partly copied":
-            with reader.snapshot():
-                reader.applied()
-                machine.apply(31, 1, [entry(31)])
-                assert not schema.copy_log(machine._db, machine._path, wait=False)
+            with reader.transaction():
+                reader.applied_position()
+                machine.apply(31, 1, [random_envelope(31)])
+                assert not schema.checkpoint_wal(machine._db, machine._path, wait=False)
 
-    def regions(self, name: str, step: int) -> Iterator[int]:
-        size = (self.folder / name).stat().st_size
+    def offsets_to_corrupt(self, name: str, step: int) -> Iterator[int]:
+        size = (self.directory / name).stat().st_size
         yield from (at for at in (0, 16, 20, 24, 31, 32, 36, 48, 56, 100, 516, 532, 4096, 4100) if at < size)
         yield from range(step, size, step)
 
@@ -127,95 +127,97 @@ class Made:
 @pytest.fixture(scope="module")
 def memory() -> Iterator[Path]:
     """A directory in RAM if possible, because the tests copy, open and sync thousands of files."""
-    place = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
-    with tempfile.TemporaryDirectory(dir=place) as folder:
-        yield Path(folder)
+    parent = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+    with tempfile.TemporaryDirectory(dir=parent) as directory:
+        yield Path(directory)
 
 
-@pytest.fixture(scope="module", params=first(1, ["killed", "closed", "copied", "partly copied"]))
-def made(request: pytest.FixtureRequest, memory: Path) -> Made:
-    folder = memory / request.param
-    folder.mkdir()
-    return Made(folder, kind=request.param)
+@pytest.fixture(scope="module", params=quick_first(1, ["killed", "closed", "copied", "partly copied"]))
+def made(request: pytest.FixtureRequest, memory: Path) -> StoppedState:
+    directory = memory / request.param
+    directory.mkdir()
+    return StoppedState(directory, kind=request.param)
 
 
-def judge(made: Made, folder: Path, opener: Callable[[Path], StateMachine] = machine_at) -> str:
+def open_and_classify(
+    state: StoppedState, directory: Path, opener: Callable[[Path], StateMachine] = open_machine
+) -> str:
     """Open a corrupt state. Return "refused", "found by a read", or "index N" if it is intact up to entry N. Raise
     AssertionError if its rows match no entry."""
     try:
-        machine = opener(folder / "state.db")
+        machine = opener(directory / "state.db")
     except CorruptData as error:
         if "state.db" not in error.detail:
             raise
         return "refused"
     try:
         found = machine.applied_index
-        assert rows(folder / "state.db") == made.history[found], f"wrong rows at index {found}"
+        assert hash_rows(directory / "state.db") == state.history[found], f"wrong rows at index {found}"
         for index in range(found + 1, ENTRIES + 1):
-            machine.apply(index, 1, [entry(index)])
+            machine.apply(index, 1, [random_envelope(index)])
         machine.checkpoint()
-        assert rows(folder / "state.db") == made.history[ENTRIES]
+        assert hash_rows(directory / "state.db") == state.history[ENTRIES]
     except CorruptData as error:
         if "state.db-packs" not in error.detail:
             raise
-        with closing(Reader(folder / "state.db")) as reader:
+        with closing(Reader(directory / "state.db")) as reader:
             assert reader.verify_contents(0)[2], "the scrub does not find it"
         return "found by a read"
     finally:
         machine.close()
-    again = StateMachine(folder / "state.db")
+    again = StateMachine(directory / "state.db")
     assert again.applied_index == ENTRIES
     again.close()
     return f"index {found}"
 
 
-def damage_all(
-    made: Made, folder: Path, names: Sequence[str], step: int, opener: Callable[[Path], StateMachine]
+def try_all_corruptions(
+    state: StoppedState, directory: Path, names: Sequence[str], step: int, opener: Callable[[Path], StateMachine]
 ) -> int:
-    told: dict[str, int] = {}
+    counts: dict[str, int] = {}
     for name in names:
-        if not (made.folder / name).exists():
+        if not (state.directory / name).exists():
             continue
-        for kind, damage in DAMAGES.items():
-            for at in [0] if kind == "delete" else made.regions(name, step):
-                shutil.rmtree(folder, ignore_errors=True)
-                shutil.copytree(made.folder, folder)
-                damage(folder / name, at)
+        for kind, corrupt in CORRUPTIONS.items():
+            for at in [0] if kind == "delete" else state.offsets_to_corrupt(name, step):
+                shutil.rmtree(directory, ignore_errors=True)
+                shutil.copytree(state.directory, directory)
+                corrupt(directory / name, at)
                 try:
-                    what = judge(made, folder, opener)
+                    what = open_and_classify(state, directory, opener)
                 except (AssertionError, CorruptData, sqlite3.Error) as error:
                     raise AssertionError(f"{kind} {name} at {at}: {error}") from error
-                told[f"{kind} {name}: {what}"] = told.get(f"{kind} {name}: {what}", 0) + 1
-    print("\n".join(f"{number:5} {what}" for what, number in sorted(told.items())))
-    return sum(told.values())
+                counts[f"{kind} {name}: {what}"] = counts.get(f"{kind} {name}: {what}", 0) + 1
+    print("\n".join(f"{number:5} {what}" for what, number in sorted(counts.items())))
+    return sum(counts.values())
 
 
-def test_undamaged_it_is_whole(made: Made, memory: Path) -> None:
+def test_intact_state_opens_at_the_last_entry(made: StoppedState, memory: Path) -> None:
     shutil.rmtree(memory / "copy", ignore_errors=True)
-    shutil.copytree(made.folder, memory / "copy")
-    assert judge(made, memory / "copy") == f"index {ENTRIES}"
+    shutil.copytree(made.directory, memory / "copy")
+    assert open_and_classify(made, memory / "copy") == f"index {ENTRIES}"
 
 
-def test_damage_is_refused_or_does_no_harm(made: Made, memory: Path) -> None:
-    assert damage_all(made, memory / "copy", FILES, 97_003, machine_at) > 100
+def test_corruption_is_detected_or_harmless(made: StoppedState, memory: Path) -> None:
+    assert try_all_corruptions(made, memory / "copy", FILES, 97_003, open_machine) > 100
 
 
-class Unchecked(StateMachine):
+class UnverifiedMachine(StateMachine):
     """A state machine that opens its database without verifying the page checksums."""
 
     def __init__(self, path: Path) -> None:
         hidden = path.rename(path.with_suffix(".hidden"))
-        page_checksums.PageSums(path).begin()  # as if nothing had been checkpointed yet
+        page_checksums.PageChecksums(path).create()  # as if nothing had been checkpointed yet
         hidden.rename(path)
         super().__init__(path)
 
 
-def test_without_checksums_wrong_rows_are_found(memory: Path) -> None:
+def test_corrupt_rows_are_served_without_page_checksums(memory: Path) -> None:
     """Validates the test harness: SQLite alone serves corrupt data, and ``open_and_classify`` notices."""
     (memory / "unchecked").mkdir()
-    made = Made(memory / "unchecked", kind="closed")
+    state = StoppedState(memory / "unchecked", kind="closed")
     with pytest.raises(AssertionError, match=r"(flip|zero) state\.db at"):
-        damage_all(made, memory / "copy", ("state.db",), 30_011, Unchecked)
+        try_all_corruptions(state, memory / "copy", ("state.db",), 30_011, UnverifiedMachine)
 
 
 def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None:
@@ -225,21 +227,21 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
         return next(first for first in range(1, 10**6, 7) if machine.verify_pages(first, 7) < 7)
 
     path = tmp_path / "state.db"
-    with closing(machine_at(path)) as machine, closing(Reader(path)) as reader:
+    with closing(open_machine(path)) as machine, closing(Reader(path)) as reader:
         for index in range(1, ENTRIES + 1):
             if index % 10 == 5:
-                with reader.snapshot():
-                    reader.applied()
-                    machine.apply(index, 1, [entry(index)])
+                with reader.transaction():
+                    reader.applied_position()
+                    machine.apply(index, 1, [random_envelope(index)])
                     machine.checkpoint()
                     verify()
             else:
-                machine.apply(index, 1, [entry(index)])
+                machine.apply(index, 1, [random_envelope(index)])
             if index % 10 == 0:
                 machine.checkpoint()
             assert verify() > 1 or index < 10
         page = path.stat().st_size // page_checksums.PAGE_BYTES // 2
-        flip(path, page * page_checksums.PAGE_BYTES + 100)
+        flip_bit(path, page * page_checksums.PAGE_BYTES + 100)
         with pytest.raises(
             CorruptData, match=f"page {page + 1}, at offset {page * page_checksums.PAGE_BYTES}, is corrupt"
         ):
@@ -247,42 +249,44 @@ def test_pages_are_verified_while_the_database_is_in_use(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("shorter", [False, True])
-def test_checksums_that_a_crash_took_are_made_again(tmp_path: Path, shorter: bool) -> None:
+def test_checksums_lost_in_a_crash_are_rewritten(tmp_path: Path, shorter: bool) -> None:
     """The crash preserved the new header but not the checksums; with ``shorter``, not the file's length either."""
     live, dead = tmp_path / "live", tmp_path / "dead"
     live.mkdir()
-    machine = StateMachine(live / "state.db", version=FORMAT_VERSION, packs=PackSizes(least=100_000))
-    machine.apply(1, 1, [entry(1)])
+    machine = StateMachine(live / "state.db", version=FORMAT_VERSION, packs=PackSizes(content_bytes_min=100_000))
+    machine.apply(1, 1, [random_envelope(1)])
     machine.checkpoint()
     before = (live / "state.db-sums").read_bytes()
     with closing(Reader(live / "state.db")) as reader:
         machine.apply(2, 1, [encode(Envelope(CommitFile("/large", 30_000, data=bytes(30_000)), 2))])
-        with reader.snapshot():
-            reader.applied()  # an open read transaction prevents emptying the WAL
+        with reader.transaction():
+            reader.applied_position()  # an open read transaction prevents emptying the WAL
             machine.checkpoint()
             shutil.copytree(live, dead)
     machine.close()
     after = (dead / "state.db-sums").read_bytes()
-    assert after[page_checksums._SUMS_AT :] != before[page_checksums._SUMS_AT :]
+    assert after[page_checksums._CHECKSUMS_OFFSET :] != before[page_checksums._CHECKSUMS_OFFSET :]
     assert len(before) < len(after)
     old = before if shorter else before.ljust(len(after), b"\0")
-    (dead / "state.db-sums").write_bytes(after[: page_checksums._SUMS_AT] + old[page_checksums._SUMS_AT :])
+    (dead / "state.db-sums").write_bytes(
+        after[: page_checksums._CHECKSUMS_OFFSET] + old[page_checksums._CHECKSUMS_OFFSET :]
+    )
     for index in (3, 4):
-        machine = machine_at(dead / "state.db")
-        machine.apply(index, 1, [entry(index)])
+        machine = open_machine(dead / "state.db")
+        machine.apply(index, 1, [random_envelope(index)])
         machine.checkpoint()
         machine.close()
 
 
 @pytest.mark.deep
-def test_a_database_of_more_than_a_gibibyte_opens(tmp_path: Path) -> None:
+def test_database_larger_than_1_gib_opens(tmp_path: Path) -> None:
     """SQLite skips the page at that offset, so it never gets a checksum."""
     path = tmp_path / "state.db"
     with closing(StateMachine(path, version=FORMAT_VERSION)) as machine:
         for content in range(1, 18):
             with machine.local_transaction() as (db, _):
                 db.execute("INSERT INTO content VALUES (?, zeroblob(?))", (content, 2**26))
-            assert machine.empty_log()
+            assert machine.empty_wal()
     with closing(StateMachine(path)) as machine:
         assert machine.verify_pages(page_checksums.LOCK_PAGE - 1, 3) == 3
     path.unlink()

@@ -18,29 +18,31 @@ from raftfs.server.state import (
     SetClock,
     SetSettings,
     StateMachine,
-    SwitchVersion,
+    SwitchFormat,
     Transaction,
 )
-from tests.server.state.driver import Driver, in_format
+from tests.server.state.driver import Driver, open_test_machine
 
 MINUTE_MS = 60_000
 DAY_MS = 86_400_000
 NOON_MS = 1_800_000_000_000 - 1_800_000_000_000 % DAY_MS + DAY_MS // 2
 
 
-def few_events(path: Path) -> Driver:
-    return Driver(path / "state.db", lambda file: in_format(file, events_min=2, event_age_ms_max=10 * MINUTE_MS))
+def driver_with_few_events(path: Path) -> Driver:
+    return Driver(
+        path / "state.db", lambda file: open_test_machine(file, events_min=2, event_age_ms_max=10 * MINUTE_MS)
+    )
 
 
-def make(driver: Driver, *times_ms: int) -> None:
+def create_directories_at(driver: Driver, *times_ms: int) -> None:
     """Create one directory, and thus one revision, at each of these times after noon."""
     for time_ms in times_ms:
         driver.do(MakeDirectory(f"/{driver.machine.revision + 1}"), at_ms=NOON_MS + time_ms)
 
 
-def test_times_of_events_are_exact_and_older_ones_are_of_their_minute(tmp_path: Path) -> None:
-    with few_events(tmp_path) as driver:
-        make(driver, 0, 10_000, 70_000, 80_000, 5 * MINUTE_MS, DAY_MS, DAY_MS + 10_000)
+def test_recent_times_are_exact_and_older_times_round_down_to_the_minute(tmp_path: Path) -> None:
+    with driver_with_few_events(tmp_path) as driver:
+        create_directories_at(driver, 0, 10_000, 70_000, 80_000, 5 * MINUTE_MS, DAY_MS, DAY_MS + 10_000)
         assert driver.reader.events(5), "the older ones are gone"
         with pytest.raises(Pruned):
             driver.reader.events(4)
@@ -50,12 +52,12 @@ def test_times_of_events_are_exact_and_older_ones_are_of_their_minute(tmp_path: 
             assert driver.reader.revision_at(NOON_MS + time_ms) == revision, time_ms
 
 
-def test_minutes_go_with_the_history(tmp_path: Path) -> None:
-    with few_events(tmp_path) as driver:
+def test_minutes_are_pruned_with_the_history(tmp_path: Path) -> None:
+    with driver_with_few_events(tmp_path) as driver:
         driver.do(SetSettings({"history_age_s": 3600}))
-        make(driver, 0, MINUTE_MS, 2 * MINUTE_MS)
+        create_directories_at(driver, 0, MINUTE_MS, 2 * MINUTE_MS)
         driver.do(Remove("/1"), at_ms=NOON_MS + 3 * MINUTE_MS)
-        make(driver, 4 * MINUTE_MS, 10 * DAY_MS, 20 * DAY_MS, 30 * DAY_MS)
+        create_directories_at(driver, 4 * MINUTE_MS, 10 * DAY_MS, 20 * DAY_MS, 30 * DAY_MS)
         driver.do(Prune(), at_ms=NOON_MS + 40 * DAY_MS)
         with pytest.raises(Pruned):
             driver.reader.revision_at(NOON_MS + MINUTE_MS)
@@ -63,26 +65,26 @@ def test_minutes_go_with_the_history(tmp_path: Path) -> None:
         assert driver.reader.revision_at(NOON_MS + 10 * DAY_MS) == 5
 
 
-def test_a_clock_that_is_set_back_leaves_no_minutes_to_come(tmp_path: Path) -> None:
-    with few_events(tmp_path) as driver:
-        make(driver, 0, 365 * DAY_MS)
+def test_setting_the_clock_back_deletes_future_minutes(tmp_path: Path) -> None:
+    with driver_with_few_events(tmp_path) as driver:
+        create_directories_at(driver, 0, 365 * DAY_MS)
         assert driver.do(SetClock(NOON_MS + MINUTE_MS), at_ms=NOON_MS).code is Code.OK
-        make(driver, 2 * MINUTE_MS, 3 * MINUTE_MS, DAY_MS, 2 * DAY_MS)
+        create_directories_at(driver, 2 * MINUTE_MS, 3 * MINUTE_MS, DAY_MS, 2 * DAY_MS)
         assert driver.reader.revision_at(NOON_MS + 3 * MINUTE_MS) == 3
         assert driver.reader.revision_at(NOON_MS + 4 * MINUTE_MS) == 4
 
 
-def test_the_switch_from_an_older_format_fills_both_tables_from_the_events(tmp_path: Path) -> None:
+def test_format_switch_backfills_minutes_and_removals_from_events(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", lambda path: StateMachine(path, version=3)) as driver:
-        make(driver, 0, MINUTE_MS, 2 * MINUTE_MS)
+        create_directories_at(driver, 0, MINUTE_MS, 2 * MINUTE_MS)
         for path in ("/a/name", "/b/name", "/c"):
             driver.put(path, path.encode(), parents=True)
         with pytest.raises(UpgradeUnfinished, match="format 4"):
-            driver.reader.removals("/", limit=9)
+            driver.reader.recent_deletions("/", limit=9)
         driver.do(Transaction([], [Remove("/a/name"), Remove("/b/name")]))
         driver.do(Remove("/c"))
-        assert driver.do(SwitchVersion(3, FORMAT_VERSION)).code is Code.OK
-        removed = driver.reader.removals("/", limit=9).entries
+        assert driver.do(SwitchFormat(3, FORMAT_VERSION)).code is Code.OK
+        removed = driver.reader.recent_deletions("/", limit=9).entries
         assert [one.stat.path for one in removed] == ["/c", "/b/name", "/a/name"]
         assert [driver.read(one.stat.path, one.at) for one in removed] == [b"/c", b"/b/name", b"/a/name"]
         with closing(sqlite3.connect(tmp_path / "state.db")) as db:

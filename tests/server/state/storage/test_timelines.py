@@ -10,14 +10,14 @@ from pathlib import Path
 import pytest
 
 from raftfs.errors import Diverged
-from raftfs.server.state import CommitFile, Envelope, StateMachine, SwitchVersion, encode
-from raftfs.server.state.commands import Leap, Prune
-from tests.server.state.driver import Driver, in_format
+from raftfs.server.state import CommitFile, Envelope, StateMachine, SwitchFormat, encode
+from raftfs.server.state.commands import ClockStep, Prune
+from tests.server.state.driver import Driver, open_test_machine
 
 
-def write(driver: Driver, term: int, time_ms: int, leap: Leap | None = None) -> tuple[int, str | None]:
+def write(driver: Driver, term: int, time_ms: int, clock_step: ClockStep | None = None) -> tuple[int, str | None]:
     """Apply a write, and return the bookmark after it."""
-    command = encode(Envelope(CommitFile("/f", 0, data=b""), time_ms, leap=leap))
+    command = encode(Envelope(CommitFile("/f", 0, data=b""), time_ms, clock_step=clock_step))
     driver.machine.apply(driver.machine.applied_index + 1, term, [command])
     return driver.machine.revision, driver.reader.timeline(driver.machine.revision)
 
@@ -60,7 +60,7 @@ def test_a_clock_step_starts_a_timeline_without_an_election(twins: tuple[Driver,
     """Models virtual machines restored with their memory. The step arrives with a command that changes nothing."""
     original, restored = twins
     lost = write(original, 1, 3)
-    restored.entry(encode(Envelope(Prune(), 90_000, leap=Leap(2, 89_998))))
+    restored.apply_entry(encode(Envelope(Prune(), 90_000, clock_step=ClockStep(2, 89_998))))
     restored.reopen()
     write(restored, 1, 90_001)
     with pytest.raises(Diverged):
@@ -70,7 +70,7 @@ def test_a_clock_step_starts_a_timeline_without_an_election(twins: tuple[Driver,
 def test_revisions_from_before_the_switch_get_a_timeline(tmp_path: Path) -> None:
     with Driver(tmp_path / "state.db", partial(StateMachine, version=4)) as driver:
         assert write(driver, 1, 1) == (1, None)
-        driver.do(SwitchVersion(4, 5))
+        driver.do(SwitchFormat(4, 5))
         assert driver.reader.timeline(0) == driver.reader.timeline(1) is not None
         driver.reader.check_bookmark(1, None)
 
@@ -79,21 +79,21 @@ def test_the_identity_comes_from_the_nonce_and_outlives_its_timeline(tmp_path: P
     identities = set()
     for nonce in (b"a", b"b"):
         with Driver(tmp_path / nonce.hex(), partial(StateMachine, version=4)) as driver:
-            assert driver.reader.identity() is None
-            driver.do(SwitchVersion(4, 5, nonce))
-            identities.add(driver.reader.identity())
+            assert driver.reader.cluster_identity() is None
+            driver.do(SwitchFormat(4, 5, nonce))
+            identities.add(driver.reader.cluster_identity())
     assert len(identities - {None}) == 2
-    with Driver(tmp_path / "state.db", partial(in_format, timelines_max=1)) as driver:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, timelines_max=1)) as driver:
         write(driver, 1, 1)
-        identity = driver.reader.identity()
+        identity = driver.reader.cluster_identity()
         driver.reopen()
         for term in (2, 3):
             write(driver, term, term)
-        assert driver.reader.identity() == identity is not None
+        assert driver.reader.cluster_identity() == identity is not None
 
 
 def test_a_bookmark_whose_timeline_was_pruned_is_rejected(tmp_path: Path) -> None:
-    with Driver(tmp_path / "state.db", partial(in_format, timelines_max=2)) as driver:
+    with Driver(tmp_path / "state.db", partial(open_test_machine, timelines_max=2)) as driver:
         first, second, _ = (write(driver, term, term) for term in (1, 2, 3))
         driver.reader.check_bookmark(*second)
         with pytest.raises(Diverged):

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from raftfs.server.state.commands import Code
-from raftfs.server.state.storage.idempotency import Sessions
+from raftfs.server.state.storage.idempotency import IdempotencyStore
 from raftfs_cli.main import main
 
 
-def _remember(self: Sessions, key: str, fingerprint: bytes, code: Code, encoded: bytes) -> None:
+def _remember(self: IdempotencyStore, key: str, fingerprint: bytes, code: Code, encoded: bytes) -> None:
     pass
 
 
-Sessions.remember = _remember  # type: ignore[method-assign]
+IdempotencyStore.store_result = _remember  # type: ignore[method-assign]
 main()

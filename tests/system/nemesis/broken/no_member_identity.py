@@ -7,9 +7,9 @@ from raftfs_cli.main import main
 
 
 def _admit(self: Roster, name: str, uuid: str, fresh: bool) -> str | None:
-    self._seen[name] = uuid
+    self._admitted_uuids[name] = uuid
     if fresh:
-        self._without_data.add(name)
+        self._seen_empty.add(name)
     return None if name in self.other_members else f"{name!r} is not a member"
 
 

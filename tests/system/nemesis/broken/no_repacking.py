@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from raftfs.server.state.storage.repacking import Repacking
+from raftfs.server.state.storage.repacking import Repacker
 from raftfs_cli.main import main
 
 
-def _step(self: Repacking, *arguments: object, **options: object) -> bool:
+def _step(self: Repacker, *arguments: object, **options: object) -> bool:
     return False
 
 
-Repacking.step = _step  # type: ignore[method-assign]
+Repacker.step = _step  # type: ignore[method-assign]
 main()

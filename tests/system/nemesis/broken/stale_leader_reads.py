@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from raftfs.server.consensus.core.read_index import ReadIndex, _answer
+from raftfs.server.consensus.core.read_index import ReadIndex, _run_callbacks
 from raftfs_cli.main import main
 
 
-def _begin_sure_round(self: ReadIndex) -> None:
+def _skip_confirmation_round(self: ReadIndex) -> None:
     callbacks, self._waiting = self._waiting, []
-    _answer(callbacks, self._state.commit_index)
+    _run_callbacks(callbacks, self._state.commit_index)
 
 
-ReadIndex._begin_round = _begin_sure_round  # type: ignore[method-assign]
+ReadIndex._start_round = _skip_confirmation_round  # type: ignore[method-assign]
 main()
