@@ -26,7 +26,7 @@ from pydantic import (
 )
 
 from raftfs.errors import ConfigError as ConfigError
-from raftfs.models.validation import describe_errors
+from raftfs.models.validation import wrong_fields
 from raftfs.net.addresses import in_the_clear as in_the_clear
 from raftfs.net.addresses import is_loopback as is_loopback
 from raftfs.net.addresses import split_address as split_address
@@ -72,7 +72,7 @@ def checked(kind: type[T], values: Mapping[str, object], refuse: Callable[[str],
     try:
         found: T = _adapter(kind).validate_python(values)
     except ValidationError as error:
-        raise refuse(_misplaced_key(error, model(kind)) or describe_errors(error, model(kind))) from None
+        raise refuse(_misplaced_key(error, model(kind)) or wrong_fields(error, model(kind))) from None
     return found
 
 

@@ -234,10 +234,10 @@ def _describe_bug(error: BaseException) -> str:
     if "pydantic" in sys.modules:  # otherwise pydantic cannot be the source, and importing it is slow
         from pydantic import BaseModel, ValidationError
 
-        from raftfs.models.validation import describe_errors
+        from raftfs.models.validation import wrong_fields
 
         if isinstance(error, ValidationError):
-            return f"invalid {error.title}: {describe_errors(error, BaseModel)}"
+            return f"invalid {error.title}: {wrong_fields(error, BaseModel)}"
     if type(error).__module__.startswith("msgspec"):
         return f"invalid data: {describe_decode_error(error)}"
     return f"{type(error).__name__}: {error}"

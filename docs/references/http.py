@@ -8,7 +8,7 @@ from typing import Any
 
 from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
-from raftfs.server.api.openapi import openapi_document
+from raftfs.server.api.openapi import document
 
 CLIENT_ONLY_CODES = frozenset({"bad_answer", "not_trusted", "config_error", "cluster_error"})
 
@@ -61,12 +61,12 @@ def render_operations() -> str:
 
 def render_models() -> str:
     """Return a section for each JSON object."""
-    schemas = openapi_document()["components"]["schemas"]
+    schemas = document()["components"]["schemas"]
     return join(*(join(f"### `{name}`", _render_model(schema)) for name, schema in sorted(schemas.items())))
 
 
 def _iter_operations() -> Iterator[tuple[str, str, dict[str, Any]]]:
-    for path, methods in openapi_document()["paths"].items():
+    for path, methods in document()["paths"].items():
         for method, operation in methods.items():
             yield path, method.upper(), operation
 

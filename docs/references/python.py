@@ -16,7 +16,7 @@ import raftfs
 from docs.references.http import describe_error
 from docs.references.markdown import escape, join, link, render_docstring, table
 from raftfs.errors import BY_CODE, RaftfsError
-from raftfs.server.api.openapi import openapi_document
+from raftfs.server.api.openapi import document
 
 CONSTRUCTORS = {"Node": "Node(config: NodeConfig)", "NodeConfig": "NodeConfig(**keys)"}
 """Shown instead of constructor signatures that only the type checker understands."""
@@ -56,7 +56,7 @@ def render_names(*names: str, level: str = "##") -> str:
 
 def render_api_objects() -> str:
     """Return a table of the types of ``raftfs`` that are objects of the HTTP API."""
-    known = openapi_document()["components"]["schemas"]
+    known = document()["components"]["schemas"]
     rows = [
         (link(name, "http.md"), escape(re.split(r"(?<=\.)\s", known[name]["description"])[0]))
         for name in sorted(raftfs.__all__)
@@ -162,9 +162,7 @@ def _render_callable(call: Callable[..., Any], name: str) -> str:
     signature = _format_signature(call, name)
     start = "async def" if inspect.iscoroutinefunction(call) else "def"
     models = [
-        link(each, "http.md")
-        for each in openapi_document()["components"]["schemas"]
-        if re.search(rf"\b{each}\b", signature)
+        link(each, "http.md") for each in document()["components"]["schemas"] if re.search(rf"\b{each}\b", signature)
     ]
     return join(
         f"```python\n{start} {signature}: ...\n```",

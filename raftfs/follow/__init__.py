@@ -6,9 +6,9 @@ This must never happen: a change is applied twice or omitted, readers of the sta
 had, or data that only one cluster has is overwritten.
 """
 
-from raftfs.follow.bandwidth_limit import RateLimit
+from raftfs.follow.bandwidth_limit import Rate
 from raftfs.follow.lag import measure_lag
-from raftfs.follow.roles import detach, follow, forget_target, promote, start_failback, switch_over
+from raftfs.follow.roles import change_sites, detach, follow, forget_target, go_back, promote
 from raftfs.follow.target import read_status
 from raftfs.models.replication import FailedPath, FollowStatus, Lag, Marker
 
@@ -17,13 +17,13 @@ __all__ = [
     "FollowStatus",
     "Lag",
     "Marker",
-    "RateLimit",
+    "Rate",
+    "change_sites",
     "detach",
     "follow",
     "forget_target",
+    "go_back",
     "measure_lag",
     "promote",
     "read_status",
-    "start_failback",
-    "switch_over",
 ]

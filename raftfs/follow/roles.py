@@ -20,7 +20,7 @@ from raftfs.errors import (
     StorageFull,
 )
 from raftfs.follow import advice, snapshots
-from raftfs.follow.bandwidth_limit import BandwidthLimiter, RateLimit
+from raftfs.follow.bandwidth_limit import BandwidthLimiter, Rate
 from raftfs.follow.batch import normalize_roots
 from raftfs.follow.cluster_settings import EXTRAS
 from raftfs.follow.contents import SourceReader
@@ -49,11 +49,11 @@ _DEFAULT_JOBS: Final = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
 
 
 async def follow(
-    source: AsyncClient, target: AsyncClient, roots: Iterable[StorePath] = ("/",), *, rates: Sequence[RateLimit] = (),
+    source: AsyncClient, target: AsyncClient, tops: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
     jobs: int = _DEFAULT_JOBS, extras: Collection[str] | None = None, compare: bool = False, once: bool = False,
     change_paths: bool = False, reseed: bool = False, delete_before: bool = False,
 ) -> Marker:  # fmt: skip
-    """Replicate the paths ``roots`` from ``source`` to ``target`` until the target is promoted, then return its marker.
+    """Replicate the paths ``tops`` from ``source`` to ``target`` until the target is promoted, then return its marker.
     Wait while another replicator holds the lease or a cluster is unreachable.
 
     - ``rates``: bandwidth limits for file contents. ``jobs``: the number of concurrent transfers.
@@ -72,7 +72,7 @@ async def follow(
         raise InvalidRequest(f"{', '.join(unknown)} cannot be replicated; choose from: {', '.join(EXTRAS)}")
     if compare + change_paths + reseed + delete_before > 1:
         raise InvalidRequest("choose only one of compare, change_paths, reseed and delete_before")
-    chosen, reader = normalize_roots(roots), SourceReader(source, BandwidthLimiter(rates), jobs)
+    chosen, reader = normalize_roots(tops), SourceReader(source, BandwidthLimiter(rates), jobs)
     standby = await retry_until_result(lambda: Standby.load(target))
     await retry_until_result(lambda: _require_admin(target))
     replicator = Replicator(reader, standby, chosen, extras, accepts_loss=compare)
@@ -235,7 +235,7 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
     return marker
 
 
-async def start_failback(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
+async def go_back(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
     """Make the old source (``target``) a read-only standby of the promoted ``source``, and return the replicated paths.
     ``follow`` then merges the target's unreplicated changes into the source, which needs ``admin:/`` on both.
 
@@ -285,7 +285,7 @@ async def _is_old_source(new: Standby, old: Standby) -> bool:
     )
 
 
-async def switch_over(source: AsyncClient, target: AsyncClient, *, jobs: int = _DEFAULT_JOBS) -> Marker:
+async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = _DEFAULT_JOBS) -> Marker:
     """Swap the roles without data loss: make the source read-only, replicate the remaining changes, promote the
     standby, and return its marker. ``follow`` then runs in the opposite direction. An interrupted switchover can be
     repeated. Raises Conflict, leaving the source writable, if replication has skipped files."""

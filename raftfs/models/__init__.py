@@ -13,7 +13,7 @@ from typing import Annotated, Final, Literal, Self
 from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from raftfs import limits
-from raftfs.models.validation import describe_errors as describe_errors
+from raftfs.models.validation import wrong_fields as wrong_fields
 from raftfs.net.tokens import HOLD_PREFIX as HOLD_PREFIX
 
 Consistency = Literal["linearizable", "bounded", "stale"]

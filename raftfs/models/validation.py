@@ -36,7 +36,7 @@ def build_model(model: Callable[P, Model], *args: P.args, **values: P.kwargs) ->
     try:
         return model(*args, **values)
     except ValidationError as error:
-        raise InvalidRequest(describe_errors(error, cast("type[BaseModel]", model))) from None
+        raise InvalidRequest(wrong_fields(error, cast("type[BaseModel]", model))) from None
 
 
 def parse_json_body(model: type[Model], data: bytes) -> Model:
@@ -44,10 +44,10 @@ def parse_json_body(model: type[Model], data: bytes) -> Model:
     try:
         return model.model_validate_json(data.removeprefix(codecs.BOM_UTF8), strict=True)
     except ValidationError as error:
-        raise InvalidRequest(f"invalid request body: {describe_errors(error, model)}") from None
+        raise InvalidRequest(f"invalid request body: {wrong_fields(error, model)}") from None
 
 
-def describe_errors(error: ValidationError, model: type[BaseModel]) -> str:
+def wrong_fields(error: ValidationError, model: type[BaseModel]) -> str:
     """Describe the first five invalid fields, each with the reason. ``model`` is the class that rejected the values."""
     return "; ".join(": ".join(_describe_error(one, model)) for one in error.errors()[:5])
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client.http.request import Request
-from raftfs.follow import detach, follow, promote, read_status, start_failback
+from raftfs.follow import detach, follow, go_back, promote, read_status
 from raftfs.follow.retry_loop import REPLICATOR_LEASE
 from raftfs.models import UploadList
 from raftfs.s3.notify.position import PositionFile
@@ -90,7 +90,7 @@ async def test_failback_to_a_cluster_restored_from_a_backup_merges_both_trees(cl
     await catch_up((lost, standby))
     await promote(standby)
     await restored.write("/after the restore", b"new")
-    await catch_up((standby, restored), await start_failback(standby, restored))
+    await catch_up((standby, restored), await go_back(standby, restored))
     expected = {"/old": b"/old", "/changed": b"/changed", "/late": b"late", "/after the restore": b"new"}
     assert await read_files(standby) == await read_files(restored) == expected
 
@@ -101,7 +101,7 @@ async def test_failback_with_once_returns_after_the_merged_files_are_replicated_
     await catch_up((a, b))
     await promote(b)
     await a.write("/late", bytes(limits.CHUNK_BYTES))
-    await start_failback(b, a)
+    await go_back(b, a)
     if has_service:
         async with running_replicator(b, a):
             await catch_up((b, a))

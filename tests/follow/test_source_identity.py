@@ -9,7 +9,7 @@ import pytest
 
 from raftfs import errors
 from raftfs.client.doctor import diagnose
-from raftfs.follow import RateLimit, detach, follow, measure_lag, promote, read_status, start_failback, switch_over
+from raftfs.follow import Rate, change_sites, detach, follow, go_back, measure_lag, promote, read_status
 from tests.follow.clusters import read_files
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
@@ -30,17 +30,17 @@ async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clus
             with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
                 await catch_up((other, target), **options)
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
-            await switch_over(other, target)
+            await change_sites(other, target)
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
             await measure_lag(other, before.marker, target)
     after = await read_status(target)
     assert (after.version, after.newest) == (before.version, before.newest)
     await promote(target)
     with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
-        await start_failback(target, older)
+        await go_back(target, older)
     with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
-        await switch_over(newer, target)
-    await catch_up((target, source), await start_failback(target, source))
+        await change_sites(newer, target)
+    await catch_up((target, source), await go_back(target, source))
 
 
 async def test_empty_source_is_distinguished_from_another_cluster_with_the_same_id(clusters):
@@ -123,7 +123,7 @@ async def test_rollback_is_detected_during_an_incomplete_initial_copy(clusters):
     original, target = await clusters.new("a", "/kept"), await clusters.new("b")
     saved = clusters.log_length(original)
     await original.write("/lost", bytes(9_000_000))
-    running = asyncio.create_task(follow(original, target, rates=[RateLimit(10)]))
+    running = asyncio.create_task(follow(original, target, rates=[Rate(10)]))
     await wait_for_status(target, lambda status: status.marker and status.marker.goal)
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)

@@ -10,7 +10,7 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Transaction
-from raftfs.follow import RateLimit, follow, promote, read_status
+from raftfs.follow import Rate, follow, promote, read_status
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
 WRITES = (
@@ -72,7 +72,7 @@ async def stall_in_large_change(sites, tasks: asyncio.TaskGroup) -> asyncio.Task
                 txn.write(f"/new/f{number}", b"", parents=True)
     await source.write("/new/z", bytes(2 * limits.CHUNK_BYTES))
     await source.rename("/new", "/team", replace=True)
-    running = tasks.create_task(follow(*sites, ["/team"], rates=[RateLimit(10)]))
+    running = tasks.create_task(follow(*sites, ["/team"], rates=[Rate(10)]))
     await wait_for_status(target, lambda status: status.is_hidden)
     return running
 

@@ -20,7 +20,7 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, RateLimit
+    from raftfs.follow import FailedPath, FollowStatus, Lag, Marker, Rate
 
 _REPLICATION_OPTIONS: Final = {"--from", "--to", "PATH", "--rate", "--with", "--once"}
 _OPTIONS_BY_MODE: Final = {
@@ -176,7 +176,7 @@ class _ClusterPair:
             lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
             return _show_state(marker, await self._failed_paths(), *lines)
         if mode == "--back":
-            paths = await following.start_failback(self.source, self.target, force=force)
+            paths = await following.go_back(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
         _show_state(marker, failures := await self._failed_paths())
         if failures and how["once"]:
@@ -206,10 +206,10 @@ class _ClusterPair:
         _show_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
     async def _promote(self, jobs: int) -> None:
-        from raftfs.follow import promote, read_status, switch_over
+        from raftfs.follow import change_sites, promote, read_status
 
         if self.has_source:
-            marker = await switch_over(self.source, self.target, jobs=jobs)
+            marker = await change_sites(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
             return _show_state(marker, await self._failed_paths(), line)
         lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
@@ -266,8 +266,8 @@ def _reported_lag_and_age_s(status: FollowStatus) -> tuple[Lag, float] | tuple[N
     return next(((one.lag, one.age_s) for one in status.lags if one.target == status.cluster_id), (None, None))
 
 
-def _parse_rate(text: str) -> RateLimit:
-    from raftfs.follow import RateLimit
+def _parse_rate(text: str) -> Rate:
+    from raftfs.follow import Rate
 
     found = re.fullmatch(r"(?:([01]?[0-9]|2[0-3]):([0-5][0-9])-([01]?[0-9]|2[0-4]):([0-5][0-9])=)?(.*)", text)
     if found is None or not (size := amounts.parse_size(found[5].upper())):
@@ -275,7 +275,7 @@ def _parse_rate(text: str) -> RateLimit:
             f"--rate {text} is not a valid rate: specify bytes per second, such as 50M or 08:00-18:00=5M"
         )
     first, minute, last, last_minute = (int(number or 0) for number in found.groups()[:4])
-    return RateLimit(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
+    return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 
 
 def _describe_report(lag: Lag) -> str:

@@ -36,14 +36,14 @@ def tx(
     from pydantic import ValidationError
 
     from raftfs.client import Transaction
-    from raftfs.models import describe_errors
+    from raftfs.models import wrong_fields
     from raftfs.models.transactions import TransactionRequest
 
     data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     try:
         request = TransactionRequest.model_validate_json(text_files.decode(data))
     except ValidationError as error:
-        raise InvalidRequest(f"invalid transaction: {describe_errors(error, TransactionRequest)}") from None
+        raise InvalidRequest(f"invalid transaction: {wrong_fields(error, TransactionRequest)}") from None
     except text_files.NotTextError as error:
         raise InvalidRequest(f"invalid transaction: {error}") from None
 

@@ -15,7 +15,7 @@ from pydantic import BaseModel, ValidationError
 from raftfs import errors, paths
 from raftfs.errors import AlreadyExists, BadAnswer, LeaseLost, PreconditionFailed, RaftfsError, RangeNotSatisfiable
 from raftfs.limits import CLIENT_ANSWER_BYTES_MAX
-from raftfs.models import Entry, Problem, describe_errors
+from raftfs.models import Entry, Problem, wrong_fields
 from raftfs.models.validation import error_reason
 from raftfs.net.headers import ENTRY_HEADERS
 from raftfs.outgoing.sessions import NodeResponse, read_body
@@ -166,7 +166,7 @@ def parse_entry(path: str, headers: Mapping[str, str], url: str, size: int | Non
             **{field: value for field, name in _ENTRY_FIELDS if (value := headers.get(name)) is not None},
         )
     except (KeyError, ValueError) as error:
-        problem = describe_errors(error, Entry) if isinstance(error, ValidationError) else error
+        problem = wrong_fields(error, Entry) if isinstance(error, ValidationError) else error
         raise BadAnswer(f"the response from {url} lacks the headers of a raftfs file ({problem})") from None
 
 

@@ -17,7 +17,7 @@ from raftfs.client import AsyncClient
 from raftfs.client.api.leases import HeldLease
 from raftfs.errors import Diverged, InvalidRequest, Pruned, Unavailable
 from raftfs.follow import advice, feed
-from raftfs.follow.bandwidth_limit import BandwidthLimiter, RateLimit
+from raftfs.follow.bandwidth_limit import BandwidthLimiter, Rate
 from raftfs.follow.batch import (
     SINGLE_ENTRY_KINDS,
     is_large_move,
@@ -53,7 +53,7 @@ _PROMOTION_CHECK_S: Final = 60.0  # how often an idle replicator checks whether 
 
 
 async def follow_to_bucket(
-    source: AsyncClient, bucket: Bucket, roots: Iterable[StorePath] = ("/",), *, rates: Sequence[RateLimit] = (),
+    source: AsyncClient, bucket: Bucket, roots: Iterable[StorePath] = ("/",), *, rates: Sequence[Rate] = (),
     jobs: int = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT, compare: bool = False, once: bool = False,
     change_paths: bool = False, reseed: bool = False,
 ) -> MarkerRecord:  # fmt: skip

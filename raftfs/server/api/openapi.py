@@ -46,7 +46,7 @@ class OpenApiRoute(RouteGroup):
         answers={200: ResponseSpec("OpenAPI 3.1", _JSON_TYPE)},
     )
     async def get(self, request: Request) -> Response:
-        spec = await asyncio.to_thread(openapi_document)
+        spec = await asyncio.to_thread(document)
         prefix = request.client.folder or request.headers.get(header_names.PATH_PREFIX, "")
         if prefix and prefix.isascii():  # other bytes may not be encodable as JSON
             spec = spec | {"servers": [{"url": prefix}]}
@@ -54,7 +54,7 @@ class OpenApiRoute(RouteGroup):
 
 
 @cache
-def openapi_document() -> dict[str, Any]:
+def document() -> dict[str, Any]:
     """Return the OpenAPI document, without the URL prefix that a reverse proxy may add."""
     declared = list(all_operations())
     schemas = _ComponentSchemas(declared)

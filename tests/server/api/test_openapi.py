@@ -9,7 +9,7 @@ import pytest
 
 from raftfs.http import HttpMetrics, Request, Response
 from raftfs.http.routes import RequiredAccess
-from raftfs.server.api.openapi import openapi_document
+from raftfs.server.api.openapi import document
 from raftfs.server.api.protocol.operations import ApiOperation, all_operations, operation
 from tests.server.api.calls import ApiDriver
 
@@ -53,7 +53,7 @@ async def test_every_operation_rejects_an_unknown_parameter_and_lists_the_allowe
 async def test_openapi_document_is_served(api: ApiDriver) -> None:
     response = await api.send("GET", "/openapi.json")
     assert (response.status, response.headers["Content-Type"]) == (200, "application/json")
-    assert response.json == openapi_document()
+    assert response.json == document()
 
 
 def collect_refs(part: Any) -> set[str]:
@@ -67,7 +67,7 @@ def collect_refs(part: Any) -> set[str]:
 
 
 def test_references_match_the_schemas_and_operation_ids_are_unique() -> None:
-    spec = openapi_document()
+    spec = document()
     schemas = spec["components"]["schemas"]
     assert collect_refs(spec) == {f"#/components/schemas/{name}" for name in schemas}
     ids = [method["operationId"] for path in spec["paths"].values() for method in path.values()]

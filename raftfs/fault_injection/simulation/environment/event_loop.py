@@ -269,7 +269,7 @@ class SimLoop(asyncio.BaseEventLoop):
             if process is None:
                 handle._run()
             else:
-                process.run(handle)
+                process.run_callback(handle)
             if self.failure is not None:
                 self._stopping = True
                 return
