@@ -31,9 +31,9 @@ PARTS: dict[str, Callable[[], str]] = {
     "clients": partial(python.render_names, "connect", "Client", "AsyncClient"),
     "parts of files": partial(python.render_names, "Slice", "Held"),
     "results of clients": partial(
-        python.render_names, "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter", "BothSummary", "Change",
-        "HeldLease", "Options", "Progress", "SyncSummary", "Transaction", "TreeSummary", "WatchEvent", "WritableFile",
-        "WritableTextFile", level="###",
+        python.render_names, "AsyncReader", "AsyncTextReader", "AsyncTextWriter", "AsyncWriter", "BothSummary",
+        "Change", "HeldLease", "Options", "Progress", "SyncSummary", "Transaction", "TreeSummary", "WatchEvent",
+        "WritableFile", "WritableTextFile", level="###",
     ),
     "objects of the library": python.render_api_objects,
     "other types": python.render_type_aliases,

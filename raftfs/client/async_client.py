@@ -485,9 +485,9 @@ class AsyncClient(
             *temporary_files.PARTIAL_FILE_PATTERNS,
         ]
         return await both(
-            self, Path(local), paths.normalize(remote), ExcludeRules(exclude).preceded_by(internal_patterns), dry_run=dry_run,
-            progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete, resync=resync,
-            trash_days=trash_days,
+            self, Path(local), paths.normalize(remote), ExcludeRules(exclude).preceded_by(internal_patterns),
+            dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
+            resync=resync, trash_days=trash_days,
         )  # fmt: skip
 
     async def get_tree(

@@ -294,7 +294,8 @@ def peer_credentials(files: PeerTLS) -> Credentials:
     """Return the credentials for both directions of the peer port: mutual TLS 1.3 with a single CA."""
     cert, key, ca, lowest = files.cert, files.key, files.ca, ssl.TLSVersion.TLSv1_3
     return Credentials("peer", "peer_tls", (cert, key, ca), lambda: LoadedContexts(
-        server_context(cert, key, ca=ca, lowest=lowest), client_context(ca, cert, key, lowest=lowest), _chain_expiry_ms(cert)
+        server_context(cert, key, ca=ca, lowest=lowest), client_context(ca, cert, key, lowest=lowest),
+        _chain_expiry_ms(cert)
     ))  # fmt: skip
 
 

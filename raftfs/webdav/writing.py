@@ -95,8 +95,8 @@ async def _write_file(
     try:
         if data is not None:
             written = await call.store.write(
-                call.path, data, content_type=content_type, metadata=retained, if_absent=seen is None, if_match=if_match,
-                lease=claim,
+                call.path, data, content_type=content_type, metadata=retained, if_absent=seen is None,
+                if_match=if_match, lease=claim,
             )  # fmt: skip
             return written.revision
         whole = WriteOperation(

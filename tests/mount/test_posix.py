@@ -319,8 +319,8 @@ def test_rename_over_every_file_type_matches_a_local_disk(compare: Callable[...,
 
 
 BAD_PATHS = (
-    "", "none/a", "f/a", "f/", "loop", "loop/a", OVERLONG_NAME, f"{OVERLONG_NAME}/a", f"d/{OVERLONG_NAME}", "d", "d/", "d/.", "d/..", ".", "f",
-    "none/", "a/" * 2047 + "a", "a/" * 2048, "./" * 2047 + "f", "./" * 2048,
+    "", "none/a", "f/a", "f/", "loop", "loop/a", OVERLONG_NAME, f"{OVERLONG_NAME}/a", f"d/{OVERLONG_NAME}", "d", "d/",
+    "d/.", "d/..", ".", "f", "none/", "a/" * 2047 + "a", "a/" * 2048, "./" * 2047 + "f", "./" * 2048,
 )  # fmt: skip
 PATH_CALLS: dict[str, Callable[[str], Any]] = {
     "chmod": lambda path: os.chmod(path, 0o644),
@@ -407,9 +407,9 @@ def test_permission_checks_match_a_local_disk(compare: Callable[..., None], mode
                 for flags in (os.O_RDONLY, os.O_WRONLY, os.O_RDWR, os.O_TRUNC, os.O_WRONLY | os.O_APPEND):
                     do(open_and_close, "d/f", flags)
                 for call in (
-                    (os.listdir, "d"), (portable_stat, "d/f"), (os.truncate, "d/f", 0), (os.utime, "d/f"), (create_file, "d/n"),
-                    (os.unlink, "d/n"), (os.mkdir, "d/m"), (os.rmdir, "d/m"), (os.symlink, "x", "d/l"),
-                    (os.unlink, "d/l"),
+                    (os.listdir, "d"), (portable_stat, "d/f"), (os.truncate, "d/f", 0), (os.utime, "d/f"),
+                    (create_file, "d/n"), (os.unlink, "d/n"), (os.mkdir, "d/m"), (os.rmdir, "d/m"),
+                    (os.symlink, "x", "d/l"), (os.unlink, "d/l"),
                 ):  # fmt: skip
                     do(*call)
 

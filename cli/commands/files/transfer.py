@@ -190,8 +190,8 @@ def append(
             from raftfs.client.http.encoding import guess_content_type
 
             return await client.append(
-                target, data, offset=offset, if_match=if_match, content_type=guess_content_type(paths.normalize(target)),
-                parents=True, ack=ack,
+                target, data, offset=offset, if_match=if_match,
+                content_type=guess_content_type(paths.normalize(target)), parents=True, ack=ack,
             )  # fmt: skip
 
         entry = connection.run(work)

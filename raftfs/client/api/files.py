@@ -165,8 +165,8 @@ class FileCalls(ListingCalls):
         large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(
-            method, target, query=query, headers=headers, body=body, mutation=True, is_transfer=large, timeout_s=timeout,
-            upload=(body.upload or ResumableUpload()) if resumable else None,
+            method, target, query=query, headers=headers, body=body, mutation=True, is_transfer=large,
+            timeout_s=timeout, upload=(body.upload or ResumableUpload()) if resumable else None,
         )  # fmt: skip
         with error_hints(no_directory=_PARENTS_HINT, is_a_directory=_NAME_HINT):
             return await self._fetch_json(request, Entry)

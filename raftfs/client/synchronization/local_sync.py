@@ -427,8 +427,8 @@ def _plan_link_replacement(
 
 
 async def _download_files(
-    client: AsyncClient, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally, concurrency: int,
-    revision: int, *, together: bool,
+    client: AsyncClient, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
+    concurrency: int, revision: int, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""
     sizes = {entry.path: entry.size for entry in files.values()}

@@ -262,8 +262,8 @@ class Simulation:
         paths = [f"/file{number}" for number in range(rng.choice((1, 2, 3)))]
         self._clients = [
             SimClient(
-                f"c{number + 1}", loop, self._nodes, self._oracle, self._client_net, self._new_rng(), self._trace, paths,
-                idempotency_keys=self._plant.idempotency_keys,
+                f"c{number + 1}", loop, self._nodes, self._oracle, self._client_net, self._new_rng(), self._trace,
+                paths, idempotency_keys=self._plant.idempotency_keys,
             )
             for number in range(rng.choice((3, 4, 5)))
         ]  # fmt: skip
@@ -323,8 +323,8 @@ class Simulation:
             kinds += [(f"uploader{number + 1}", UploadingClient) for number in range(3)]
         return [
             kind(
-                name, self._loop, self._nodes, self._oracle, self._client_net, random.Random(f"raftfs {name} {self.seed}"),
-                self._trace, large if kind is UploadingClient else paths,
+                name, self._loop, self._nodes, self._oracle, self._client_net,
+                random.Random(f"raftfs {name} {self.seed}"), self._trace, large if kind is UploadingClient else paths,
             )
             for name, kind in kinds
         ]  # fmt: skip

@@ -37,8 +37,8 @@ class MirrorPass:
     """Applies ``changes`` up to the revision of ``source``. With ``verify``, checks the bytes of existing objects."""
 
     def __init__(
-        self, source: RemoteTree, bucket: Bucket, objects: ObjectWriter, stored: StoredRecord, changes: Sequence[Change],
-        jobs: int, *, verify: bool,
+        self, source: RemoteTree, bucket: Bucket, objects: ObjectWriter, stored: StoredRecord,
+        changes: Sequence[Change], jobs: int, *, verify: bool,
     ) -> None:  # fmt: skip
         self._source, self._bucket, self._objects, self._stored, self._jobs = source, bucket, objects, stored, jobs
         self._changes, self._verify = changes, verify

@@ -39,8 +39,8 @@ class SpilledInode(NamedTuple):
     def from_inode(cls, node: Inode) -> SpilledInode:
         return cls(
             node.node_id, 0 if node.parent is None else node.parent.node_id, node.name, node.entry.model_dump_json(),
-            node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision, node.names_revision,
-            node.page_cache_revision, node.names_changed_ns, node.kernel_cached_s,
+            node.observed.revision, node.st_ino, node.is_current, node.lookup_count, node.moved_revision,
+            node.names_revision, node.page_cache_revision, node.names_changed_ns, node.kernel_cached_s,
         )  # fmt: skip
 
     def to_inode(self, parent: Inode | None) -> Inode:

@@ -70,7 +70,8 @@ def encode_attributes(node: Inode, owner: Owner, *, may_write: bool) -> bytes:
         node.st_ino, node.size, -(-node.size // _BLOCK_BYTES),
         *(time_ns // _SECOND_NS for time_ns in (atime_ns, mtime_ns, ctime_ns)),
         *(time_ns % _SECOND_NS for time_ns in (atime_ns, mtime_ns, ctime_ns)),
-        shown, int(has_name), file_uid(node, owner), file_gid(node, owner), node.attributes.device or 0, _PREFERRED_IO_BYTES, 0,
+        shown, int(has_name), file_uid(node, owner), file_gid(node, owner), node.attributes.device or 0,
+        _PREFERRED_IO_BYTES, 0,
     )  # fmt: skip
 
 

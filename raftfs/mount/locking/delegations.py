@@ -199,7 +199,8 @@ class Delegations:
         mine = {file.target: file.number for file in self._files.values() if file.number}
         reported = {one.number: one for one in await self._store.delegations(self.lease)}
         returns = [
-            self._store.return_delegation(LockTarget(one.path or self.lease.name, one.inode), self.lease, one.number, None)
+            self._store.return_delegation(LockTarget(one.path or self.lease.name, one.inode), self.lease, one.number,
+                None)
             for one in reported.values() if one.number not in self._known_numbers
         ]  # fmt: skip
         idle_since_s = asyncio.get_running_loop().time() - self._idle_s

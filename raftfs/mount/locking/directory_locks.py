@@ -204,8 +204,9 @@ class _DirectoryLock:
             return False
         local = self._mount_point.joinpath(*self._view.tree.relative_parts(path))
         self._blocker = await asyncio.create_subprocess_exec(
-            sys.executable, "-I", "-S", "-c", _BLOCKER_SCRIPT, local, str(self._node.st_ino), cwd="/", start_new_session=True,
-            stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.DEVNULL,
+            sys.executable, "-I", "-S", "-c", _BLOCKER_SCRIPT, local, str(self._node.st_ino), cwd="/",
+            start_new_session=True, stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
         )  # fmt: skip
         assert self._blocker.stdout is not None
         if not await self._blocker.stdout.readline():

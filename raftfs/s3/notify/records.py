@@ -137,7 +137,8 @@ class MessageBuilder:
             kind, fields = rules.DELETE_EVENT, {}
         fields = {"key": quote_plus(key, safe="/"), **fields, "sequencer": f"{event.revision:016X}"}
         return [
-            WebhookMessage(self._message_id(position.cluster, event, change, rule), self._event_document(event, kind, rule, name, fields))
+            WebhookMessage(self._message_id(position.cluster, event, change, rule),
+                self._event_document(event, kind, rule, name, fields))
             for rule in matching if rule.matches_event(kind)
         ]  # fmt: skip
 

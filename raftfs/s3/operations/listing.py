@@ -125,8 +125,8 @@ def object_element(key: str, entry: Entry, with_owner: bool) -> dict[str, Value]
     sums = attributes.stored_sums(entry)
     content: dict[str, Value] = {
         "Key": key, "LastModified": time_from_ms(entry.modified_ms), "ETag": f'"{sums.etag}"',
-        "ChecksumAlgorithm": sums.algorithm.upper() or None, "ChecksumType": sums.checksum_type or None, "Size": entry.size,
-        "StorageClass": "STANDARD",
+        "ChecksumAlgorithm": sums.algorithm.upper() or None, "ChecksumType": sums.checksum_type or None,
+        "Size": entry.size, "StorageClass": "STANDARD",
     }  # fmt: skip
     return content | ({"Owner": OWNER_ELEMENT} if with_owner else {})
 

@@ -232,7 +232,8 @@ async def get_attributes(call: S3Call) -> Response:
             "PartsCount": len(sizes), "PartNumberMarker": int(marker), "NextPartNumberMarker": following,
             "MaxParts": int(limit), "IsTruncated": following < len(sizes),
             "Part": [
-                {"PartNumber": number, "Size": size, **(attributes.part_sums(entry, number) or Checksums("")).part_xml_elements}
+                {"PartNumber": number, "Size": size,
+                    **(attributes.part_sums(entry, number) or Checksums("")).part_xml_elements}
                 for number, size in enumerate(shown, int(marker) + 1)
             ],
         }  # fmt: skip

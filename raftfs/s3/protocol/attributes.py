@@ -160,7 +160,8 @@ def metadata_for_copy(
     replaceable = without_checksums(source.metadata)  # checksums stay valid, because the copy has the same data
     found = {
         key: value for key, value in source.metadata.items()
-        if not (new_tags if key == _TAGS_KEY else new_metadata and key in replaceable) and key not in (_REDIRECT_KEY, CONTENT_TYPE_KEY, DIRECTORY_FLAG)
+        if not (new_tags if key == _TAGS_KEY else new_metadata and key in replaceable) and key not in (_REDIRECT_KEY,
+            CONTENT_TYPE_KEY, DIRECTORY_FLAG)
     }  # fmt: skip
     for key, value in requested.items():
         if new_tags if key == _TAGS_KEY else new_metadata or key == _REDIRECT_KEY:

@@ -36,9 +36,9 @@ SCHEMAS: Final[Mapping[str, Schema]] = {
         "ETag": TEXT, "Key": TEXT, "LastModifiedTime": TEXT, "Size": TEXT, "VersionId": TEXT,
     }},
     "NotificationConfiguration": {
-        "QueueConfiguration*": {**_NOTIFICATION_SCHEMA, "Queue": TEXT}, "TopicConfiguration*": {**_NOTIFICATION_SCHEMA, "Topic": TEXT},
-        "CloudFunctionConfiguration": UNSUPPORTED, "LambdaFunctionConfiguration": UNSUPPORTED,
-        "EventBridgeConfiguration": UNSUPPORTED,
+        "QueueConfiguration*": {**_NOTIFICATION_SCHEMA, "Queue": TEXT},
+        "TopicConfiguration*": {**_NOTIFICATION_SCHEMA, "Topic": TEXT}, "CloudFunctionConfiguration": UNSUPPORTED,
+        "LambdaFunctionConfiguration": UNSUPPORTED, "EventBridgeConfiguration": UNSUPPORTED,
     },
     "OwnershipControls": {"Rule": {"ObjectOwnership": TEXT}},
     "RequestPaymentConfiguration": {"Payer": TEXT},

@@ -237,8 +237,9 @@ class ForwardedWrite:
             request.deadline = max(request.deadline, self._last_transfer_s + max(request.timeout_s, _PROBE_SILENCE_S))
 
         return LivenessWatch(
-            self._upstream.liveness, leader, _PROBE_SILENCE_S, ProbeResult.TRANSFERRING, request.deadline, lambda _: None,
-            on_transfer=on_transfer, moved_s=lambda: self._last_sent_s + limits.SLOW_S,  # updated only that often
+            self._upstream.liveness, leader, _PROBE_SILENCE_S, ProbeResult.TRANSFERRING, request.deadline,
+            # Updated only that often.
+            lambda _: None, on_transfer=on_transfer, moved_s=lambda: self._last_sent_s + limits.SLOW_S,
         )  # fmt: skip
 
     def _classify_lost_attempt(self) -> AttemptResult:

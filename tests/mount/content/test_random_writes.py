@@ -35,8 +35,8 @@ class ModelCheckedFile:
         if not self._files or rng.random() < 0.1:
             self._files.append(os.open(self._folder / "file", os.O_RDWR | rng.choice([0, 0, os.O_APPEND])))
         rng.choice([
-            self._write, self._write, self._write, self._read, self._read, self._read_all, self._resize, self._punch_hole,
-            self._write_mapped, self._fsync, self._close, self._close, self._change_through_client,
+            self._write, self._write, self._write, self._read, self._read, self._read_all, self._resize,
+            self._punch_hole, self._write_mapped, self._fsync, self._close, self._close, self._change_through_client,
         ])()  # fmt: skip
 
     def _random_range(self) -> tuple[int, int]:

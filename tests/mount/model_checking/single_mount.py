@@ -64,8 +64,9 @@ class SingleMountCheck:
         rng = self._rng
         steps = [
             self._open, self._open, self._close, self._write, self._write, self._write, self._write, self._read,
-            self._resize, self._resize, self._truncate, self._punch_hole, self._allocate, self._copy, self._write_mapped,
-            self._sync, self._rename, self._remove, self._chmod_remotely, self._set_times_remotely, self._compare_contents,
+            self._resize, self._resize, self._truncate, self._punch_hole, self._allocate, self._copy,
+            self._write_mapped, self._sync, self._rename, self._remove, self._chmod_remotely, self._set_times_remotely,
+            self._compare_contents,
         ]  # fmt: skip
         try:
             for _ in range(_STEPS):

@@ -194,7 +194,8 @@ def test_one_token_cannot_exceed_its_fair_share_of_locks(driver: Driver) -> None
     assert codes == [Code.OK, Code.OK, Code.INVALID]
     many = [DelegatedLock(0, True, n, n + 1) for n in range(LIMIT)]
     for command in (
-        LockSet("/team/h", claim, 0, "read", 0, 1), Delegate("/team/h", claim, 2), ReturnDelegation("/team/g", claim, 1, many)
+        LockSet("/team/h", claim, 0, "read", 0, 1), Delegate("/team/h", claim, 2),
+        ReturnDelegation("/team/g", claim, 1, many)
     ):  # fmt: skip
         assert [driver.do(command, token=by).code for by in (greedy, other)] == [Code.INVALID] * 2
     assert driver.do(ReturnDelegation("/team/g", claim, 1, many[:1]), token=greedy).code is Code.OK

@@ -33,9 +33,11 @@ UNSUPPORTED_TESTS = {
         "client/local/test_local_files.py::test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file"
     ],  # Python has no xattrs there
     "win32": [
-        "client/local/test_local_files.py::test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file",  # the directory says who may read it
+        # The directory says who may read it.
+        "client/local/test_local_files.py::test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file",
         "client/local/test_local_files.py::test_file_modified_during_upload_is_stored_consistently_or_rejected[replace-True]",  # cannot be replaced
-        "client/local/test_local_files.py::test_empty_read_from_a_non_blocking_pipe_is_not_treated_as_eof",  # pipes always block
+        # Pipes always block.
+        "client/local/test_local_files.py::test_empty_read_from_a_non_blocking_pipe_is_not_treated_as_eof",
         "client/synchronization/test_local_sync.py::test_cancelled_download_of_a_large_file_is_resumed",  # restarts
         # These have names that Windows does not allow.
         "client/synchronization/test_local_sync.py::test_sync_put_and_sync_get_round_trip_a_tree",

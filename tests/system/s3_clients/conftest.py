@@ -32,7 +32,8 @@ class Shell:
         self.directory, self.bucket = directory, bucket
         self.environment = {
             **_OFFLINE_ENVIRONMENT, **cluster.s3_environment, "HOME": str(directory), "PATH": path, "BUCKET": bucket,
-            "JOBS": str(Path(__file__).with_name("jobs")), "NODE_PATH": str(CLIENTS_DIR / "javascript" / "node_modules"),
+            "JOBS": str(Path(__file__).with_name("jobs")),
+            "NODE_PATH": str(CLIENTS_DIR / "javascript" / "node_modules"),
         }  # fmt: skip
 
     def __call__(self, command: str) -> str:

@@ -88,10 +88,11 @@ class _TwoWayRun:
             plan.remote_files[name].size for name in plan.downloads
         )
         return BothSummary(
-            sorted(local.get(name, name) for name in plan.uploads), sorted(remote.get(name, name) for name in plan.downloads),
-            sorted(plan.remove_local), sorted(plan.remove_remote), dict(sorted(plan.rename_local.items())),
-            sorted(plan.deferred), plan.unchanged, size, dict(sorted(plan.rename_remote.items())),
-            sorted(plan.blocked_by_links), self._has_diverged, sorted(map(str, self._trash.used_dirs)),
+            sorted(local.get(name, name) for name in plan.uploads),
+            sorted(remote.get(name, name) for name in plan.downloads), sorted(plan.remove_local),
+            sorted(plan.remove_remote), dict(sorted(plan.rename_local.items())), sorted(plan.deferred), plan.unchanged,
+            size, dict(sorted(plan.rename_remote.items())), sorted(plan.blocked_by_links), self._has_diverged,
+            sorted(map(str, self._trash.used_dirs)),
         )  # fmt: skip
 
     def _handle_error(self, path: Path, error: Exception) -> None:

@@ -328,8 +328,9 @@ class BugCase:
         """The same scenario without the bug: a control run that must find no violation."""
         defaults = BugSpec()
         return replace(
-            self.spec, components=self.intact_components, forgets=None, forgets_names=defaults.forgets_names, idempotency_keys=True,
-            roster=defaults.roster, machine=defaults.machine, store=defaults.store, service=defaults.service,
+            self.spec, components=self.intact_components, forgets=None, forgets_names=defaults.forgets_names,
+            idempotency_keys=True, roster=defaults.roster, machine=defaults.machine, store=defaults.store,
+            service=defaults.service,
         )  # fmt: skip
 
 

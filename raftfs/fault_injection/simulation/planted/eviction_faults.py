@@ -32,7 +32,8 @@ def evict_after_one_confirmation(service: Service) -> None:
 
     evictor._replicas = OverridingProxy(evictor._replicas, who_has=who_has)
     evictor.conditions = (
-        *_all_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed), lambda case: bool(case.agreed)
+        *_all_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed),
+        lambda case: bool(case.agreed)
     )  # fmt: skip
 
 

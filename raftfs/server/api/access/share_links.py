@@ -94,7 +94,8 @@ class ShareLinkRoutes(RouteGroup):
     @operation(
         "POST /s/{secret}", "Submit the password for a share link.",
         text="The response sets a cookie that grants access to the link.", body="application/x-www-form-urlencoded",
-        answers={303: ResponseSpec("The password is correct. Redirects to the link's page.")}, refuses=(errors.NotFound,),
+        answers={303: ResponseSpec("The password is correct. Redirects to the link's page.")},
+        refuses=(errors.NotFound,),
     )  # fmt: skip
     async def submit_password(self, request: Request) -> Response:
         return await self._handle_visit(request, self._handle_password_form)

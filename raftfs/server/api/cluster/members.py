@@ -15,7 +15,8 @@ class MemberRoutes(RouteGroup):
     @write_operation(
         "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
         body=MemberRequest, refuses=(Conflict,),
-        answers={201: ResponseSpec("The member was added.", Member), 200: ResponseSpec("The member already exists.", Member)},
+        answers={201: ResponseSpec("The member was added.", Member),
+            200: ResponseSpec("The member already exists.", Member)},
     )  # fmt: skip
     async def add(self, request: Request, write: WriteOptions, body: MemberRequest) -> Response:
         request.subject = body.id

@@ -61,7 +61,8 @@ class StandbyRoutes(RouteGroup):
                 "is_read_only": stored is not None and reader.is_read_only(),
                 "copied": msgspec.structs.asdict(copied),
                 "lags": lags,
-                "failures": failures and [msgspec.structs.asdict(one) for one in failures if has_role("reader", one.path)],
+                "failures": failures and [msgspec.structs.asdict(one) for one in failures if has_role("reader",
+                    one.path)],
             })  # fmt: skip
 
     @write_operation(

@@ -33,7 +33,8 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
-        answers={200: ResponseSpec("The cluster status, as seen by the responding node.", "ClusterStatus", (REVISION,))},
+        answers={200: ResponseSpec("The cluster status, as seen by the responding node.", "ClusterStatus",
+            (REVISION,))},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
         status = await self.service.cluster.status()

@@ -139,7 +139,8 @@ class HistoryRoutes(RouteGroup):
 
     @operation(
         "GET /v1/snapshots", "List the snapshots.",
-        answers={200: ResponseSpec("The snapshots that contain paths that you are permitted to read.", models.SnapshotList)},
+        answers={200: ResponseSpec("The snapshots that contain paths that you are permitted to read.",
+            models.SnapshotList)},
     )  # fmt: skip
     async def list_snapshots(self, request: Request) -> Response:
         found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)

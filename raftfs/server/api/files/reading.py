@@ -71,8 +71,8 @@ _CONTENT_RANGE: Final = Parameter(
 
 class ReadRoutes(RouteGroup):
     @operation(
-        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD), headers=(*READ_CONDITIONS, *_RANGE_HEADERS),
-        answers={
+        "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD),
+        headers=(*READ_CONDITIONS, *_RANGE_HEADERS), answers={
             200: ResponseSpec("The file's content.", "*/*", STAT_HEADERS),
             206: ResponseSpec("The requested byte range.", "*/*", (*STAT_HEADERS, _CONTENT_RANGE)),
             304: ResponseSpec("The file has not been modified.", headers=STAT_HEADERS),
@@ -178,10 +178,13 @@ class ReadRoutes(RouteGroup):
     @operation(
         "GET /v1/export", "List a path and everything below it, with the digests of each file's chunks.",
         query=(
-            *READ_QUERY, _EXPORT_LIMIT, CURSOR, Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
-            Parameter("data_since", "Include the content of small files that changed after this revision.", int_schema()),
+            *READ_QUERY, _EXPORT_LIMIT, CURSOR,
+            Parameter("path", "The path to export.", {"type": "string", "default": "/"}),
+            Parameter("data_since", "Include the content of small files that changed after this revision.",
+                int_schema()),
         ),
-        answers={200: ResponseSpec("One page of exported entries.", "ExportPage", READ_HEADERS)}, refuses=_LOOKUP_ERRORS,
+        answers={200: ResponseSpec("One page of exported entries.", "ExportPage", READ_HEADERS)},
+        refuses=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def get_export(self, request: Request) -> Response:
         query = request.query

@@ -137,8 +137,8 @@ class WriteRoutes(RouteGroup):
             return problem_response(error, write=True, status=412)
 
     @write_operation(
-        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS, answers={204: _ENTRY_DELETED},
-        refuses=(*_WRITE_ERRORS, errors.IsADirectory),
+        "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS,
+        answers={204: _ENTRY_DELETED}, refuses=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "file", write)

@@ -113,8 +113,8 @@ class ZipWriter:
         version = _VERSION_ZIP64 if large else _VERSION
         mode = _DIRECTORY_MODE if entry.name.endswith("/") else _FILE_MODE
         self._records += struct.pack(
-            "<4sHHHHIIIIHHHHHII", b"PK\1\2", _UNIX | version, version, _entry_flags(method), method, _dos_time(entry), crc,
-            stored_size, size, len(name), len(extra), 0, 0, 0, mode, offset,
+            "<4sHHHHIIIIHHHHHII", b"PK\1\2", _UNIX | version, version, _entry_flags(method), method, _dos_time(entry),
+            crc, stored_size, size, len(name), len(extra), 0, 0, 0, mode, offset,
         ) + name + extra  # fmt: skip
         self._entry_count += 1
         if len(self._records) >= _DIRECTORY_PIECE_BYTES:
@@ -129,8 +129,8 @@ def _deflated_size(size: int) -> int:
 def _local_header(entry: ZipEntry, method: int, crc: int, size: int, zip64: bytes) -> bytes:
     name, extra = entry.name.encode(), zip64 + _timestamp_field(entry)
     return struct.pack(
-        "<4sHHHIIIIHH", b"PK\3\4", _VERSION_ZIP64 if zip64 else _VERSION, _entry_flags(method), method, _dos_time(entry),
-        crc, size, size, len(name), len(extra),
+        "<4sHHHIIIIHH", b"PK\3\4", _VERSION_ZIP64 if zip64 else _VERSION, _entry_flags(method), method,
+        _dos_time(entry), crc, size, size, len(name), len(extra),
     ) + name + extra  # fmt: skip
 
 

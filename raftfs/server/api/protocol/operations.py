@@ -96,8 +96,8 @@ _ROUTE_NAME_BY_PATH: Final = {route.path: name for name, route in ROUTES.items()
 
 def operation(
     target: str, summary: str, *, text: str = "", query: tuple[Parameter, ...] = (),
-    headers: tuple[Parameter, ...] = (), body: BodyFormat | tuple[BodyFormat, ...] = (), answers: Mapping[int, ResponseSpec],
-    refuses: tuple[type[RaftfsError], ...] = (),
+    headers: tuple[Parameter, ...] = (), body: BodyFormat | tuple[BodyFormat, ...] = (),
+    answers: Mapping[int, ResponseSpec], refuses: tuple[type[RaftfsError], ...] = (),
 ) -> Callable[[_Function], _Function]:  # fmt: skip
     """Declare the decorated function as the handler of ``target``, a method and path from ``ROUTES``. ``summary`` is
     one sentence, and ``text`` adds detail. ``refuses``: the errors specific to this operation."""

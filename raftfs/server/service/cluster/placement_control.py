@@ -178,7 +178,8 @@ def _build_report(
             moved_bytes=used * sum(fetches.values()) // rebalance_plan.SLOT_COUNT, moved_s=round(most / rate),
         )  # fmt: skip
     return models.PlacementReport(
-        number=table.number, copies=table.replicas, used_bytes=used, capacity_bytes=_cluster_capacity_bytes(table, sizes),
+        number=table.number, copies=table.replicas, used_bytes=used,
+        capacity_bytes=_cluster_capacity_bytes(table, sizes),
         with_one_more_bytes=_capacity_with_extra_member(planned or table, sizes), members=members, plan=plan,
     )  # fmt: skip
 

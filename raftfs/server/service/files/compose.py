@@ -76,8 +76,8 @@ class Composer:
         return result
 
     async def propose(
-        self, compositions: Sequence[Composition], command: Callable[[list[CompleteCommand]], Command], request_hash: bytes,
-        write: WriteOptions,
+        self, compositions: Sequence[Composition], command: Callable[[list[CompleteCommand]], Command],
+        request_hash: bytes, write: WriteOptions,
     ) -> Result:  # fmt: skip
         """Compose several files and commit them with a single command, which ``command`` builds from their completed
         commands. ``request_hash`` is the fingerprint of the request."""
@@ -132,8 +132,8 @@ class Composer:
                         self._uploads.abort(upload)
 
     async def _complete_command(
-        self, command: CommitFile, parts: Sequence[ComposePart], started: list[int], staged: list[int], write: WriteOptions,
-        patch_budget: int,
+        self, command: CommitFile, parts: Sequence[ComposePart], started: list[int], staged: list[int],
+        write: WriteOptions, patch_budget: int,
     ) -> CompleteCommand:  # fmt: skip
         """Return the command with its content: inline if it is small, as patches of up to ``patch_budget`` bytes, or
         else as an upload. Add new uploads to ``started``, and the uploads that the file consumes to ``staged``."""

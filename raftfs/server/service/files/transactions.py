@@ -24,8 +24,8 @@ from raftfs.server.state import Append, CommitFile, Operation, Result, Transacti
 
 class TransactionRunner:
     def __init__(
-        self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor, composer: Composer,
-        verifier: UploadVerifier,
+        self, context: ServiceContext, proposer: Proposer, sender: ChunkSender, compactor: AppendCompactor,
+        composer: Composer, verifier: UploadVerifier,
     ) -> None:  # fmt: skip
         self._reader, self._proposer, self._sender = context.reader, proposer, sender
         self._compactor, self._composer, self._verifier = compactor, composer, verifier

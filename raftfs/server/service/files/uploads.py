@@ -132,8 +132,8 @@ class Uploads:
     # Writing and appending to files
 
     async def put(
-        self, command: CommitCommand, body: UploadBody, write: WriteOptions, *, sha256: bytes | None = None, name: str | None = None,
-        more: bool = False, size: int | None = None,
+        self, command: CommitCommand, body: UploadBody, write: WriteOptions, *, sha256: bytes | None = None, name: str
+        | None = None, more: bool = False, size: int | None = None,
     ) -> Result:  # fmt: skip
         """Atomically write the body as a new version of a file, or append it. ``command``: the write, without size and
         content. ``sha256``: the digest that the client declared.

@@ -44,8 +44,8 @@ class Appends:
             )
         else:
             new = old._replace(
-                rev_from=revision, size=old.size + command.size, modified_ms=now, content=self._extend_content(old, command),
-                metadata=namespace.encode_metadata(
+                rev_from=revision, size=old.size + command.size, modified_ms=now,
+                content=self._extend_content(old, command), metadata=namespace.encode_metadata(
                     metadata_after_append(namespace.decode_metadata(old.metadata)[0], self._meta.format)
                 ),
             )  # fmt: skip
