@@ -22,9 +22,10 @@ from multidict import CIMultiDictProxy
 
 from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, RaftfsError
 from raftfs.http.body import RequestBody
-from raftfs.http.connection import SERVER_NAME, HttpConnection
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error
 from raftfs.http.half_closed import READ_METHODS, wrap_with_probe
+from raftfs.http.http11 import SERVER_NAME
+from raftfs.http.interfaces import ConnectionOwner
 from raftfs.http.metrics import HttpMetrics
 from raftfs.http.request import ConnectionPeer
 from raftfs.http.response import Response, problem_response
@@ -50,7 +51,7 @@ class AiohttpServer(web.Server):
         self._respond = handle
         self.metrics, self.keep_alive_s = metrics, keep_alive_s
 
-    def create_handler(self, owner: HttpConnection, request_bytes: int | None) -> AiohttpHandler:
+    def create_handler(self, owner: ConnectionOwner, request_bytes: int | None) -> AiohttpHandler:
         """Return a handler that gives ``owner`` its connection back after one request of ``request_bytes`` bytes. If
         the length is None (unknown), the handler keeps the connection."""
         return AiohttpHandler(
@@ -171,10 +172,12 @@ class AiohttpResponseWriter:
 class AiohttpHandler(web.RequestHandler):
     """An aiohttp request handler that sends errors as RFC 9457 problems and supports half-closed connections."""
 
-    def __init__(self, server: AiohttpServer, owner: HttpConnection, request_bytes: int | None, **options: Any) -> None:
+    def __init__(
+        self, server: AiohttpServer, owner: ConnectionOwner, request_bytes: int | None, **options: Any
+    ) -> None:
         super().__init__(server, **options)
         self._metrics = server.metrics
-        self._owner: HttpConnection | None = owner  # None once the connection is returned or lost
+        self._owner: ConnectionOwner | None = owner  # None once the connection is returned or lost
         self.peer = owner.peer._replace(supports_zero_copy=False)  # no zero-copy through aiohttp
         self._unread_bytes = request_bytes  # of the current request; None if unknown
         self._rejected = False  # after a rejection, further input is discarded

@@ -8,13 +8,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar, Protocol
 
 from raftfs.errors import IncompleteBody, TooLarge
 from raftfs.limits import BODY_IDLE_S_MAX, BUFFERED_BODIES_BYTES_MAX, BUFFERED_BODY_BYTES_MAX, INLINE_BYTES_MAX
 
-if TYPE_CHECKING:
-    from raftfs.http.aiohttp_server import AiohttpResponseWriter
+
+class BodySource(Protocol):
+    """The connection from which a body is read."""
+
+    async def send_continue(self) -> None: ...
+
+    def read_nowait(self) -> bytes: ...
+
+    async def read(self) -> bytes: ...
 
 
 class ByteCounter:
@@ -56,7 +63,7 @@ class RequestBody:
     def __init__(
         self,
         size: int | None,
-        source: AiohttpResponseWriter | None = None,
+        source: BodySource | None = None,
         *,
         data: bytes = b"",
         expects_continue: bool = False,

@@ -8,59 +8,23 @@ which resumes the attempt in progress.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from functools import lru_cache
-from typing import TYPE_CHECKING, Final, Protocol, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from raftfs.errors import RaftfsError
-from raftfs.http.interned_headers import InternedHeaders
+from raftfs.http.dispatcher import RequestDispatcher
+from raftfs.http.request import Request
 from raftfs.http.response import Response
-from raftfs.limits import INLINE_BYTES_MAX, PATH_BYTES_MAX, SLOW_S
-
-if TYPE_CHECKING:
-    from raftfs.http.dispatcher import RequestDispatcher
-    from raftfs.http.request import Request
+from raftfs.limits import SLOW_S
 
 FAST_PATH_VARIABLE: Final = "RAFTFS_LANE"
 """The environment variable that disables the fast path when set to ``off``."""
 
-_SIMPLE_FILE_TARGET: Final = re.compile(r"/v1/files(/(?!\.\.?(/|\Z))[A-Za-z0-9._~=+,@-]{1,255})+")
-_ALLOWED_HEADERS: Final = frozenset(
-    {
-        *("host", "user-agent", "accept", "accept-encoding", "connection", "content-length"),  # ignored here
-        *("authorization", "content-type", "idempotency-key", "raftfs-timeout"),
-        *("raftfs-forwarded", "raftfs-client", "raftfs-auth"),
-    }
-)
 _WAIT_S_MAX: Final = 2 * SLOW_S
 """The longest wait on the fast path. Requests with a shorter timeout take the slow path, which enforces it exactly."""
 Continuation: TypeAlias = Callable[[], Awaitable[Response]]
 """Completes a request on the slow path, from the point that the fast path has reached."""
-
-
-def is_fast_path_eligible(request: Request) -> bool:
-    """Return True for a GET or PUT with a normalised path, no query, a small body and only common headers."""
-    headers = request.headers
-    if (
-        request.method not in ("GET", "PUT")
-        or not isinstance(headers, InternedHeaders)
-        or not _are_allowed_headers(headers)
-    ):
-        return False
-    size_max = INLINE_BYTES_MAX if request.write else 0
-    is_small = request.body.size is not None and request.body.size <= size_max and request.body.is_complete
-    return (
-        is_small and len(request.target) <= PATH_BYTES_MAX and _SIMPLE_FILE_TARGET.fullmatch(request.target) is not None
-    )
-
-
-@lru_cache(1024)
-def _are_allowed_headers(headers: InternedHeaders) -> bool:
-    """Return True if every header is allowed on the fast path and none is repeated."""
-    names = set(map(str.lower, headers))
-    return names <= _ALLOWED_HEADERS and len(names) == len(headers)
 
 
 class FastPath(Protocol):

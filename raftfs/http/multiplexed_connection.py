@@ -15,23 +15,23 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
+import time
 from functools import lru_cache
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated, Final
 
 import msgspec
 from multidict import CIMultiDict
 
+from raftfs.http.body import RequestBody
+from raftfs.http.fast_path import FastPathCall
 from raftfs.http.half_closed import READ_METHODS
+from raftfs.http.interfaces import ConnectionOwner, RequestServer
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response
 from raftfs.limits import FRAMED_REQUEST_BYTES_MAX, FRAMED_REQUESTS_MAX, IDEMPOTENCY_KEY_BYTES_MAX
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
-
-if TYPE_CHECKING:
-    from raftfs.http import connection
-    from raftfs.http.fast_path import FastPathCall
 
 log = logging.getLogger(__name__)
 
@@ -93,8 +93,8 @@ def _decode_headers(data: bytes) -> InternedHeaders:
 class MultiplexedHandler:
     """Serves the requests on one multiplexed connection. ``owner`` is the HTTP connection that was upgraded."""
 
-    def __init__(self, owner: connection.HttpConnection) -> None:
-        self._owner = owner
+    def __init__(self, server: RequestServer, owner: ConnectionOwner) -> None:
+        self._server, self._owner = server, owner
         self._tasks: set[asyncio.Task[None]] = set()
         self._reads: dict[int, asyncio.Task[None]] = {}  # cancellable tasks, by request number
         self.calls: dict[int, FastPathCall] = {}  # fast-path requests, by request number
@@ -137,12 +137,14 @@ class MultiplexedHandler:
         if framed.method == CANCEL_METHOD:
             self._cancel_read(framed.number)
             return
-        request = self._owner.request_from_frame(framed, headers)
+        self._owner.idle_since_s = time.monotonic()
+        body = RequestBody(len(framed.body), data=framed.body)
+        request = self._server.create_request(framed.method, framed.target, headers, body, self._owner.peer)
         request.spare_key = framed.key or None
         writer = _FrameWriter(self, framed.number)
         in_flight = len(self.calls) + len(self._tasks)
         if framed.accepts_raw and self.connection.is_writable and in_flight < FRAMED_REQUESTS_MAX:
-            call = self._owner.server.try_fast_path(request, writer)
+            call = self._server.try_fast_path(request, writer)
             if call is not None:
                 self.calls[framed.number] = call
                 return
@@ -158,7 +160,7 @@ class MultiplexedHandler:
 
     async def _run_request(self, request: Request, writer: _FrameWriter) -> None:
         try:
-            await self._owner.server.dispatcher.dispatch(request, writer)
+            await self._server.dispatcher.dispatch(request, writer)
         except ConnectionError:
             self.connection.abort()
         finally:

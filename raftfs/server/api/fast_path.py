@@ -15,8 +15,8 @@ from msgspec.structs import replace
 
 from raftfs import limits
 from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
-from raftfs.http.connection import encode_response
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
+from raftfs.http.http11 import encode_response
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import QueryParameters
 from raftfs.http.response import Response

@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from raftfs.http.connection import encode_response, encode_response_head
+from raftfs.http.http11 import encode_response, encode_response_head
 from raftfs.server.api.files.writing import entry_response
 from raftfs.server.api.protocol.entry_fields import entry_json
 from raftfs.server.state import Code, Result, Stat

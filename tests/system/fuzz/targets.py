@@ -30,7 +30,7 @@ from raftfs.fault_injection.in_memory.fakes import (
     FakeVolume,
     ManualClock,
 )
-from raftfs.http import connection as fastpath
+from raftfs.http import http11
 from raftfs.limits import HEADER_LINE_BYTES_MAX, HEADERS_MAX
 from raftfs.models import ClusterStatus, Entry, EntryList
 from raftfs.net import frames
@@ -369,7 +369,7 @@ def cursors_target(list_page: Callable[..., Any] = Reader.list) -> Iterator[Chec
 
 @contextmanager
 def request_heads_target(
-    read: Callable[[bytes], fastpath.RequestHead | None] = fastpath.parse_request_head,
+    read: Callable[[bytes], http11.RequestHead | None] = http11.parse_request_head,
 ) -> Iterator[Check]:
     """aiohttp's parser accepts every request that the fast parser accepts, and parses it identically."""
 

@@ -19,7 +19,7 @@ import pytest
 from raftfs.client import AsyncClient
 from raftfs.config import FrontendConfig
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.connection import RequestHead, parse_request_head
+from raftfs.http.http11 import RequestHead, parse_request_head
 from raftfs.net import frames
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.consensus import messages as m

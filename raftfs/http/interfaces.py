@@ -1,0 +1,34 @@
+"""What the handlers of a connection need from the layers above them."""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from raftfs.http.body import RequestBody
+from raftfs.http.dispatcher import RequestDispatcher
+from raftfs.http.fast_path import FastPathCall, FastPathWriter
+from raftfs.http.proxies import Headers
+from raftfs.http.request import ConnectionPeer, Request
+
+
+class RequestServer(Protocol):
+    """Serves parsed requests. ``HttpServer`` implements it."""
+
+    dispatcher: RequestDispatcher
+
+    def create_request(
+        self, method: str, target: str, headers: Headers, body: RequestBody, peer: ConnectionPeer
+    ) -> Request: ...
+
+    def try_fast_path(self, request: Request, writer: FastPathWriter) -> FastPathCall | None: ...
+
+
+class ConnectionOwner(Protocol):
+    """The ``HttpConnection`` that has passed its socket to aiohttp or to a multiplexed handler."""
+
+    peer: ConnectionPeer
+    idle_since_s: float
+
+    def connection_lost(self, exc: Exception | None) -> None: ...
+
+    def reclaim_from_aiohttp(self) -> None: ...
