@@ -1,0 +1,97 @@
+"""The paths, modules and identifiers that the pages for contributors name in backticks exist in the code."""
+
+from __future__ import annotations
+
+import fnmatch
+import re
+from functools import cache
+from pathlib import Path
+
+import pytest
+
+from tests.support.repository import ROOT
+
+PAGES = [ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs" / "design").glob("*.md"))]
+CODE_DIRS = ("bench", "cli", "deploy", "docs/references", "raftfs", "scripts", "tests")
+
+DATA_PATHS = {"chunks/trimmed/", "journal/begun", "journal/term", "quarantine/", "snapshot/", "trimmed/", "unfinished/"}
+"""Paths in a data directory or a backup."""
+
+FOREIGN_NAMES = {"Authorization", "EventSource", "Host", "IPAddressDeny", "O_TMPFILE", "Put", "XMLHttpRequest"}
+"""Names that belong to other software or to a protocol."""
+
+
+@cache
+def code_files() -> list[Path]:
+    found = (path for name in CODE_DIRS for path in (ROOT / name).rglob("*"))
+    return [path for path in found if "__pycache__" not in path.parts and path != Path(__file__)]
+
+
+@cache
+def path_suffixes() -> set[str]:
+    """Return every way to name a file or directory: ``a/b.py``, ``b.py`` and so on."""
+    paths = [path.relative_to(ROOT).parts for path in (*code_files(), *ROOT.iterdir())]
+    return {"/".join(parts[start:]) for parts in paths for start in range(len(parts))}
+
+
+@cache
+def source() -> str:
+    """Return all Python and JavaScript code, without the docstrings and comments that could keep an old name alive."""
+    texts = [path.read_text(encoding="utf-8") for path in code_files() if path.suffix in (".py", ".js")]
+    prose = re.compile(r'^ *""".*?"""|(?<!\S)# [^\n]*|(""".*?""")', re.MULTILINE | re.DOTALL)  # keeps other strings
+    return "\n".join(prose.sub(r"\1", text) for text in texts)
+
+
+@cache
+def words() -> set[str]:
+    return set(re.findall(r"\w+", source()))
+
+
+def class_bodies(name: str) -> list[str]:
+    return re.findall(rf"\nclass {name}\b.*\n(?:[ )].*\n|\n)*", source())
+
+
+def exists(name: str) -> bool:
+    """Return whether ``name`` exists, or True if it does not look like a path, a module or an identifier."""
+    if name in DATA_PATHS or name in FOREIGN_NAMES or name in path_suffixes():
+        return True
+    if re.fullmatch(r"\w[\w*/]*\.(py|js|sh)|\w{2,}/[\w/]*", name):
+        return bool(fnmatch.filter(path_suffixes(), name.rstrip("/")))
+    if re.fullmatch(r"(raftfs|raftfs_cli|tests|docs)(\.[a-z_]\w*)+", name):
+        path = name.replace("raftfs_cli", "cli").replace(".", "/")
+        return (ROOT / path).is_dir() or (ROOT / f"{path}.py").is_file()
+    if found := re.fullmatch(r"([A-Z][a-z]\w*|[A-Z]\w*[a-z]\w*)(?:\.([a-z_]\w*))?", name):
+        definition = rf"(def |self\.|\n    ){found[2]}\b" if found[2] else ""
+        return any(re.search(definition, body) for body in class_bodies(found[1]))
+    if re.fullmatch(r"\w+_\w+|[a-z]+[A-Z]\w*", name):
+        return name in words()
+    return True
+
+
+def missing_names(page: str) -> list[str]:
+    prose = re.sub(r"(?ms)^```.*?^```", "", page)
+    names = {*re.findall(r"`([^`]+)`", prose), *re.findall(r"python -m ([\w.]+)", page)}
+    return sorted(name for name in names if not exists(name))
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+def test_names_on_each_page_exist(page: Path) -> None:
+    assert missing_names(page.read_text(encoding="utf-8")) == []
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [
+        ("`core/raft.py`", "`log/raft.py`"),
+        ("`tests/server/state/`", "`tests/state/`"),
+        ("`core/test_rule1_*.py`", "`consensus/test_rule1_*.py`"),
+        ("`raftfs.server.state`", "`raftfs.state`"),
+        ("```console\n$ python -m docs.references\n```", "```console\n$ python -m docs.reference_pages\n```"),
+        ("`StateMachine`", "`StateEngine`"),
+        ("`Raft.step`", "`Raft.close_file`"),
+        ("`complete_index`", "`completed_up_to_index`"),
+    ],
+)
+def test_wrong_name_is_detected(right: str, wrong: str) -> None:
+    assert missing_names(right) == []
+    assert len(missing_names(wrong)) == 1
