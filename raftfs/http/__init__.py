@@ -8,7 +8,7 @@ Raft or files. Start reading at ``server``.
 
 from raftfs.http.body import RequestBody
 from raftfs.http.dispatcher import HttpApp
-from raftfs.http.metrics import HttpMetrics
+from raftfs.http.monitoring.metrics import HttpMetrics
 from raftfs.http.proxies import ReverseProxies
 from raftfs.http.request import Request
 from raftfs.http.response import Response, json_response, problem_response

@@ -1,4 +1,4 @@
-"""The client side of multiplexed connections (``raftfs.http.multiplexed_connection``), one per node.
+"""The client side of multiplexed connections (``raftfs.http.connections.multiplexed_connection``), one per node.
 
 A connection is opened in the background once a node has responded over HTTP. Requests use HTTP until it is established,
 and also if they are large or the node is too old to support multiplexing.
@@ -18,8 +18,7 @@ from multidict import CIMultiDict, istr
 from yarl import URL
 
 from raftfs import limits
-from raftfs.http.interned_headers import InternedHeaders
-from raftfs.http.multiplexed_connection import (
+from raftfs.http.connections.multiplexed_connection import (
     CANCEL_METHOD,
     PROTOCOLS,
     UPGRADE_TARGET,
@@ -28,6 +27,7 @@ from raftfs.http.multiplexed_connection import (
     encode_headers,
     upgrade_response,
 )
+from raftfs.http.interned_headers import InternedHeaders
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
 from raftfs.net.resolver import RESOLVER

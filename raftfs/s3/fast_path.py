@@ -19,10 +19,10 @@ from raftfs.client.http.pending_read import PendingRead
 from raftfs.client.http.responses import parse_entry
 from raftfs.errors import BadAnswer, RaftfsError
 from raftfs.http import Response
+from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.http.fast_path import Continuation, FastPathCall
 from raftfs.http.http11 import SERVER_NAME, encode_response_head
 from raftfs.http.interned_headers import InternedHeaders
-from raftfs.http.multiplexed_connection import FramedResponse
 from raftfs.http.proxies import Headers
 from raftfs.http.response import http_date
 from raftfs.http.slow_call_timer import SlowCallTimer

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.http.multiplexed_connection import FramedResponse
+from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.outgoing.multiplexing import BufferedResponse
 
 

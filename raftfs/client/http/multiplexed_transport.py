@@ -24,7 +24,7 @@ from raftfs.client.http.retry import CallDeadline
 from raftfs.client.http.send_watchdog import BodySender
 from raftfs.client.http.transport import Transport, classify_connection_error, classify_error_response
 from raftfs.errors import RaftfsError
-from raftfs.http.multiplexed_connection import encode_headers
+from raftfs.http.connections.multiplexed_connection import encode_headers
 from raftfs.net.sockets import end_when_unacked
 from raftfs.outgoing.liveness import PROBE_TARGET
 from raftfs.outgoing.multiplexing import MultiplexedPool, ResponseDeadline

@@ -8,7 +8,7 @@ from typing import TypeAlias
 
 import msgspec
 
-from raftfs.http.multiplexed_connection import FramedResponse
+from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.outgoing.multiplexing import BufferedResponse, MultiplexedConnection, ResponseDeadline
 
 ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]

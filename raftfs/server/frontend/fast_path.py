@@ -14,10 +14,10 @@ import msgspec
 
 from raftfs.errors import TooManyRequests
 from raftfs.http import header_names
+from raftfs.http.connections.multiplexed_connection import encode_headers
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.host_names import AllowedHosts
 from raftfs.http.interned_headers import InternedHeaders
-from raftfs.http.multiplexed_connection import encode_headers
 from raftfs.http.rate_limits import AddressRateLimiter
 from raftfs.http.request import ClientInfo, parse_hop_count
 from raftfs.http.slow_call_timer import SlowCallTimer
@@ -29,7 +29,7 @@ from raftfs.server.frontend.write_forwarding import PendingAttempt
 
 if TYPE_CHECKING:
     from raftfs.http import Response
-    from raftfs.http.multiplexed_connection import FramedResponse
+    from raftfs.http.connections.multiplexed_connection import FramedResponse
     from raftfs.outgoing.multiplexing import MultiplexedConnection
 
 _FORWARDED_HEADERS = ("Authorization", "Content-Type", header_names.IDEMPOTENCY_KEY)

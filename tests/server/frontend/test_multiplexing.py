@@ -11,7 +11,7 @@ from multidict import CIMultiDict
 
 from raftfs import errors
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
-from raftfs.http.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, upgrade_response
+from raftfs.http.connections.multiplexed_connection import PROTOCOLS, UPGRADE_TARGET, upgrade_response
 from raftfs.outgoing.sessions import read_body
 from raftfs.server.frontend.upstream import Upstream
 

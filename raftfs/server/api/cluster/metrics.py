@@ -1,4 +1,4 @@
-"""The Prometheus metrics of a node. HTTP request metrics are in ``raftfs.http.metrics``."""
+"""The Prometheus metrics of a node. HTTP request metrics are in ``raftfs.http.monitoring.metrics``."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from raftfs import limits
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.disk import fsync
 from raftfs.errors import RaftfsError
-from raftfs.http.traffic import TrafficCounters
+from raftfs.http.monitoring.traffic import TrafficCounters
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.tls import Credentials
 from raftfs.server.consensus import MemberRecord

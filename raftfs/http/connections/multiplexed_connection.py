@@ -23,9 +23,9 @@ import msgspec
 from multidict import CIMultiDict
 
 from raftfs.http.body import RequestBody
+from raftfs.http.connections.half_closed import READ_METHODS
+from raftfs.http.connections.interfaces import ConnectionOwner, RequestServer
 from raftfs.http.fast_path import FastPathCall
-from raftfs.http.half_closed import READ_METHODS
-from raftfs.http.interfaces import ConnectionOwner, RequestServer
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.request import Request
 from raftfs.http.response import Response

@@ -12,18 +12,18 @@ import time
 from collections.abc import AsyncIterator
 from typing import Protocol, cast
 
-from raftfs.http import multiplexed_connection
-from raftfs.http.aiohttp_server import AiohttpHandler, AiohttpServer
 from raftfs.http.body import RequestBody
+from raftfs.http.connections import multiplexed_connection
+from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
+from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_probe
+from raftfs.http.connections.interfaces import RequestServer
+from raftfs.http.connections.multiplexed_connection import MultiplexedHandler
+from raftfs.http.connections.zero_copy import ZeroCopySender
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error, split_into_slices
 from raftfs.http.fast_path import FastPathCall
-from raftfs.http.half_closed import READ_METHODS, wrap_with_probe
 from raftfs.http.http11 import RequestHead, encode_response_head, parse_request_head
-from raftfs.http.interfaces import RequestServer
-from raftfs.http.multiplexed_connection import MultiplexedHandler
 from raftfs.http.request import ConnectionPeer, Request
 from raftfs.http.response import Response
-from raftfs.http.zero_copy import ZeroCopySender
 from raftfs.limits import BODY_IDLE_S_MAX, PLAIN_BODY_BYTES_MAX, PLAIN_HEAD_BYTES_MAX, PLAIN_WAIT_S_MAX
 from raftfs.net.file_parts import LocalPart, SocketPart
 

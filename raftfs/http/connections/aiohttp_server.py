@@ -22,11 +22,11 @@ from multidict import CIMultiDictProxy
 
 from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, RaftfsError
 from raftfs.http.body import RequestBody
+from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_probe
+from raftfs.http.connections.interfaces import ConnectionOwner
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error
-from raftfs.http.half_closed import READ_METHODS, wrap_with_probe
 from raftfs.http.http11 import SERVER_NAME
-from raftfs.http.interfaces import ConnectionOwner
-from raftfs.http.metrics import HttpMetrics
+from raftfs.http.monitoring.metrics import HttpMetrics
 from raftfs.http.request import ConnectionPeer
 from raftfs.http.response import Response, problem_response
 from raftfs.limits import BODY_IDLE_S_MAX, HEADER_LINE_BYTES_MAX, HEADERS_MAX, LINGER_S_MAX
