@@ -90,7 +90,7 @@ async def assert_is_standby(source, target, *paths: str) -> None:
 async def replicate_until_logged(caplog, text: str, source, target) -> str:
     """Run a replicator until it logs this text, and return that message."""
     running = asyncio.create_task(follow(source, target, ["/d"]))
-    while not (found := [line for line in caplog.messages_for_event if text in line]):
+    while not (found := [line for line in caplog.messages if text in line]):
         assert not (await asyncio.wait([running], timeout=0.01))[0]
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
@@ -99,14 +99,14 @@ async def replicate_until_logged(caplog, text: str, source, target) -> str:
 
 @scenario_for(advice.same_cluster_id, ())
 async def test_identical_cluster_ids_are_rejected(operator, pair):
-    await operator.fails(pair[0], pair[0], "--once", saying="the same cluster id")
+    await operator.fail_and_resolve(pair[0], pair[0], "--once", saying="the same cluster id")
 
 
 @scenario_for(advice.wrong_direction, (0,))
 async def test_advice_for_the_wrong_direction_swaps_source_and_target(operator, pair):
     a, b = pair
     await a.write("/d/new", b"")
-    await operator.fails(b, a, "--once", saying="swap --from and --to")
+    await operator.fail_and_resolve(b, a, "--once", saying="swap --from and --to")
     await assert_is_standby(a, b, "/d/common", "/d/new")
 
 
@@ -117,7 +117,7 @@ async def test_advice_for_mutual_standbys_promotes_one_of_them(operator, cluster
     await promote(b)
     await catch_up((b, a), await go_back(b, a))
     rolled_back = await clusters.rolled_back(b, saved)
-    await operator.fails(rolled_back, a, "--once", "/d", saying="each cluster is the standby of the other")
+    await operator.fail_and_resolve(rolled_back, a, "--once", "/d", saying="each cluster is the standby of the other")
     await assert_is_standby(a, rolled_back, "/d/common")
 
 
@@ -133,7 +133,7 @@ async def test_advice_completes_an_interrupted_switchover(operator, pair, caplog
 @scenario_for(advice.target_not_empty, (0,))
 async def test_advice_reseeds_a_target_that_is_not_empty(operator, clusters):
     a, b = await clusters.new("a", "/new"), await clusters.new("b", "/own")
-    await operator.fails(a, b, "--once", saying="/own, which replication would destroy")
+    await operator.fail_and_resolve(a, b, "--once", saying="/own, which replication would destroy")
     await assert_is_standby(a, b, "/new")
 
 
@@ -142,7 +142,7 @@ async def test_advice_fails_back_or_reseeds_a_target_that_was_the_source(operato
     a, b = pair
     await promote(b)
     await a.write("/d/late", b"")
-    await operator.fails(b, a, "--once", "/d", saying="fail back with --back")
+    await operator.fail_and_resolve(b, a, "--once", "/d", saying="fail back with --back")
     await assert_is_standby(b, a, "/d/common", *["/d/late"] * (operator.remedy == (0,)))
 
 
@@ -152,7 +152,7 @@ async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clu
     restored = await clusters.restored(a, "c")
     await a.write("/d/late", b"")
     await catch_up(pair, ["/d"])
-    await operator.fails(restored, b, "--once", "/d", saying="replicates from the cluster a, not from c")
+    await operator.fail_and_resolve(restored, b, "--once", "/d", saying="replicates from the cluster a, not from c")
     if operator.remedy == (2,):
         await assert_is_standby(restored, b, "/d/common")
     else:
@@ -163,7 +163,7 @@ async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clu
 async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
     a, b = pair
     await a.write("/it's new/f", b"", parents=True)
-    await operator.fails(a, b, "--once", "/d", "/it's new", saying="replicates /d, not")
+    await operator.fail_and_resolve(a, b, "--once", "/d", "/it's new", saying="replicates /d, not")
     await assert_is_standby(a, b, "/d/common", *["/it's new/f"] * (operator.remedy == (1,)))
 
 
@@ -176,7 +176,7 @@ async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, c
     await catch_up(pair, ["/d"])
     a = await clusters.rolled_back(original, saved)
     await a.write("/d/new", b"")
-    await operator.fails(a, b, *words, saying="has lost changes")
+    await operator.fail_and_resolve(a, b, *words, saying="has lost changes")
     if operator.remedy == (2,):
         await assert_is_standby(a, b, "/d/common", "/d/new")
     else:
@@ -189,7 +189,7 @@ async def test_advice_for_a_promoted_target_fails_back_or_reseeds(operator, pair
     await promote(b)
     await a.write("/d/at a", b"")
     await b.write("/d/at b", b"")
-    await operator.fails(a, b, "--once", "/d", saying="was promoted")
+    await operator.fail_and_resolve(a, b, "--once", "/d", saying="was promoted")
     if operator.remedy == (1,):
         await assert_is_standby(a, b, "/d/common", "/d/at a")
     else:
@@ -201,14 +201,14 @@ async def test_advice_completes_an_unfinished_failback(operator, pair):
     a, b = pair
     await promote(b)
     await go_back(b, a)
-    await operator.fails(b, a, "--change-paths", "--once", "/e", saying="finish the failback")
+    await operator.fail_and_resolve(b, a, "--change-paths", "--once", "/e", saying="finish the failback")
     await assert_is_standby(b, a, "/d/common")
 
 
 @scenario_for(advice.source_not_promoted, (0,))
 async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
     a, b = pair
-    await operator.fails(b, a, "--back", "--once", saying="is not promoted")
+    await operator.fail_and_resolve(b, a, "--back", "--once", saying="is not promoted")
     await catch_up((b, a), await go_back(b, a))
 
 
@@ -218,7 +218,7 @@ async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standb
     a, b = pair
     if is_promoted:
         await promote(b)
-    await operator.fails(a, b, "--back", "--once", saying="a was not a standby of b")
+    await operator.fail_and_resolve(a, b, "--back", "--once", saying="a was not a standby of b")
     await assert_is_standby(*((b, a) if is_promoted else (a, b)), "/d/common")
 
 
@@ -226,7 +226,7 @@ async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standb
 async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, clusters, pair):
     b, other = pair[1], await clusters.new("c", "/d/other")
     await promote(b)
-    await operator.fails(b, other, "--back", "--once", saying="neither that cluster")
+    await operator.fail_and_resolve(b, other, "--back", "--once", saying="neither that cluster")
     await assert_is_standby(b, other, "/d/common", "/d/other")
 
 
@@ -235,7 +235,7 @@ async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(
     (a, b), c = pair, await clusters.new("c")
     await catch_up((a, c), ["/d"])
     await promote(b)
-    await operator.fails(b, c, "--back", "--once", saying="c is a standby of a")
+    await operator.fail_and_resolve(b, c, "--back", "--once", saying="c is a standby of a")
     await catch_up((b, c), await go_back(b, c))
     await assert_is_standby(b, c, "/d/common")
 
@@ -246,7 +246,7 @@ async def test_advice_swaps_the_clusters_if_the_target_was_promoted_later(operat
     await promote(b)
     await catch_up((b, a), await go_back(b, a))
     await promote(a)
-    await operator.fails(b, a, "--back", "--once", saying="a was promoted after b")
+    await operator.fail_and_resolve(b, a, "--back", "--once", saying="a was promoted after b")
     await assert_is_standby(a, b, "/d/common")
 
 
@@ -279,7 +279,7 @@ async def test_advice_frees_space_for_a_promotion(operator, clusters):
     clusters.set_full(b)
     async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
         tasks.create_task(free_space_after_deletion(clusters, b, "/d/x1"))
-        await operator.fails(None, b, "--promote", saying="too full")
+        await operator.fail_and_resolve(None, b, "--promote", saying="too full")
     assert (await read_files(b)).keys() == {"/d/large"}
     assert not (await read_status(b)).is_read_only
 
@@ -289,7 +289,7 @@ async def test_advice_promotes_a_standby_despite_skipped_files(operator, cluster
     a, b = await clusters.new("a", "/f"), await clusters.new("b")
     await write_long_path(a)
     await catch_up((a, b))
-    await operator.fails(a, b, "--promote", saying="replication skipped")
+    await operator.fail_and_resolve(a, b, "--promote", saying="replication skipped")
     await b.write("/f", b"writable")
 
 
@@ -312,13 +312,15 @@ async def test_advice_uses_another_prefix_if_the_bucket_is_not_empty(operator, c
     a = await clusters.new("a", "/f")
     with provider.connect() as bucket:
         await bucket.call("put_object", Key="own", Body=b"only copy")
-    await operator.fails(a, BUCKET, "--reseed", "--once", saying="own, which replication would destroy")
+    await operator.fail_and_resolve(a, BUCKET, "--reseed", "--once", saying="own, which replication would destroy")
     assert {"/own", "/copy/f"} <= provider.files.keys()
 
 
 @scenario_for(advice.bucket_inside_source, ())
 async def test_bucket_stored_inside_the_source_is_rejected(operator, clusters, provider):
-    await operator.fails(await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is stored inside")
+    await operator.fail_and_resolve(
+        await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is stored inside"
+    )
 
 
 @pytest.mark.parametrize("is_legacy", [False, True])
@@ -331,7 +333,9 @@ async def test_advice_reseeds_a_bucket_from_a_different_source(operator, cluster
         del record["marker"]["source_identity"], record["marker"]["timeline"]
         with provider.connect() as bucket:
             await bucket.call("put_object", Key=MARKER, Body=json.dumps(record).encode())
-    await operator.fails(staging, BUCKET, "--compare", "--once", saying="a different cluster with the same name")
+    await operator.fail_and_resolve(
+        staging, BUCKET, "--compare", "--once", saying="a different cluster with the same name"
+    )
     assert provider.files.keys() == {"/f", "/staging"}
 
 
@@ -339,7 +343,7 @@ async def test_advice_reseeds_a_bucket_from_a_different_source(operator, cluster
 async def test_advice_keeps_or_changes_the_paths_of_a_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/d/f", "/e/f")
     await fill_bucket(operator, a, "--once", "/d")
-    await operator.fails(a, BUCKET, "--once", "/e", saying="replicates /d, not /e")
+    await operator.fail_and_resolve(a, BUCKET, "--once", "/e", saying="replicates /d, not /e")
     assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.remedy == (1,))}
 
 
@@ -351,7 +355,7 @@ async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator
     await fill_bucket(operator, original, "--once")
     a = await clusters.rolled_back(original, saved)
     await a.write("/new", b"")
-    await operator.fails(a, BUCKET, "--once", saying="has lost changes")
+    await operator.fail_and_resolve(a, BUCKET, "--once", saying="has lost changes")
     assert provider.files.keys() == {"/kept", "/new"}
 
 
@@ -362,7 +366,7 @@ async def test_advice_reseeds_a_promoted_bucket(operator, clusters, provider):
     await fill_bucket(operator, a, "--detach")
     assert (await read_status(a)).lags == []
     await a.rename("/old", "/new")
-    await operator.fails(a, BUCKET, "--once", saying="was promoted")
+    await operator.fail_and_resolve(a, BUCKET, "--once", saying="was promoted")
     assert provider.files.keys() == {"/new"}
 
 

@@ -47,7 +47,7 @@ def test_puts_and_multipart_uploads_survive_leader_failures(cluster: LocalCluste
         try:
             client.put_object(Bucket="deaths", Key=f"race/{iteration}", Body=body, IfNoneMatch="*")
         except ClientError as error:
-            if error.scrape_response["Error"]["Code"] != "PreconditionFailed":
+            if error.response["Error"]["Code"] != "PreconditionFailed":
                 raise
             return None
         return body

@@ -251,7 +251,7 @@ class Bucket:
 
 
 def _status_and_code(error: Any) -> tuple[int, str]:
-    return error.scrape_response["ResponseMetadata"]["HTTPStatusCode"], error.scrape_response["Error"].get("Code", "")
+    return error.response["ResponseMetadata"]["HTTPStatusCode"], error.response["Error"].get("Code", "")
 
 
 def _translate_error(status: int, code: str, text: str, operation: str) -> errors.RaftfsError:

@@ -72,7 +72,7 @@ def test_delete_markers_can_be_created_and_removed(s3: Any, versioned: str) -> N
     assert list_history(s3, versioned)[:2] == [("k", "-" + newer, True), ("k", "-" + older, False)]
     with pytest.raises(ClientError) as caught:
         s3.get_object(Bucket=versioned, Key="k")
-    response = caught.value.scrape_response
+    response = caught.value.response
     headers = response["ResponseMetadata"]["HTTPHeaders"]
     assert (response["Error"]["Code"], headers["x-amz-version-id"]) == ("NoSuchKey", newer)
     assert headers["x-amz-delete-marker"] == "true"

@@ -20,7 +20,7 @@ def error_code(call: Any, **arguments: Any) -> str:
     """Return the S3 error code with which a call is rejected."""
     with pytest.raises(ClientError) as caught:
         call(**arguments)
-    return str(caught.value.scrape_response["Error"]["Code"])
+    return str(caught.value.response["Error"]["Code"])
 
 
 def test_object_can_be_put_read_and_deleted_with_its_attributes(s3: Any, bucket: str, endpoint: Endpoint) -> None:

@@ -184,7 +184,7 @@ def test_precondition_failure_names_the_failed_condition(s3: Any, bucket: str) -
     ):  # fmt: skip
         with pytest.raises(ClientError) as caught:
             call(**which, **arguments)
-        error = caught.value.scrape_response["Error"]
+        error = caught.value.response["Error"]
         assert (error["Code"], error["Condition"]) == ("PreconditionFailed", condition)
 
 
@@ -194,7 +194,7 @@ def test_range_beyond_the_end_gets_status_416_with_the_object_size(s3: Any, buck
         for read in (s3.get_object, s3.head_object):
             with pytest.raises(ClientError) as caught:
                 read(Bucket=bucket, Key=key, Range="bytes=5-")
-            response = caught.value.scrape_response["ResponseMetadata"]
+            response = caught.value.response["ResponseMetadata"]
             assert (response["HTTPStatusCode"], response["HTTPHeaders"]["content-range"]) == (
                 416,
                 f"bytes */{len(body)}",

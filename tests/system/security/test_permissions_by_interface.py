@@ -177,7 +177,7 @@ class S3:
         try:
             return call()
         except ClientError as error:
-            if error.scrape_response["ResponseMetadata"]["HTTPStatusCode"] in (401, 403):
+            if error.response["ResponseMetadata"]["HTTPStatusCode"] in (401, 403):
                 raise Rejected(str(error)) from None
             raise
 
