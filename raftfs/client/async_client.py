@@ -478,13 +478,13 @@ class AsyncClient(
         call; Conflict if another process on this machine is running the same sync; and ConfigError on Windows.
         """
         from raftfs.client.local.filters import ExcludeRules
-        from raftfs.client.synchronization.two_way import both
+        from raftfs.client.synchronization.two_way import sync_two_way
 
         internal_patterns = [
             *temporary_files.internal_path_patterns(Path(local)),
             *temporary_files.PARTIAL_FILE_PATTERNS,
         ]
-        return await both(
+        return await sync_two_way(
             self, Path(local), paths.normalize(remote), ExcludeRules(exclude).preceded_by(internal_patterns),
             dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
             resync=resync, trash_days=trash_days,

@@ -359,7 +359,7 @@ def _best_status(first: ClusterStatus, probes: list[MemberProbe]) -> ClusterStat
     """Return the leader's status, which is the most complete, or else the status with the highest term."""
     statuses = [first, *(view.status for view in probes if view.status is not None)]
     leading = [a for a in statuses if a.leader is not None and a.node is not None and a.leader.id == a.node.id]
-    return max(leading or statuses, key=lambda answer: (answer.quorum, answer.term))
+    return max(leading or statuses, key=lambda status: (status.quorum, status.term))
 
 
 def _voters(status: ClusterStatus) -> list[Member]:

@@ -84,10 +84,10 @@ class ExtrasReplicator:
             s3_secret=await self._source.token_s3_secret(token.name) if token.s3 else None,
         )  # fmt: skip
 
-    def _warn_once(self, name: str, why: str) -> None:
+    def _warn_once(self, name: str, reason: str) -> None:
         if name not in self._warned_tokens:
             self._warned_tokens.add(name)
-            log.warning("the access token %s is not replicated: %s", name, why)
+            log.warning("the access token %s is not replicated: %s", name, reason)
 
 
 async def _list_unexpired_tokens(client: AsyncClient) -> dict[str, TokenEntry]:

@@ -67,19 +67,19 @@ def _sort_key(entry: TreeEntry) -> list[bytes]:
 
 async def diff_trees(source: RemoteTree, target: RemoteTree, path: str) -> AsyncGenerator[EntryDiff, None]:
     """Yield the differences in a subtree, in the order to apply them. A removed directory is a single difference."""
-    async with aclosing(target.entries(path)) as olds:
-        old, at = await anext(olds, None), source.revision
-        async with aclosing((source._replace(data_since=0) if old is None else source).entries(path)) as news:
-            new = await anext(news, None)
+    async with aclosing(target.entries(path)) as old_entries:
+        old, at = await anext(old_entries, None), source.revision
+        async with aclosing((source._replace(data_since=0) if old is None else source).entries(path)) as new_entries:
+            new = await anext(new_entries, None)
             while new is not None or old is not None:
                 if new is not None and old is not None and (new.path, new.type) == (old.path, old.type):
                     if not is_same_entry(new, old):
                         yield EntryDiff(new, old, at)
-                    new, old = await anext(news, None), await anext(olds, None)
+                    new, old = await anext(new_entries, None), await anext(old_entries, None)
                 elif old is None or (new is not None and _sort_key(new) < _sort_key(old)):
                     yield EntryDiff(new, None, at)
-                    new = await anext(news, None)
+                    new = await anext(new_entries, None)
                 else:
                     yield EntryDiff(None, removed := old, at)
                     while old is not None and paths.is_inside(old.path, removed.path):
-                        old = await anext(olds, None)
+                        old = await anext(old_entries, None)

@@ -312,8 +312,8 @@ class Writeback:
                     await self._resolve_rejection(batch[0], error)
                 except TRANSIENT_ERRORS:
                     raise
-                except RaftfsError as refusal:
-                    self._record_rejection(batch[0], refusal)
+                except RaftfsError as rejection:
+                    self._record_rejection(batch[0], rejection)
             else:  # most of them can be saved
                 half = len(batch) // 2
                 await self._commit_batch(batch[:half])

@@ -71,8 +71,8 @@ class TlsListener:
                 self.sockets.append(socket.create_server(address, family=family, backlog=backlog))
         except OSError as error:
             self.close()
-            where, why = ":".join(map(str, address[:2])), os.strerror(error.errno or 0)
-            raise OSError(error.errno, f"cannot listen on {where}: {why}") from None
+            where, reason = ":".join(map(str, address[:2])), os.strerror(error.errno or 0)
+            raise OSError(error.errno, f"cannot listen on {where}: {reason}") from None
         for sock in self.sockets:
             sock.setblocking(False)
             loop.add_reader(sock.fileno(), self._accept, sock)

@@ -282,8 +282,8 @@ def explain_certificate_error(error: OSError, cert: Path | None, key: Path | Non
             return problem
     except FileNotFoundError as missing:
         return f"{missing.filename} does not exist"
-    except PermissionError as refused:
-        return f"this user has no permission to read {refused.filename}"
+    except PermissionError as denied:
+        return f"this user has no permission to read {denied.filename}"
     except OSError as unread:
         return f"{unread.filename} cannot be read: {unread.strerror}"
     files = ", ".join(str(path) for path in (cert, key, ca) if path is not None)

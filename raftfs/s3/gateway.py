@@ -66,23 +66,23 @@ class S3Gateway:
         self.fast_path = S3FastPath(keys, self._bucket_cache, settings.domains, self.respond)
         self._deferred_tasks: set[asyncio.Task[None]] = set()
 
-    async def respond(self, asked: http.Request, pending_read: PendingRead | None = None) -> Response:
+    async def respond(self, raw: http.Request, pending_read: PendingRead | None = None) -> Response:
         """Handle a request, turning every error except the client's ConnectionError into a response. ``pending_read``
         is the object read that the fast path has already started, if any."""
         request, id = None, new_request_id()
         try:
-            request = S3Request(asked, self._settings.domains, pending_read)
+            request = S3Request(raw, self._settings.domains, pending_read)
             response = await self._dispatch(request)
         except S3Error as error:
-            response = _error_response(asked, error, id)
+            response = _error_response(raw, error, id)
         except RaftfsError as error:
-            response = _error_response(asked, to_s3_error(error), id)
+            response = _error_response(raw, to_s3_error(error), id)
         except ConnectionError:
             raise
         except Exception:
-            log.exception("internal error while handling %s", asked.method)
-            response = _error_response(asked, S3Error("InternalError"), id)
-        await _handle_unread_body(asked, response)
+            log.exception("internal error while handling %s", raw.method)
+            response = _error_response(raw, S3Error("InternalError"), id)
+        await _handle_unread_body(raw, response)
         if request is not None and "Origin" in request.headers:
             response.headers.update(await self._cors_headers(request))
         response.headers["x-amz-request-id"] = id

@@ -45,21 +45,21 @@ class WebdavGateway:
         self._auth, self._space, self._hosts = auth, SpaceMeter(), hosts
         self._locker = DavLockManager(auth.store, auth.own_client)
 
-    async def respond(self, asked: http.Request) -> Response:
+    async def respond(self, request: http.Request) -> Response:
         """Handle a request, converting errors into responses. Raises ConnectionError."""
         try:
-            response = await self._dispatch(asked)
+            response = await self._dispatch(request)
         except DavError as error:
-            response = _error_response(asked, error)
+            response = _error_response(request, error)
         except RaftfsError as error:
-            response = _error_response(asked, from_store_error(error))
+            response = _error_response(request, from_store_error(error))
         except ConnectionError:
             raise
         except Exception:
-            log.exception("internal error while handling %s", asked.method)
-            response = _error_response(asked, DavError(500, "internal server error; see the server log for details"))
-        await _drain_short_body(asked.body)
-        response.closes_connection = not asked.body.is_complete
+            log.exception("internal error while handling %s", request.method)
+            response = _error_response(request, DavError(500, "internal server error; see the server log for details"))
+        await _drain_short_body(request.body)
+        response.closes_connection = not request.body.is_complete
         return response
 
     async def _dispatch(self, request: http.Request) -> Response:

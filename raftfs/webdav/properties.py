@@ -76,8 +76,8 @@ _LIVE_PROPERTIES: Final[Mapping[str, Callable[[Resource], str | None]]] = {
     DAV + "resourcetype": lambda subject: dav("collection") if subject.entry.type == "directory" else "",
     DAV + "supportedlock": lambda _: _SUPPORTED_LOCKS,
     DAV + "lockdiscovery": lambda subject: "".join(map(activelock_xml, subject.locks.covering(subject.entry.path))),
-    DAV + "quota-available-bytes": _quota_property(lambda room: room.free),
-    DAV + "quota-used-bytes": _quota_property(lambda room: room.used),
+    DAV + "quota-available-bytes": _quota_property(lambda space: space.free),
+    DAV + "quota-used-bytes": _quota_property(lambda space: space.used),
 }
 """Name → a function that returns the property's value as XML, or None if the entry does not have the property."""
 

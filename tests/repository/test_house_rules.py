@@ -158,7 +158,7 @@ EXEMPT_CONSTANTS = {
     "storage/repacking": {
         "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS",
         "REPACK_URGENT_PACK_PARTS", "REPACK_SCANNED_ROWS_MAX", "REPACK_FOUND_ROWS_MAX",
-        "REPACK_PLANNED_ROWS_MAX", "REPACK_DAMAGED_ROUNDS", "PLACE_BYTES_MAX",
+        "REPACK_PLANNED_ROWS_MAX", "REPACK_CORRUPT_ROUNDS", "PLACE_BYTES_MAX",
     },
     "storage/schema": {
         "STATE_READER_CACHE_BYTES", "STATE_SPARE_BYTES", "STATE_WAL_BYTES",
@@ -360,6 +360,6 @@ def test_every_route_has_an_openapi_operation() -> None:
     missing = [f"{method} {path}" for (name, method), path in expected.items() if (name, method) not in known]
     assert not missing, (
         f"nobody says what {', '.join(missing)} does. Write above the handler: @operation('METHOD /v1/path', "
-        "'What it does.', query=..., body=Model, answers={200: Answer('What comes back.', Model)}, refuses=(...)). "
+        "'What it does.', query=..., body=Model, responses={200: ResponseSpec('The result.', Model)}, raises=(...)). "
         "raftfs/server/api/protocol/operations.py explains it"
     )

@@ -133,9 +133,9 @@ async def _print_events(client: AsyncClient, path: str, since: int | None, count
 
 
 def _change_line(event: WatchEvent, change: Change) -> str:
-    came_from = "" if change.source is None else f" from {change.source}"
+    source_note = "" if change.source is None else f" from {change.source}"
     shown: tuple[Any, ...] = (f"r{event.revision}", output.local_time(event.time_ms), change.change)
-    return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{came_from}"))
+    return "  ".join((*shown, f"{change.path}{'/' if change.type == 'directory' else ''}{source_note}"))
 
 
 async def _consume_events(

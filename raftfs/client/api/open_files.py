@@ -1,4 +1,4 @@
-"""The file objects of ``AsyncClient``, which ``blocking.count_open_files`` wraps for ``Client``.
+"""The file objects of ``AsyncClient``, which ``blocking.open_files`` wraps for ``Client``.
 
 A reader sees the version that was current when it was opened. A writer streams its data, which becomes visible
 atomically on close. After an exception, ``abort`` or a lost connection, nothing becomes visible.

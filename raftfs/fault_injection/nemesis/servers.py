@@ -95,9 +95,9 @@ class ServerProcesses:
         """The names of all servers that should currently be running."""
         return [*self.nodes, *FRONTENDS]
 
-    def pick_server(self, dice: random.Random) -> str:
+    def pick_server(self, rng: random.Random) -> str:
         """Return a random member or frontend, or occasionally the spare node even if it is a non-member."""
-        return self.spare if self.spare and dice.random() < _SPARE_CHANCE else dice.choice(self.names)
+        return self.spare if self.spare and rng.random() < _SPARE_CHANCE else rng.choice(self.names)
 
     def log_path(self, name: str) -> Path:
         return self.directory / f"{name}.log"

@@ -35,8 +35,8 @@ class MarkerRecord(BaseModel):
     def failures(self) -> FailureList:
         counts, roots = self.left_out_files or {}, self.marker.paths
         entries = [
-            FailedPath(path=path, reason=why[: limits.FAILURE_REASON_CHARACTERS_MAX], files=counts.get(path, 1))
-            for path, why in self.left_out.items()
+            FailedPath(path=path, reason=reason[: limits.FAILURE_REASON_CHARACTERS_MAX], files=counts.get(path, 1))
+            for path, reason in self.left_out.items()
         ]
         if self.left_out_files is None and len(entries) >= _LEGACY_SKIPPED_MAX:
             entries += [FailedPath(path=root, reason="more files may have been skipped") for root in roots]

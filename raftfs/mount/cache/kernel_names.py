@@ -22,7 +22,7 @@ from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.channel import FuseError
 
-_ASK_S: Final = 10.0
+_BYPASS_S: Final = 10.0
 """For this long after an ESTALE, every lookup queries the store and the kernel caches nothing. On a busy machine the
 retry may come late, and a second ESTALE would reach the program."""
 _LOOKUP_TO_USE_S: Final = 1.0
@@ -104,8 +104,8 @@ class StaleNameGuard:
 
     def _reject_with_estale(self, thread: int) -> FuseError:
         now_s = _now_s()
-        self._rejected_at_s = {one: at_s for one, at_s in self._rejected_at_s.items() if at_s > now_s - _ASK_S} | {
+        self._rejected_at_s = {one: at_s for one, at_s in self._rejected_at_s.items() if at_s > now_s - _BYPASS_S} | {
             thread: now_s
         }
-        self.bypass_until_s = now_s + _ASK_S
+        self.bypass_until_s = now_s + _BYPASS_S
         return FuseError(errno.ESTALE)

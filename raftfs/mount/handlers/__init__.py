@@ -1,3 +1,3 @@
 """Handlers for FUSE requests: opening, reading and writing files, creating, deleting and renaming them, listing
 directories, changing metadata and extended attributes, and emulating hard links. Start reading at
-``count_open_files``."""
+``open_files``."""

@@ -142,8 +142,8 @@ class NamespaceHandlers:
         parent = self._tree[request.node_id]
         try:
             node = await self._view.fetch_child(parent, name)
-        except FuseError as refusal:
-            if refusal.code == errno.ENOENT and self._tree.path(parent) is not None:
+        except FuseError as rejection:
+            if rejection.code == errno.ENOENT and self._tree.path(parent) is not None:
                 raise NotFound(name) from None
             raise
         mode, owner = replies.file_mode(node, self._view.owner), replies.file_uid(node, self._view.owner)

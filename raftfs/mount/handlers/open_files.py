@@ -151,11 +151,11 @@ class OpenFiles:
         await self._reserve_buffer(node, size)
         try:
             await self._prepare_change(node, max(start, node.size) + size)
-        except FuseError as refusal:
+        except FuseError as rejection:
             node.page_cache_revision = 0  # the page cache has the rejected data
             if write_flags & abi.WRITE_FROM_CACHE:  # the kernel may name any handle through which the file is mapped
-                self._errors.fail_file(node, refusal.code)
-            self._errors.fail_handle(handle, refusal.code)
+                self._errors.fail_file(node, rejection.code)
+            self._errors.fail_handle(handle, rejection.code)
             raise
         if not write_flags & abi.WRITE_FROM_CACHE:
             self._errors.raise_if_failed(handle)

@@ -99,21 +99,23 @@ async def _objects_at_revision(store: AsyncClient, changed: ChangedPath, revisio
                 yield entry
 
 
-async def _diff_listings(olds: AsyncIterator[Entry], news: AsyncIterator[Entry]) -> AsyncIterator[ObjectChange]:
-    old, new = await anext(olds, None), await anext(news, None)
+async def _diff_listings(
+    old_entries: AsyncIterator[Entry], new_entries: AsyncIterator[Entry]
+) -> AsyncIterator[ObjectChange]:
+    old, new = await anext(old_entries, None), await anext(new_entries, None)
     while old is not None or new is not None:
         if old is not None and (new is None or sort_key(_key_path(old)) < sort_key(_key_path(new))):
             yield ObjectChange(_key_path(old), True)
-            old = await anext(olds, None)
+            old = await anext(old_entries, None)
             continue
         assert new is not None
         is_same = False
         if old is not None and _key_path(old) == _key_path(new):
             is_same = new.type == "directory" or old.contents_revision == new.contents_revision
-            old = await anext(olds, None)
+            old = await anext(old_entries, None)
         if not is_same:
             yield ObjectChange(_key_path(new), False, new.size if new.type == "file" else 0, new)
-        new = await anext(news, None)
+        new = await anext(new_entries, None)
 
 
 def _key_path(entry: Entry) -> str:

@@ -64,7 +64,7 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("DELETE", ""): S3Operation("DeleteBucket", buckets.delete_bucket),
     ("DELETE", "cors"): S3Operation("DeleteBucketCors", buckets.delete_cors),
     ("DELETE", "tagging"): S3Operation("DeleteBucketTagging", buckets.delete_tagging),
-    **{key: S3Operation(" ?".join(key), answer) for key, answer in unsupported_settings.HANDLERS.items()},
+    **{key: S3Operation(" ?".join(key), handler) for key, handler in unsupported_settings.HANDLERS.items()},
 }
 _OBJECT_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("GET", ""): S3Operation("GetObject", objects.get_object),

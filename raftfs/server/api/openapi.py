@@ -43,7 +43,7 @@ class OpenApiRoute(RouteGroup):
     @operation(
         "GET /openapi.json",
         "Get the OpenAPI description of this API.",
-        answers={200: ResponseSpec("OpenAPI 3.1", _JSON_TYPE)},
+        responses={200: ResponseSpec("OpenAPI 3.1", _JSON_TYPE)},
     )
     async def get(self, request: Request) -> Response:
         spec = await asyncio.to_thread(document)
@@ -105,7 +105,7 @@ def _operation_json(one: ApiOperation, schemas: _ComponentSchemas) -> dict[str, 
 
 
 def possible_responses(one: ApiOperation) -> dict[int, ResponseSpec]:
-    found = dict(one.answers)
+    found = dict(one.responses)
     if FORWARD in one.query:
         found[307] = ResponseSpec(
             "Another node must handle the request, and `forward` is `never`.", _JSON_TYPE, (_LOCATION,)
@@ -157,7 +157,7 @@ class _ComponentSchemas:
         used: dict[tuple[type[BaseModel], JsonSchemaMode], None] = {(Problem, "serialization"): None}
         for one in declared:
             used |= {(model, "validation"): None for body in one.body if (model := _resolve_model(body))}
-            contents = (spec.content for spec in one.answers.values())
+            contents = (spec.content for spec in one.responses.values())
             used |= {(model, "serialization"): None for content in contents if (model := _resolve_model(content))}
         self._references, schema = models_json_schema(
             list(used), ref_template="#/components/schemas/{model}", schema_generator=_UntitledFieldsSchema

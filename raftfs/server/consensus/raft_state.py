@@ -36,7 +36,7 @@ class RaftState(msgspec.Struct):
     to date (Raft dissertation, section 6.4)"""
     leader_heard_s: float = float("-inf")
     """when this node last heard from the leader of its term"""
-    takes_part: bool = True
+    is_participating: bool = True
     """whether this member votes, leads, confirms reads and counts in majorities; False in the first two rejoin
     stages"""
 

@@ -59,10 +59,10 @@ class ReadBarrier:
         while True:
             if self._leader_tracker.leaderless_s() > LEADERLESS_S_MAX:
                 raise _no_quorum_error()
-            answer: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
-            self._protocol.request(lambda index, answer=answer: None if answer.done() else answer.set_result(index))  # type: ignore[misc]
+            response: asyncio.Future[int | None] = asyncio.get_running_loop().create_future()
+            self._protocol.request(lambda index, future=response: None if future.done() else future.set_result(index))  # type: ignore[misc]
             self._request_tick()
-            index = await answer
+            index = await response
             if index is not None:
                 return index
             await self._leader_tracker.wait_before_retry()

@@ -108,7 +108,7 @@ class _FastPathAttempt:
         fast_path.slow_call_timer.add(call, self.sent_s)
 
     def __repr__(self) -> str:
-        return f"<_Attempt {self.call!r} at {self.connection.node}>"
+        return f"<_FastPathAttempt {self.call!r} at {self.connection.node}>"
 
     def _on_response(self, result: FramedResponse | Exception) -> None:
         self._result = result

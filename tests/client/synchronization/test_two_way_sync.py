@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import AsyncClient, Client, errors
-from raftfs.client.synchronization.two_way import Turn, decide
+from raftfs.client.synchronization.two_way import SyncAction, decide
 from raftfs.disk.file_attributes import is_executable
 
 
@@ -167,9 +167,9 @@ def test_decide_returns_the_expected_action_for_each_combination_of_changes() ->
         (False, True, False, False): "REMOVE_THERE",
         (False, False, False, False): "NOTHING",
     }
-    assert decide(here=True, there=True, changed_here=True, changed_there=True, known=False) is Turn.KEEP_BOTH
-    assert decide(here=True, there=False, changed_here=True, changed_there=True, known=False) is Turn.SEND
-    assert decide(here=False, there=True, changed_here=True, changed_there=True, known=False) is Turn.FETCH
+    assert decide(here=True, there=True, changed_here=True, changed_there=True, known=False) is SyncAction.KEEP_BOTH
+    assert decide(here=True, there=False, changed_here=True, changed_there=True, known=False) is SyncAction.SEND
+    assert decide(here=False, there=True, changed_here=True, changed_there=True, known=False) is SyncAction.FETCH
 
 
 @pytest.mark.parametrize("seed", range(12))

@@ -76,4 +76,4 @@ def test_references_match_the_schemas_and_operation_ids_are_unique() -> None:
 
 def test_declaring_an_unknown_route_raises() -> None:
     with pytest.raises(ValueError, match=r"ROUTES has no PUT /v1/whoami"):
-        operation("PUT /v1/whoami", "Become somebody else.", answers={})
+        operation("PUT /v1/whoami", "Become somebody else.", responses={})

@@ -8,7 +8,7 @@ Must never happen: a file that changed after the comparison is replaced or delet
 """
 
 from raftfs.client.local.temporary_files import STAGED
-from raftfs.client.synchronization.two_way.plan import Turn, decide
-from raftfs.client.synchronization.two_way.run import both
+from raftfs.client.synchronization.two_way.plan import SyncAction, decide
+from raftfs.client.synchronization.two_way.run import sync_two_way
 
-__all__ = ["STAGED", "Turn", "both", "decide"]
+__all__ = ["STAGED", "SyncAction", "decide", "sync_two_way"]

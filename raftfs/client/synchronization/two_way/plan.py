@@ -18,7 +18,7 @@ from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord,
 from raftfs.disk.file_attributes import is_executable
 
 
-class Turn(Enum):
+class SyncAction(Enum):
     """The action that makes a file identical on both sides."""
 
     NOTHING = "both sides have the same"
@@ -29,19 +29,19 @@ class Turn(Enum):
     KEEP_BOTH = "both have changed it"
 
 
-def decide(*, here: bool, there: bool, changed_here: bool, changed_there: bool, known: bool) -> Turn:
+def decide(*, here: bool, there: bool, changed_here: bool, changed_there: bool, known: bool) -> SyncAction:
     """Return the action for a file that differs between the sides. ``here`` and ``there`` say whether it exists locally
     and in the store, ``known`` whether the last run recorded it, and ``changed_*`` whether it differs from that
     record."""
     if here and there:
         if known and not changed_here:
-            return Turn.FETCH
-        return Turn.SEND if known and not changed_there else Turn.KEEP_BOTH
+            return SyncAction.FETCH
+        return SyncAction.SEND if known and not changed_there else SyncAction.KEEP_BOTH
     if here:
-        return Turn.REMOVE_HERE if known and not changed_here else Turn.SEND
+        return SyncAction.REMOVE_HERE if known and not changed_here else SyncAction.SEND
     if there:
-        return Turn.REMOVE_THERE if known and not changed_there else Turn.FETCH
-    return Turn.NOTHING
+        return SyncAction.REMOVE_THERE if known and not changed_there else SyncAction.FETCH
+    return SyncAction.NOTHING
 
 
 class TwoWayPlan:
@@ -107,10 +107,10 @@ class TwoWayPlan:
             known=known is not None,
         )  # fmt: skip
         for steps, actions in (
-            (self.uploads, (Turn.SEND, Turn.KEEP_BOTH)),
-            (self.downloads, (Turn.FETCH, Turn.KEEP_BOTH)),
-            (self.remove_local, (Turn.REMOVE_HERE,)),
-            (self.remove_remote, (Turn.REMOVE_THERE,)),
+            (self.uploads, (SyncAction.SEND, SyncAction.KEEP_BOTH)),
+            (self.downloads, (SyncAction.FETCH, SyncAction.KEEP_BOTH)),
+            (self.remove_local, (SyncAction.REMOVE_HERE,)),
+            (self.remove_remote, (SyncAction.REMOVE_THERE,)),
         ):
             if action in actions:
                 steps.add(name)

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 _ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
 
 
-async def both(
+async def sync_two_way(
     client: AsyncClient, local: Path, top: str, excluded: ExcludeRules, *,
     dry_run: bool, progress: bool | ProgressCallback | None, concurrency: int, on_error: transfer.OnError | None,
     max_delete: float | None = None, resync: bool = False, trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
@@ -234,7 +234,7 @@ class _TwoWayRun:
         if not entries:
             return
         staged = {entry.path: local.staging_dir_for(name) / str(n) for n, (name, entry) in enumerate(entries.items())}
-        for directory in {place.parent for place in staged.values()}:
+        for directory in {staged_path.parent for staged_path in staged.values()}:
             await asyncio.to_thread(directory.mkdir, mode=0o700)
         sizes = {entry.path: entry.size for entry in entries.values()}
         try:

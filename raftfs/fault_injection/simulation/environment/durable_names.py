@@ -71,14 +71,14 @@ class DurabilityTracker:
                 self._durable_names.setdefault(found, {})
             else:
                 self._ensure_hard_link(path / name)
-        if gone := set(before.values()) - set(now.values()):
-            self._sync_new_names(gone)
+        if removed := set(before.values()) - set(now.values()):
+            self._sync_new_names(removed)
 
-    def _sync_new_names(self, gone: set[FileId]) -> None:
+    def _sync_new_names(self, removed: set[FileId]) -> None:
         """Make the new names of renamed files durable, because their old names are durably gone."""
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
-                if found in gone:
+                if found in removed:
                     self._durable_names.setdefault(self._file_id(directory), {})[name] = found
 
     def switch_to_copy(self, root: Path, generation: int) -> None:

@@ -452,7 +452,7 @@ class SimNode:
         """Run ``work`` with the node's service, in the node's process. The returned future raises
         ``ConnectionRefusedError`` if the node is not up, and ``ConnectionResetError`` if it dies."""
         response: asyncio.Future[Any] = self.machine.loop.create_future()
-        response.add_done_callback(lambda answer: answer.cancelled() or answer.exception())  # the caller may be gone
+        response.add_done_callback(lambda done: done.cancelled() or done.exception())  # the caller may be gone
         if self.process is None or not self.up:
             response.set_exception(ConnectionRefusedError(f"{self.name} is down"))
             return response

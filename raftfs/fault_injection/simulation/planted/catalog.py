@@ -195,7 +195,7 @@ class NeverExpiresProposals(ProposalQueue):
         self._in_log[index] = [(mine, batch) for mine, batch in self._in_log.pop(index, ()) if mine == term]
         super().on_applied(index, term, results)
 
-    def abandon_in_flight(self, why: str) -> None:
+    def abandon_in_flight(self, reason: str) -> None:
         pass
 
 

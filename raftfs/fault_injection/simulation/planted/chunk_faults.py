@@ -77,12 +77,12 @@ def assume_members_have_all_chunks(service: Service) -> None:
     members: Any = service.members
     cluster = members._cluster
 
-    async def ask_all() -> dict[str, NodeStatus | None]:
-        statuses = await cluster.ask_all()
+    async def query_statuses() -> dict[str, NodeStatus | None]:
+        statuses = await cluster.query_statuses()
         return {name: one and replace(one, complete_index=2**62) for name, one in statuses.items()}
 
-    async def objection(*_: object) -> str:
+    async def reason_to_keep(*_: object) -> str:
         return ""
 
-    members._cluster = OverridingProxy(cluster, ask_all=ask_all)
-    members._last_copies = OverridingProxy(members._last_copies, objection=objection)
+    members._cluster = OverridingProxy(cluster, query_statuses=query_statuses)
+    members._last_copies = OverridingProxy(members._last_copies, reason_to_keep=reason_to_keep)

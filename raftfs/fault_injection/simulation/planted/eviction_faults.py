@@ -27,10 +27,10 @@ def _override_confirm(service: Service, confirm: Callable[[bytes], bool]) -> Non
 def evict_after_one_confirmation(service: Service) -> None:
     evictor: Any = service.evictor
 
-    async def who_has(digests: Sequence[bytes]) -> tuple[dict[bytes, frozenset[str]], bool]:
+    async def locate_replicas(digests: Sequence[bytes]) -> tuple[dict[bytes, frozenset[str]], bool]:
         return dict.fromkeys(digests, service.context.consensus.configuration.ids), True
 
-    evictor._replicas = OverridingProxy(evictor._replicas, who_has=who_has)
+    evictor._replicas = OverridingProxy(evictor._replicas, locate_replicas=locate_replicas)
     evictor.conditions = (
         *_all_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed),
         lambda case: bool(case.agreed)

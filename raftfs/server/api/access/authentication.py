@@ -38,13 +38,13 @@ class Authenticator:
         self._access = access
         self._rate_limiter = AddressRateLimiter(auth.requests_per_s)
 
-    async def run_authenticated(self, request: Request, answer: Callable[[Request], Awaitable[Response]]) -> Response:
+    async def run_authenticated(self, request: Request, handler: Callable[[Request], Awaitable[Response]]) -> Response:
         """Run a handler as the request's caller. Raises Unauthorized, Forbidden, TooManyRequests, Unavailable."""
         need = request.required_access
         if need is RequiredAccess.LINK:
             self._inspect_forwarder(request)
         if need in (RequiredAccess.NOTHING, RequiredAccess.LINK):
-            return await answer(request)
+            return await handler(request)
         caller = await self._authenticate(request)
         request.client.name, request.client.touched = caller.name, caller.touched
         # Forwarders often poll the progress of an upload; polls do not count toward the client's rate limit.
@@ -57,7 +57,7 @@ class Authenticator:
                     f"permission denied: this request requires a permission on at least one path, and {caller.name} "
                     "has none (its token or certificate grants no role, such as reader, on any path)"
                 )
-            response = await answer(request)
+            response = await handler(request)
         if need is RequiredAccess.PATHS and not caller.touched and not request.relayed and response.status < 400:
             raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
         return response

@@ -75,12 +75,12 @@ class ShareLinkRoutes(RouteGroup):
             Parameter("view", "Return the file's content instead of a web page, even to a browser.", FLAG_SCHEMA),
             Parameter("after", "Continue the directory listing after this key."),
         ),
-        answers={
+        responses={
             200: ResponseSpec("A web page, or the file's content.", "*/*"),
             206: ResponseSpec("The requested byte range.", "*/*"),
             304: ResponseSpec("The file has not been modified."),
         },
-        refuses=(
+        raises=(
             errors.NotFound,
             errors.PreconditionFailed,
             errors.RangeNotSatisfiable,
@@ -94,8 +94,8 @@ class ShareLinkRoutes(RouteGroup):
     @operation(
         "POST /s/{secret}", "Submit the password for a share link.",
         text="The response sets a cookie that grants access to the link.", body="application/x-www-form-urlencoded",
-        answers={303: ResponseSpec("The password is correct. Redirects to the link's page.")},
-        refuses=(errors.NotFound,),
+        responses={303: ResponseSpec("The password is correct. Redirects to the link's page.")},
+        raises=(errors.NotFound,),
     )  # fmt: skip
     async def submit_password(self, request: Request) -> Response:
         return await self._handle_visit(request, self._handle_password_form)
@@ -207,8 +207,8 @@ def _html_response(body: bytes) -> Response:
 
 def _wants_html(request: Request) -> bool:
     """Return True if a browser is navigating to the link, rather than loading an image or downloading a file."""
-    asks_for_bytes = request.query.get("download") or request.query.get("view") or "Range" in request.headers
-    return "text/html" in request.headers.get("Accept", "") and not asks_for_bytes
+    wants_content = request.query.get("download") or request.query.get("view") or "Range" in request.headers
+    return "text/html" in request.headers.get("Accept", "") and not wants_content
 
 
 def _sanitize_response(response: Response, request: Request) -> Response:

@@ -25,7 +25,7 @@ class ShareRoutes(RouteGroup):
     @operation(
         "GET /v1/shares",
         "List the shares that you are permitted to revoke.",
-        answers={200: ResponseSpec("The shares, sorted by path.", ShareList)},
+        responses={200: ResponseSpec("The shares, sorted by path.", ShareList)},
         query=(
             Parameter(
                 "token",
@@ -46,8 +46,8 @@ class ShareRoutes(RouteGroup):
         text="Requires the `writer` role on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
         "that the client generates and encodes in base64url. The share expires no later than your access token.",
         body=ShareRequest,
-        refuses=(AlreadyExists, NotFound, PreconditionFailed),
-        answers={
+        raises=(AlreadyExists, NotFound, PreconditionFailed),
+        responses={
             201: ResponseSpec("The share was created.", ShareEntry),
             200: ResponseSpec("The share already exists.", ShareEntry),
         },
@@ -78,8 +78,8 @@ class ShareRoutes(RouteGroup):
     @write_operation(
         "DELETE /v1/shares/{name}",
         "Revoke a share.",
-        answers={204: ResponseSpec("The share was revoked.")},
-        refuses=(NotFound,),
+        responses={204: ResponseSpec("The share was revoked.")},
+        raises=(NotFound,),
         text="The share stops working immediately.",
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:

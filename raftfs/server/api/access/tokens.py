@@ -30,7 +30,7 @@ class TokenRoutes(RouteGroup):
     @operation(
         "GET /v1/tokens",
         "List the access tokens that you are permitted to revoke.",
-        answers={200: ResponseSpec("The tokens, sorted by name.", TokenList)},
+        responses={200: ResponseSpec("The tokens, sorted by name.", TokenList)},
         query=(
             Parameter(
                 "hashes",
@@ -52,7 +52,7 @@ class TokenRoutes(RouteGroup):
     @operation(
         "GET /v1/whoami",
         "Get the caller's name and permissions.",
-        answers={200: ResponseSpec("The caller's name and permissions.", Whoami)},
+        responses={200: ResponseSpec("The caller's name and permissions.", Whoami)},
     )
     async def whoami(self, request: Request) -> Response:
         caller = current_caller()
@@ -64,8 +64,8 @@ class TokenRoutes(RouteGroup):
         "Create an access token, or grant permissions to a client certificate.",
         text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions.",
         body=TokenRequest,
-        refuses=(AlreadyExists, NotFound),
-        answers={
+        raises=(AlreadyExists, NotFound),
+        responses={
             201: ResponseSpec("The token was created.", TokenEntry),
             200: ResponseSpec("The token already exists.", TokenEntry),
         },
@@ -88,7 +88,7 @@ class TokenRoutes(RouteGroup):
 
     @operation(
         "GET /v1/tokens/{name}/s3", "Get the secret of an S3 key, which S3 gateways use to verify signatures.",
-        answers={200: ResponseSpec("The secret of the S3 key.", S3Secret)}, refuses=(NotFound,),
+        responses={200: ResponseSpec("The secret of the S3 key.", S3Secret)}, raises=(NotFound,),
     )  # fmt: skip
     async def s3_secret(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -100,8 +100,8 @@ class TokenRoutes(RouteGroup):
     @write_operation(
         "DELETE /v1/tokens/{name}",
         "Revoke an access token.",
-        answers={204: ResponseSpec("The token was revoked.")},
-        refuses=(NotFound,),
+        responses={204: ResponseSpec("The token was revoked.")},
+        raises=(NotFound,),
         query=(_REVOKE_SHARES,),
     )
     async def revoke(self, request: Request, write: WriteOptions) -> Response:

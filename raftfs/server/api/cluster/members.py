@@ -14,8 +14,8 @@ from raftfs.server.service import WriteOptions
 class MemberRoutes(RouteGroup):
     @write_operation(
         "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
-        body=MemberRequest, refuses=(Conflict,),
-        answers={201: ResponseSpec("The member was added.", Member),
+        body=MemberRequest, raises=(Conflict,),
+        responses={201: ResponseSpec("The member was added.", Member),
             200: ResponseSpec("The member already exists.", Member)},
     )  # fmt: skip
     async def add(self, request: Request, write: WriteOptions, body: MemberRequest) -> Response:
@@ -26,7 +26,7 @@ class MemberRoutes(RouteGroup):
     @write_operation(
         "DELETE /v1/cluster/members/{id}", "Remove a member.", headers=(),
         query=(FORCE, Parameter("uuid", "Remove the member only if its data directory has this UUID.")),
-        answers={204: ResponseSpec("The member was removed.")}, refuses=(NotFound, Conflict),
+        responses={204: ResponseSpec("The member was removed.")}, raises=(NotFound, Conflict),
     )  # fmt: skip
     async def remove(self, request: Request, write: WriteOptions) -> Response:
         force, uuid = request.query.get("force"), request.query.get("uuid")
@@ -39,8 +39,8 @@ class MemberRoutes(RouteGroup):
         headers=(),
         query=(FORCE,),
         body=MoveMemberRequest,
-        answers={200: ResponseSpec("The new member.", Member)},
-        refuses=(NotFound, Conflict),
+        responses={200: ResponseSpec("The new member.", Member)},
+        raises=(NotFound, Conflict),
     )
     async def replace(self, request: Request, write: WriteOptions, body: MoveMemberRequest) -> Response:
         await self.service.members.replace(
@@ -54,8 +54,8 @@ class MemberRoutes(RouteGroup):
         "Change a member's addresses, keeping its data.",
         headers=(),
         body=MoveMemberRequest,
-        answers={200: ResponseSpec("The updated member.", Member)},
-        refuses=(NotFound, Conflict),
+        responses={200: ResponseSpec("The updated member.", Member)},
+        raises=(NotFound, Conflict),
     )
     async def move(self, request: Request, write: WriteOptions, body: MoveMemberRequest) -> Response:
         await self.service.members.move(
@@ -65,7 +65,7 @@ class MemberRoutes(RouteGroup):
 
     @write_operation(
         "POST /v1/cluster/leader", "Transfer leadership to another member.", headers=(), body=TransferRequest,
-        answers={200: ResponseSpec("The new leader.", NewLeader)}, refuses=(NotFound, Conflict),
+        responses={200: ResponseSpec("The new leader.", NewLeader)}, raises=(NotFound, Conflict),
     )  # fmt: skip
     async def transfer_leadership(self, request: Request, write: WriteOptions, body: TransferRequest) -> Response:
         request.subject = body.to or ""

@@ -33,8 +33,8 @@ class PlacementRoutes(RouteGroup):
         text="With `plan`, `copies` or `without`, the response also shows how much data the change would move and the "
         "resulting capacity. Nothing is changed.",
         query=(_PLAN, _REPLICATION_FACTOR, _DRAIN_MEMBERS, _UNDRAIN_MEMBERS),
-        answers={200: ResponseSpec("The placement, as seen by the responding node.", "PlacementReport")},
-        refuses=(Conflict,),
+        responses={200: ResponseSpec("The placement, as seen by the responding node.", "PlacementReport")},
+        raises=(Conflict,),
     )
     async def get_placement(self, request: Request) -> Response:
         copies, without = request.query.get("copies"), request.query.get("without")
@@ -51,8 +51,8 @@ class PlacementRoutes(RouteGroup):
         text="Each member then fetches the chunks that are assigned to it, and evicts its surplus replicas once the "
         "other members have them.",
         body=PlacementRequest,
-        refuses=(Conflict, PreconditionFailed),
-        answers={200: ResponseSpec("The previous placement, with the new placement as its `plan`.", PlacementReport)},
+        raises=(Conflict, PreconditionFailed),
+        responses={200: ResponseSpec("The previous placement, with the new placement as its `plan`.", PlacementReport)},
     )
     async def change_placement(self, request: Request, write: WriteOptions, body: PlacementRequest) -> Response:
         desired = PlacementChange(body.copies, body.without, body.with_members or ())

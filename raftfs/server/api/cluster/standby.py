@@ -31,7 +31,7 @@ class StandbyRoutes(RouteGroup):
         "Get the asynchronous replication status: this cluster's source, if any, and the lag of its targets.",
         text="Lag reports are included only if you have `reader:/`. The marker, which records what a standby cluster "
         "replicates, lists only the paths that overlap your permissions.",
-        answers={200: ResponseSpec("The current replication status.", shapes.FollowStatus)},
+        responses={200: ResponseSpec("The current replication status.", shapes.FollowStatus)},
     )
     async def status(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -68,7 +68,7 @@ class StandbyRoutes(RouteGroup):
     @write_operation(
         "POST /v1/follow/lag", "Report a target's replication lag, for metrics and the dashboard.",
         text="Requires `reader:/`, which a replicator has on the source cluster.",
-        body=shapes.LagRequest, answers={204: ResponseSpec("The report was recorded.")},
+        body=shapes.LagRequest, responses={204: ResponseSpec("The report was recorded.")},
     )  # fmt: skip
     async def report_lag(self, request: Request, write: WriteOptions, body: shapes.LagRequest) -> Response:
         lag = None

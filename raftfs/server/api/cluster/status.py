@@ -33,7 +33,7 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
-        answers={200: ResponseSpec("The cluster status, as seen by the responding node.", "ClusterStatus",
+        responses={200: ResponseSpec("The cluster status, as seen by the responding node.", "ClusterStatus",
             (REVISION,))},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
@@ -42,7 +42,7 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster/leader", "Get the leader known to this node, without contacting other members.",
-        answers={200: ResponseSpec("The leader and the members known to this node.", "LeaderStatus")},
+        responses={200: ResponseSpec("The leader and the members known to this node.", "LeaderStatus")},
     )  # fmt: skip
     async def leader(self, request: Request) -> Response:
         cluster = self.service.cluster
@@ -58,7 +58,7 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster/members", "List the cluster members.",
-        answers={200: ResponseSpec("The list of members.", "MemberList", (REVISION,))},
+        responses={200: ResponseSpec("The list of members.", "MemberList", (REVISION,))},
     )  # fmt: skip
     async def members(self, request: Request) -> Response:
         status = await self.service.cluster.status()
@@ -68,13 +68,13 @@ class ClusterRoutes(RouteGroup):
         "GET /v1/cluster/scrub",
         "Get the results of scrubbing (checking stored data for corruption) on each member.",
         query=(FORWARD,),
-        answers={200: ResponseSpec("The scrub report of each member.", "ScrubReports")},
+        responses={200: ResponseSpec("The scrub report of each member.", "ScrubReports")},
     )
     @operation(
         "POST /v1/cluster/scrub",
         "Start a full scrub on every member now.",
         query=(FORWARD,),
-        answers={
+        responses={
             200: ResponseSpec(
                 "Scrubbing has started. The body contains the scrub report of each member.", "ScrubReports"
             )
@@ -88,7 +88,7 @@ class ClusterRoutes(RouteGroup):
         "GET /livez",
         "Check whether the process is responding (liveness probe).",
         query=(_VERBOSE,),
-        answers=_HEALTH_RESPONSES,
+        responses=_HEALTH_RESPONSES,
     )
     async def livez(self, request: Request) -> Response:
         return health_response([("process", True, "the process is responding")], verbose=request.query.get("verbose"))
@@ -97,7 +97,7 @@ class ClusterRoutes(RouteGroup):
         "GET /readyz",
         "Check whether the node can serve requests (readiness probe).",
         query=(_VERBOSE,),
-        answers=_HEALTH_RESPONSES,
+        responses=_HEALTH_RESPONSES,
     )
     async def readyz(self, request: Request) -> Response:
         transferring = self.service.replicas.pusher.health.links.is_transferring or self._liveness.is_transferring
@@ -108,7 +108,7 @@ class ClusterRoutes(RouteGroup):
     @operation(
         "GET /metrics",
         "Get metrics in the Prometheus text format.",
-        answers={200: ResponseSpec("All metrics.", "text/plain")},
+        responses={200: ResponseSpec("All metrics.", "text/plain")},
     )
     async def metrics(self, request: Request) -> Response:
         self._node_metrics.status = await self.service.cluster.status()
@@ -117,6 +117,6 @@ class ClusterRoutes(RouteGroup):
         self._node_metrics.shows_standbys = caller is None or not caller.grants or caller.has_role("reader", ROOT)
         return self._metrics.scrape_response(request.headers.get("Accept", ""))
 
-    @operation("GET /", "Open the web dashboard.", answers={200: ResponseSpec("HTML.", "text/html")})
+    @operation("GET /", "Open the web dashboard.", responses={200: ResponseSpec("HTML.", "text/html")})
     async def dashboard(self, request: Request) -> Response:
         return page_response(request)

@@ -43,12 +43,12 @@ class ArchiveRoute(RouteGroup):
                 "names", "Include only these paths, which are relative to the request path and separated by `//`."
             ),
         ),
-        answers={
+        responses={
             200: ResponseSpec(
                 "The ZIP file, streamed without a `Content-Length` header.", _ZIP_MEDIA_TYPE, READ_HEADERS
             )
         },
-        refuses=(errors.NotFound, errors.NotADirectory, errors.Pruned, errors.TooLarge, errors.ChunkUnavailable),
+        raises=(errors.NotFound, errors.NotADirectory, errors.Pruned, errors.TooLarge, errors.ChunkUnavailable),
     )
     async def get(self, request: Request) -> Response:
         path, names, read = paths.normalize(request.path), request.query.get("names"), read_options(request)

@@ -76,8 +76,8 @@ class HistoryRoutes(RouteGroup):
                 FLAG_SCHEMA,
             ),
         ),
-        answers={200: ResponseSpec("One page of versions.", models.VersionList, READ_HEADERS)},
-        refuses=(NotFound, NotADirectory),
+        responses={200: ResponseSpec("One page of versions.", models.VersionList, READ_HEADERS)},
+        raises=(NotFound, NotADirectory),
     )
     async def list_versions(self, request: Request) -> Response:
         path, query, limit = normalize(request.path), request.query, request.query.get("limit")
@@ -125,8 +125,8 @@ class HistoryRoutes(RouteGroup):
         text="If you delete the current version, the newest remaining version becomes current. If you delete the "
         "record of a file's latest deletion, the file reappears.",
         body=models.ForgetRequest,
-        refuses=(IsADirectory, PreconditionFailed, QuotaExceeded),
-        answers={200: ResponseSpec("The versions and deletion records that were deleted.", models.Forgotten)},
+        raises=(IsADirectory, PreconditionFailed, QuotaExceeded),
+        responses={200: ResponseSpec("The versions and deletion records that were deleted.", models.Forgotten)},
     )
     async def forget(self, request: Request, write: WriteOptions, body: models.ForgetRequest) -> Response:
         command = Forget(normalize(body.path), body.revisions, body.if_match, bool(body.as_replicator))
@@ -139,7 +139,7 @@ class HistoryRoutes(RouteGroup):
 
     @operation(
         "GET /v1/snapshots", "List the snapshots.",
-        answers={200: ResponseSpec("The snapshots that contain paths that you are permitted to read.",
+        responses={200: ResponseSpec("The snapshots that contain paths that you are permitted to read.",
             models.SnapshotList)},
     )  # fmt: skip
     async def list_snapshots(self, request: Request) -> Response:
@@ -148,8 +148,8 @@ class HistoryRoutes(RouteGroup):
 
     @write_operation(
         "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
-        body=models.SnapshotRequest, refuses=(AlreadyExists, Pruned),
-        answers={
+        body=models.SnapshotRequest, raises=(AlreadyExists, Pruned),
+        responses={
             201: ResponseSpec("The snapshot was created.", models.SnapshotEntry),
             200: ResponseSpec("The snapshot already existed, and its expiry time was updated.", models.SnapshotEntry),
         },
@@ -163,7 +163,7 @@ class HistoryRoutes(RouteGroup):
 
     @write_operation(
         "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
-        answers={204: ResponseSpec("The snapshot was deleted.")}, refuses=(SnapshotNotFound,),
+        responses={204: ResponseSpec("The snapshot was deleted.")}, raises=(SnapshotNotFound,),
     )  # fmt: skip
     async def delete_snapshot(self, request: Request, write: WriteOptions) -> Response:
         await self.service.proposer.write(SnapshotDelete(_check_snapshot_name(request.path)), write)
@@ -171,7 +171,7 @@ class HistoryRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster/settings", "Get the cluster settings, which control history retention.",
-        answers={200: ResponseSpec("The current settings.", models.Settings)},
+        responses={200: ResponseSpec("The current settings.", models.Settings)},
     )  # fmt: skip
     async def settings(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -181,7 +181,7 @@ class HistoryRoutes(RouteGroup):
         "PATCH /v1/cluster/settings",
         "Update the cluster settings with a JSON merge patch; `null` resets a setting to its default.",
         body=models.SettingsPatch,
-        answers={200: ResponseSpec("The updated settings.", models.Settings)},
+        responses={200: ResponseSpec("The updated settings.", models.Settings)},
     )
     async def change_settings(self, request: Request, write: WriteOptions, body: models.SettingsPatch) -> Response:
         command = SetSettings(body.model_dump(exclude_unset=True))

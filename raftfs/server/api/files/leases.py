@@ -21,7 +21,7 @@ class LeaseRoutes(RouteGroup):
     @operation(
         "GET /v1/leases",
         "List the leases that are currently held.",
-        answers={200: ResponseSpec("The list of leases.", LeaseList)},
+        responses={200: ResponseSpec("The list of leases.", LeaseList)},
     )
     async def list(self, request: Request) -> Response:
         await self.service.access.require_valid_caller(request.remaining_s())
@@ -29,7 +29,7 @@ class LeaseRoutes(RouteGroup):
 
     @write_operation(
         "POST /v1/leases", "Acquire a lease, if no one else holds it.",
-        body=LeaseRequest, answers={201: ResponseSpec("The lease was acquired.", LeaseEntry)}, refuses=(LeaseHeld,),
+        body=LeaseRequest, responses={201: ResponseSpec("The lease was acquired.", LeaseEntry)}, raises=(LeaseHeld,),
     )  # fmt: skip
     async def acquire(self, request: Request, write: WriteOptions, body: LeaseRequest) -> Response:
         command = LeaseAcquire(normalize(body.name), body.holder, round(body.ttl_s * 1000))
@@ -37,7 +37,7 @@ class LeaseRoutes(RouteGroup):
 
     @write_operation(
         "PATCH /v1/leases/{name}", "Renew a lease.",
-        body=LeaseRenewal, answers={200: ResponseSpec("The lease was renewed.", LeaseEntry)}, refuses=(LeaseLost,),
+        body=LeaseRenewal, responses={200: ResponseSpec("The lease was renewed.", LeaseEntry)}, raises=(LeaseLost,),
     )  # fmt: skip
     async def renew(self, request: Request, write: WriteOptions, body: LeaseRenewal) -> Response:
         command = LeaseRenew(normalize(request.path), body.token, round(body.ttl_s * 1000))
@@ -54,8 +54,8 @@ class LeaseRoutes(RouteGroup):
                 int_schema(1),
             ),
         ),
-        answers={204: ResponseSpec("The lease was released.")},
-        refuses=(LeaseLost, NotFound),
+        responses={204: ResponseSpec("The lease was released.")},
+        raises=(LeaseLost, NotFound),
     )
     async def release(self, request: Request, write: WriteOptions) -> Response:
         command = LeaseRelease(normalize(request.path), request.query.get("token"))

@@ -28,7 +28,7 @@ class LockRoutes(RouteGroup):
             Parameter("inode", "The file's inode number, as in `POST /v1/locks`.", int_schema()),
             Parameter("revision", "With `inode`, a revision at which the file had the given path.", int_schema()),
         ),
-        answers={200: ResponseSpec("The locks, sorted by position in the file.", LockList)},
+        responses={200: ResponseSpec("The locks, sorted by position in the file.", LockList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         if not (path := request.query.get("path")):
@@ -45,8 +45,8 @@ class LockRoutes(RouteGroup):
         "`reader`; a write lock, or a lock under another client's lease, requires `writer`. If another client "
         "holds a delegation for the file, the request waits until it is returned.",
         body=LockRequest,
-        answers={204: ResponseSpec("The range was locked or unlocked.", None, (REVISION,))},
-        refuses=(LeaseHeld, LeaseLost),
+        responses={204: ResponseSpec("The range was locked or unlocked.", None, (REVISION,))},
+        raises=(LeaseHeld, LeaseLost),
     )
     async def set_lock(self, request: Request, write: WriteOptions, body: LockRequest) -> Response:
         command = LockSet(
@@ -61,8 +61,8 @@ class LockRoutes(RouteGroup):
         text="Other clients' lock requests for the file wait until the delegation is returned or its lease expires. "
         "The holder must therefore poll for recalls several times per second.",
         body=DelegationRequest,
-        answers={204: ResponseSpec("The delegation was granted.", None, (REVISION,))},
-        refuses=(LeaseHeld, LeaseLost),
+        responses={204: ResponseSpec("The delegation was granted.", None, (REVISION,))},
+        raises=(LeaseHeld, LeaseLost),
     )
     async def delegate(self, request: Request, write: WriteOptions, body: DelegationRequest) -> Response:
         command = Delegate(normalize(body.path), _lease_claim(body), body.number, body.inode)
@@ -76,7 +76,7 @@ class LockRoutes(RouteGroup):
             Parameter("lease", "The name of the lease.", required=True),
             Parameter("token", "The fencing token of the lease.", int_schema(), required=True),
         ),
-        answers={
+        responses={
             200: ResponseSpec(
                 "The delegations, sorted by path. The list is empty if the lease is no longer held.", DelegationList
             )
@@ -95,8 +95,8 @@ class LockRoutes(RouteGroup):
 
     @write_operation(
         "POST /v1/delegations/return", "Return a delegation, together with the locks that were granted under it.",
-        body=DelegationReturn, answers={204: ResponseSpec("The lease no longer holds the delegation.")},
-        refuses=(LeaseLost,),
+        body=DelegationReturn, responses={204: ResponseSpec("The lease no longer holds the delegation.")},
+        raises=(LeaseLost,),
     )  # fmt: skip
     async def return_delegation(self, request: Request, write: WriteOptions, body: DelegationReturn) -> Response:
         locks = [DelegatedLock(one.owner, one.type == "write", one.start, one.stop) for one in body.locks or ()]

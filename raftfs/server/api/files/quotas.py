@@ -27,7 +27,7 @@ class QuotaRoutes(RouteGroup):
         "GET /v1/quotas", "List the quotas of the directories that you are permitted to read.",
         text="A page can be short, or even empty, and still be followed by another page; check `next`.",
         query=(*FRESHNESS_QUERY, LIMIT, Parameter("after", "The `next` value from the previous page.")),
-        answers={200: ResponseSpec("One page of quotas, sorted by path.", models.QuotaList)},
+        responses={200: ResponseSpec("One page of quotas, sorted by path.", models.QuotaList)},
     )  # fmt: skip
     async def list(self, request: Request) -> Response:
         after, limit = request.query.get("after"), request.query.get("limit")
@@ -39,7 +39,7 @@ class QuotaRoutes(RouteGroup):
 
     @operation(
         "GET /v1/quotas/{path}", "Get a directory's quota and current usage.", query=FRESHNESS_QUERY,
-        answers={200: _QUOTA_RESPONSE}, refuses=(NotFound, NotADirectory),
+        responses={200: _QUOTA_RESPONSE}, raises=(NotFound, NotADirectory),
     )  # fmt: skip
     async def get(self, request: Request) -> Response:
         path = normalize(request.path)
@@ -47,7 +47,7 @@ class QuotaRoutes(RouteGroup):
 
     @write_operation(
         "PUT /v1/quotas/{path}", "Set the quota of a directory.",
-        body=models.QuotaRequest, answers={200: _QUOTA_RESPONSE}, refuses=(NotFound, NotADirectory),
+        body=models.QuotaRequest, responses={200: _QUOTA_RESPONSE}, raises=(NotFound, NotADirectory),
     )  # fmt: skip
     async def put(self, request: Request, write: WriteOptions, body: models.QuotaRequest) -> Response:
         command = SetQuota(normalize(request.path), body.files_max, body.bytes_max)

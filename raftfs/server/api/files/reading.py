@@ -72,12 +72,12 @@ _CONTENT_RANGE: Final = Parameter(
 class ReadRoutes(RouteGroup):
     @operation(
         "GET /v1/files/{path}", "Read a file.", query=(*READ_QUERY, PUBLIC, FORWARD),
-        headers=(*READ_CONDITIONS, *_RANGE_HEADERS), answers={
+        headers=(*READ_CONDITIONS, *_RANGE_HEADERS), responses={
             200: ResponseSpec("The file's content.", "*/*", STAT_HEADERS),
             206: ResponseSpec("The requested byte range.", "*/*", (*STAT_HEADERS, _CONTENT_RANGE)),
             304: ResponseSpec("The file has not been modified.", headers=STAT_HEADERS),
         },
-        refuses=(
+        raises=(
             *_LOOKUP_ERRORS, errors.IsADirectory, errors.PreconditionFailed, errors.RangeNotSatisfiable,
             errors.ChunkUnavailable,
         ),
@@ -90,11 +90,11 @@ class ReadRoutes(RouteGroup):
         "Get the attributes and metadata of a file or directory.",
         query=(*READ_QUERY, PUBLIC, FORWARD),
         headers=READ_CONDITIONS,
-        answers={
+        responses={
             200: ResponseSpec("The file or directory exists.", headers=STAT_HEADERS),
             304: ResponseSpec("The entry has not been modified.", headers=STAT_HEADERS),
         },
-        refuses=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
+        raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
     )
     async def head_file(self, request: Request) -> Response:
         stat, info = await self.service.files.stat(request.path, read_options(request))
@@ -108,7 +108,7 @@ class ReadRoutes(RouteGroup):
 
     @operation(
         "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ_QUERY, PUBLIC),
-        answers={200: ResponseSpec("The directory exists.", headers=STAT_HEADERS)}, refuses=_LOOKUP_ERRORS,
+        responses={200: ResponseSpec("The directory exists.", headers=STAT_HEADERS)}, raises=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def head_directory(self, request: Request) -> Response:
         stat, info = await self.service.files.stat(request.path, read_options(request))
@@ -142,8 +142,8 @@ class ReadRoutes(RouteGroup):
                 int_schema(),
             ),
         ),
-        answers={200: ResponseSpec("One page of entries.", "EntryList", READ_HEADERS)},
-        refuses=_LOOKUP_ERRORS,
+        responses={200: ResponseSpec("One page of entries.", "EntryList", READ_HEADERS)},
+        raises=_LOOKUP_ERRORS,
     )
     async def get_directory(self, request: Request) -> Response:
         path, read, query = normalize(request.path), read_options(request), request.query
@@ -163,7 +163,7 @@ class ReadRoutes(RouteGroup):
             Parameter("beginning", "List only uploads whose names start with this prefix."),
             Parameter("after", "The `next` value from the previous page."),
         ),
-        answers={200: ResponseSpec("One page of uploads.", "UploadList")},
+        responses={200: ResponseSpec("One page of uploads.", "UploadList")},
     )  # fmt: skip
     async def get_uploads(self, request: Request) -> Response:
         query, path = request.query, normalize(request.query.get("path") or ROOT)
@@ -183,8 +183,8 @@ class ReadRoutes(RouteGroup):
             Parameter("data_since", "Include the content of small files that changed after this revision.",
                 int_schema()),
         ),
-        answers={200: ResponseSpec("One page of exported entries.", "ExportPage", READ_HEADERS)},
-        refuses=_LOOKUP_ERRORS,
+        responses={200: ResponseSpec("One page of exported entries.", "ExportPage", READ_HEADERS)},
+        raises=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def get_export(self, request: Request) -> Response:
         query = request.query
@@ -205,8 +205,8 @@ class ReadRoutes(RouteGroup):
             Parameter("since", "Start after this revision.", {**int_schema(), "default": 0}),
             Parameter("until", "End at this revision. Defaults to the current revision.", int_schema()),
         ),
-        answers={200: ResponseSpec("One page of versions.", "ExportPage", READ_HEADERS)},
-        refuses=(errors.Pruned,),
+        responses={200: ResponseSpec("One page of versions.", "ExportPage", READ_HEADERS)},
+        raises=(errors.Pruned,),
     )
     async def get_written_versions(self, request: Request) -> Response:
         path, since, until = normalize(request.query.get("path") or ROOT), *map(request.query.get, ("since", "until"))

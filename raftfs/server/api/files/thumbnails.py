@@ -35,11 +35,11 @@ class ThumbnailRoute(RouteGroup):
         "high.",
         query=READ_QUERY,
         headers=(Parameter("If-None-Match", "Return the thumbnail only if it has none of these ETags."),),
-        answers={
+        responses={
             200: ResponseSpec("The thumbnail.", _WEBP_TYPE, (_ETAG, *READ_HEADERS)),
             304: ResponseSpec("The thumbnail has not been modified.", headers=(_ETAG, *READ_HEADERS)),
         },
-        refuses=(
+        raises=(
             errors.NotFound,
             errors.NotADirectory,
             errors.IsADirectory,

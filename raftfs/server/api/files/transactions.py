@@ -40,8 +40,8 @@ class TransactionRoutes(RouteGroup):
         "Atomically rename or move a file, or a directory of any size.",
         query=(ACK,),
         body=MoveRequest,
-        answers={200: ENTRY_UPDATED},
-        refuses=_WRITE_ERRORS,
+        responses={200: ENTRY_UPDATED},
+        raises=_WRITE_ERRORS,
     )
     async def rename(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(state.Rename, body), write), status=200)
@@ -51,8 +51,8 @@ class TransactionRoutes(RouteGroup):
         "Copy a file or directory on the server, without duplicating its data.",
         query=(ACK,),
         body=MoveRequest,
-        answers={200: ENTRY_UPDATED},
-        refuses=_WRITE_ERRORS,
+        responses={200: ENTRY_UPDATED},
+        raises=_WRITE_ERRORS,
     )
     async def copy(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(state.Copy, body), write), status=200)
@@ -62,8 +62,8 @@ class TransactionRoutes(RouteGroup):
         "Restore a deleted file or directory, or an older version.",
         query=(ACK,),
         body=UndeleteRequest,
-        answers={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
-        refuses=(*_WRITE_ERRORS, errors.Pruned),
+        responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
+        raises=(*_WRITE_ERRORS, errors.Pruned),
     )
     async def undelete(self, request: Request, write: WriteOptions, body: UndeleteRequest) -> Response:
         target = None if body.target is None else normalize(body.target)
@@ -79,8 +79,8 @@ class TransactionRoutes(RouteGroup):
         query=(ACK,),
         body=shapes.TransactionRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
-        refuses=_TRANSACTION_ERRORS,
-        answers={200: ResponseSpec("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
+        raises=_TRANSACTION_ERRORS,
+        responses={200: ResponseSpec("All operations were applied.", shapes.TransactionResult, (REVISION, REPLAYED))},
     )
     async def run_transaction(self, request: Request, write: WriteOptions, body: shapes.TransactionRequest) -> Response:
         command, uploads, composed = _parse_transaction(body)
@@ -100,8 +100,8 @@ class TransactionRoutes(RouteGroup):
         query=(ACK,),
         body=shapes.ComposeRequest,
         bytes_max=TRANSACTION_BODY_BYTES_MAX,
-        refuses=_TRANSACTION_ERRORS,
-        answers={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
+        raises=_TRANSACTION_ERRORS,
+        responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED},
     )
     async def compose(self, request: Request, write: WriteOptions, body: shapes.ComposeRequest) -> Response:
         return entry_response(await self.service.composer.compose(_commit_command(body), _parse_parts(body), write))

@@ -94,7 +94,7 @@ class UploadRoutes(RouteGroup):
     @operation(
         "OPTIONS /v1/uploads",
         "List the supported tus 1.0 extensions.",
-        answers={
+        responses={
             204: ResponseSpec(
                 "The `Tus-Extension`, `Tus-Checksum-Algorithm` and `Tus-Max-Size` headers describe what is supported."
             )
@@ -103,8 +103,8 @@ class UploadRoutes(RouteGroup):
     @operation(
         "OPTIONS /v1/uploads/{upload}",
         "List the supported tus 1.0 extensions.",
-        answers={204: ResponseSpec("The same headers as for `OPTIONS /v1/uploads`.")},
-        refuses=(errors.NoSuchRoute,),
+        responses={204: ResponseSpec("The same headers as for `OPTIONS /v1/uploads`.")},
+        raises=(errors.NoSuchRoute,),
     )
     async def options(self, request: Request) -> Response:
         headers = {
@@ -121,8 +121,8 @@ class UploadRoutes(RouteGroup):
         "`Upload-Metadata` is used.",
         query=(ACK, PARENTS, Parameter("path", "The path of the file."), _NAME_PARAMETER),
         headers=(_TUS_VERSION, _UPLOAD_LENGTH, _UPLOAD_METADATA, IDEMPOTENCY_KEY, IF_MATCH, IF_ABSENT),
-        answers={201: ResponseSpec("The upload was created.", headers=(_LOCATION, _OFFSET, *_STATE_HEADERS))},
-        refuses=(*_COMMIT_ERRORS, TooLarge),
+        responses={201: ResponseSpec("The upload was created.", headers=(_LOCATION, _OFFSET, *_STATE_HEADERS))},
+        raises=(*_COMMIT_ERRORS, TooLarge),
     )
     async def create(self, request: Request, write: WriteOptions) -> Response:
         name = upload_options(request.query)[0]
@@ -170,13 +170,13 @@ class UploadRoutes(RouteGroup):
         "received so far are kept.",
         query=(*WRITE_QUERY, *_STAGING_PARAMETERS),
         body="*/*",
-        answers={
+        responses={
             204: ResponseSpec(
                 "The data is stored durably; the response reports the number of bytes.",
                 headers=(_OFFSET, *_STATE_HEADERS),
             )
         },
-        refuses=(errors.Conflict,),
+        raises=(errors.Conflict,),
     )
     def stage_data(self, request: Request) -> PreparedWrite:
         name, offset = upload_options(request.query)
@@ -211,12 +211,12 @@ class UploadRoutes(RouteGroup):
             Parameter("peek", "Respond immediately, even while another request is writing to the upload.", FLAG_SCHEMA),
         ),
         headers=(_TUS_VERSION,),
-        answers={
+        responses={
             200: ResponseSpec(
                 "`Upload-Offset` contains the number of bytes stored durably.", headers=(_OFFSET, *_STATE_HEADERS)
             )
         },
-        refuses=(errors.UploadNotFound, *_COMMIT_ERRORS),
+        raises=(errors.UploadNotFound, *_COMMIT_ERRORS),
     )
     async def head(self, request: Request, write: WriteOptions) -> Response:
         uploads, name = self.service.uploads, request.path
@@ -233,12 +233,12 @@ class UploadRoutes(RouteGroup):
         query=WRITE_QUERY,
         headers=(_TUS_VERSION, _OFFSET, _CHECKSUM),
         body=_PATCH_MEDIA_TYPE,
-        answers={
+        responses={
             204: ResponseSpec("The data is stored durably.", headers=(_OFFSET, *_STATE_HEADERS)),
             415: ResponseSpec("The request has an unsupported `Content-Type`.", "Problem"),
             _BAD_CHECKSUM_STATUS: ResponseSpec("The body does not match its checksum and was discarded.", "Problem"),
         },
-        refuses=(errors.UploadNotFound, *_COMMIT_ERRORS),
+        raises=(errors.UploadNotFound, *_COMMIT_ERRORS),
     )
     def patch(self, request: Request) -> PreparedWrite:
         content_type = request.headers.get("Content-Type", "")
@@ -263,8 +263,8 @@ class UploadRoutes(RouteGroup):
     @write_operation(
         "DELETE /v1/uploads/{upload}", "Abort an upload.",
         text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_TUS_VERSION,),
-        answers={204: ResponseSpec("The upload was aborted, or had already completed.")},
-        refuses=(errors.UploadNotFound, errors.PreconditionFailed),
+        responses={204: ResponseSpec("The upload was aborted, or had already completed.")},
+        raises=(errors.UploadNotFound, errors.PreconditionFailed),
     )  # fmt: skip
     async def delete(self, request: Request, write: WriteOptions) -> Response:
         await self.service.uploads.terminate(request.path, write)

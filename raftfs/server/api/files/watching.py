@@ -45,8 +45,8 @@ class WatchRoute(RouteGroup):
             _TIMELINE,
             Parameter("at", "Get the bookmark of this revision instead of the current one.", int_schema()),
         ),
-        answers={200: ResponseSpec("The current position.", "Bookmark")},
-        refuses=(Diverged,),
+        responses={200: ResponseSpec("The current position.", "Bookmark")},
+        raises=(Diverged,),
     )
     async def bookmark(self, request: Request) -> Response:
         since, timeline = request.query.get("since"), _parse_timeline(request)
@@ -84,8 +84,8 @@ class WatchRoute(RouteGroup):
                 {"type": "string", "pattern": "^[0-9]{1,18}$"},
             ),
         ),
-        answers={200: ResponseSpec("The event stream.", _SSE_HEADERS["Content-Type"], (REVISION,))},
-        refuses=(Pruned, Diverged, Overloaded),
+        responses={200: ResponseSpec("The event stream.", _SSE_HEADERS["Content-Type"], (REVISION,))},
+        raises=(Pruned, Diverged, Overloaded),
     )
     async def watch(self, request: Request) -> Response:
         # A reconnecting browser repeats the original query, and sends the ID of its last event in a header.

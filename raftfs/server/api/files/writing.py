@@ -90,8 +90,8 @@ class WriteRoutes(RouteGroup):
         query=(*WRITE_QUERY, PARENTS, *_UPLOAD_PARAMETERS),
         headers=(*_CONDITION_HEADERS, IF_ABSENT, DIGEST),
         body="*/*",
-        answers={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
-        refuses=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
+        responses={201: ENTRY_CREATED, 200: ENTRY_REPLACED, 204: _PART_STORED},
+        raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch, errors.Conflict),
     )
     def put_file(self, request: Request) -> PreparedWrite:
         upload, offset = upload_options(request.query)
@@ -120,8 +120,8 @@ class WriteRoutes(RouteGroup):
 
     @write_operation(
         "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(IDEMPOTENCY_KEY, IF_ABSENT),
-        answers={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", "Entry", WRITE_HEADERS)},
-        refuses=(*_WRITE_ERRORS, errors.AlreadyExists),
+        responses={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", "Entry", WRITE_HEADERS)},
+        raises=(*_WRITE_ERRORS, errors.AlreadyExists),
     )  # fmt: skip
     async def put_directory(self, request: Request, write: WriteOptions) -> Response:
         if_absent = parse_if_absent(request.headers)
@@ -138,14 +138,14 @@ class WriteRoutes(RouteGroup):
 
     @write_operation(
         "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS,
-        answers={204: _ENTRY_DELETED}, refuses=(*_WRITE_ERRORS, errors.IsADirectory),
+        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "file", write)
 
     @write_operation(
         "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
-        answers={204: _ENTRY_DELETED}, refuses=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
+        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
     )  # fmt: skip
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "directory", write)
@@ -179,8 +179,8 @@ class WriteRoutes(RouteGroup):
             ),
         ),
         body=("MetadataPatch", "*/*"),
-        answers={200: ENTRY_UPDATED, 201: ENTRY_CREATED},
-        refuses=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch),
+        responses={200: ENTRY_UPDATED, 201: ENTRY_CREATED},
+        raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch),
     )
     def patch_file(self, request: Request) -> PreparedWrite:
         if is_append_request(request.headers):

@@ -65,8 +65,8 @@ class ApiOperation(msgspec.Struct, frozen=True):
     query: tuple[Parameter, ...]
     headers: tuple[Parameter, ...]
     body: tuple[BodyFormat, ...]
-    answers: Mapping[int, ResponseSpec]
-    refuses: tuple[type[RaftfsError], ...]
+    responses: Mapping[int, ResponseSpec]
+    raises: tuple[type[RaftfsError], ...]
 
     @property
     def required_access(self) -> RequiredAccess:
@@ -74,7 +74,7 @@ class ApiOperation(msgspec.Struct, frozen=True):
 
     def errors_by_status(self) -> dict[int, list[type[RaftfsError]]]:
         """Return the errors that this operation declares, plus those common to all operations of its kind."""
-        found: set[type[RaftfsError]] = {errors.InvalidRequest, errors.HeadersTooLarge, *self.refuses}
+        found: set[type[RaftfsError]] = {errors.InvalidRequest, errors.HeadersTooLarge, *self.raises}
         if self.required_access is not RequiredAccess.NOTHING:
             found |= {errors.Unauthorized, errors.Forbidden, errors.TooManyRequests}
             found |= {errors.Unavailable, errors.DeadlineExceeded}
@@ -97,10 +97,10 @@ _ROUTE_NAME_BY_PATH: Final = {route.path: name for name, route in ROUTES.items()
 def operation(
     target: str, summary: str, *, text: str = "", query: tuple[Parameter, ...] = (),
     headers: tuple[Parameter, ...] = (), body: BodyFormat | tuple[BodyFormat, ...] = (),
-    answers: Mapping[int, ResponseSpec], refuses: tuple[type[RaftfsError], ...] = (),
+    responses: Mapping[int, ResponseSpec], raises: tuple[type[RaftfsError], ...] = (),
 ) -> Callable[[_Function], _Function]:  # fmt: skip
     """Declare the decorated function as the handler of ``target``, a method and path from ``ROUTES``. ``summary`` is
-    one sentence, and ``text`` adds detail. ``refuses``: the errors specific to this operation."""
+    one sentence, and ``text`` adds detail. ``raises``: the errors specific to this operation."""
     method, path = target.split(" ")
     route = _ROUTE_NAME_BY_PATH.get(path)
     if route is None or method not in ROUTES[route].methods:
@@ -109,7 +109,7 @@ def operation(
 
     def register(handler: _Function) -> _Function:
         _operations_by_route[route, method] = ApiOperation(
-            handler, route, method, path, summary, text, query, headers, contents, answers, refuses
+            handler, route, method, path, summary, text, query, headers, contents, responses, raises
         )
         return handler
 
@@ -128,9 +128,9 @@ def _imported_operations() -> Iterator[ApiOperation]:
             if (found := _operations_by_route.get((name, method))) is not None:
                 yield found
             elif method == "HEAD" and (get := _operations_by_route.get((name, "GET"))) is not None:
-                bare = {status: msgspec.structs.replace(spec, content=None) for status, spec in get.answers.items()}
+                bare = {status: msgspec.structs.replace(spec, content=None) for status, spec in get.responses.items()}
                 yield msgspec.structs.replace(
-                    get, method=method, text="Returns the same headers as `GET`, without a body.", answers=bare
+                    get, method=method, text="Returns the same headers as `GET`, without a body.", responses=bare
                 )
 
 

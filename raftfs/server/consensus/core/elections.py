@@ -168,8 +168,8 @@ class Elections:
         recent_s = now_s - self._times.election_timeout_ms_min / 1000
         requests = [
             ((message.last_log_term, message.last_log_index, peer), message)
-            for peer, (message, asked_s) in self._postponed_pre_votes.items()
-            if asked_s >= recent_s and message.term > self._state.term and self._deserves_pre_vote(peer, message)
+            for peer, (message, requested_s) in self._postponed_pre_votes.items()
+            if requested_s >= recent_s and message.term > self._state.term and self._deserves_pre_vote(peer, message)
         ]
         self._postponed_pre_votes.clear()
         if requests:

@@ -28,7 +28,7 @@ class FollowerProgress(msgspec.Struct):
     state: ReplicationMode = "replicate"
     match_index: int = 0
     """the peer's durable log matches the leader's up to this index"""
-    counts: bool = True
+    counts_in_quorum: bool = True
     """whether the peer's acknowledgements count towards a majority; False while it reports that it is rejoining"""
     waits_for_leader: bool = False
     """whether ``match_index`` exceeds the leader's durable index; the excess counts once it is durable on the leader"""
@@ -40,7 +40,7 @@ class FollowerProgress(msgspec.Struct):
     """resets in response to an append with a lower ``seq`` than this are stale"""
     first_seq: int = 0
     """``seq`` of the last append that probed whether the peer has the first entry of the leader's log"""
-    snapshot_told_s: float = float("-inf")
+    snapshot_notified_s: float = float("-inf")
     """when the peer was last notified that it needs a state snapshot"""
     _unacked: deque[tuple[int, int]] = msgspec.field(default_factory=deque)
     """(index, size in bytes) of each unacknowledged entry, in order"""

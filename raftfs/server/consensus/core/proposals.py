@@ -185,11 +185,11 @@ class ProposalQueue:
         if self._timer is not None:
             self._timer.cancel()
 
-    def abandon_in_flight(self, why: str) -> None:
+    def abandon_in_flight(self, reason: str) -> None:
         """Fail the proposals in the log with UnknownOutcome, because this node will not learn their outcome soon."""
         for entries in self._in_log.values():
             for _, batch in entries:
-                _fail_batch(batch, UnknownOutcome, f"{why} before the outcome of the write was known", "unknown")
+                _fail_batch(batch, UnknownOutcome, f"{reason} before the outcome of the write was known", "unknown")
         self._in_log.clear()
         self._in_log_count = 0
 

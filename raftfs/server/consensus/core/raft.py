@@ -195,7 +195,7 @@ class Raft:
     def tick(self, applied_index: int) -> None:
         """Run due elections, heartbeats and retries. ``applied_index`` is the state machine's last applied entry."""
         self._check_disk()
-        if self.state.takes_part:
+        if self.state.is_participating:
             self.elections.tick()
         self._engine.tick()
         self._is_transferring = False
@@ -209,7 +209,7 @@ class Raft:
     def on_peer_alive(self, peer: str) -> None:
         """Count traffic with ``peer`` on a slow network as the heartbeat or acknowledgement queued behind it."""
         if self.state.is_leader:
-            if (progress := self._progress.get(peer)) is not None and progress.counts:
+            if (progress := self._progress.get(peer)) is not None and progress.counts_in_quorum:
                 self._engine.mark_responsive(peer)
         elif peer == self.state.leader_id:
             self.elections.record_leader_contact(peer, self.state.term)
@@ -224,7 +224,7 @@ class Raft:
     def next_deadline_s(self) -> float:
         """The time at which a non-leader must call ``tick`` even if no message arrives."""
         due_s = min(self.rejoin.next_deadline_s, self.reads.next_deadline_s)
-        return min(due_s, self.elections.next_deadline_s) if self.state.takes_part else due_s
+        return min(due_s, self.elections.next_deadline_s) if self.state.is_participating else due_s
 
     def propose(self, data: bytes) -> tuple[int, int] | None:
         """Append and send an entry with a batch of commands. Return its (index, term), or None if this node is not the
@@ -262,7 +262,7 @@ class Raft:
     def quorum_match_index(self, peer: str) -> int:
         """Like ``match_index``, but return 0 if ``peer`` is disconnected or excluded from majorities by a rejoin."""
         progress = self._progress.get(peer)
-        return self.match_index(peer) or 0 if progress is not None and progress.counts else 0
+        return self.match_index(peer) or 0 if progress is not None and progress.counts_in_quorum else 0
 
     # --- members and connections ---------------------------------------------------------------------------------
 
@@ -577,7 +577,7 @@ class Raft:
         self._emit_ack(peer, append.term, append.seq, durable)
 
     def _emit_ack(self, peer: str, term: int, seq: int, index: int, *, reset: bool = False) -> None:
-        self._emit(peer, m.AppendAck(term, seq, index, reset, self.state.takes_part))
+        self._emit(peer, m.AppendAck(term, seq, index, reset, self.state.is_participating))
 
     def _cap_at_durable(self, index: int) -> int:
         return min(index, self.journal.durable_index)
@@ -591,7 +591,7 @@ class Raft:
             return
         if message.match_index > self.journal.last_index or message.seq > self._seq:
             raise m.ProtocolViolation(f"{peer} acknowledged index {message.match_index}, which was never sent")
-        progress.counts = message.counts
+        progress.counts_in_quorum = message.counts
         if message.reset:
             self._receive_reset(peer, progress, message)
         else:
@@ -617,8 +617,8 @@ class Raft:
         else:
             # The peer lacks our first entry, which is committed, so none of its entries from there on is committed.
             progress.become_snapshot(first)
-            if self._clock() - progress.snapshot_told_s >= _SNAPSHOT_NOTICE_INTERVAL_S:
-                progress.snapshot_told_s = self._clock()
+            if self._clock() - progress.snapshot_notified_s >= _SNAPSHOT_NOTICE_INTERVAL_S:
+                progress.snapshot_notified_s = self._clock()
                 self._emit(peer, m.SnapshotRequired(progress.term, first))
             return
         progress.reset_floor = self._seq + 1

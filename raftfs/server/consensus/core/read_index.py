@@ -122,7 +122,7 @@ class ReadIndex:
     def receive_probe(self, peer: str, message: m.Probe) -> None:
         """Confirm a leader's probe, unless this member knows a newer term, in which another leader may have been
         elected. A rejoining member does not respond, because it may have forgotten a newer term."""
-        if not self._state.takes_part:
+        if not self._state.is_participating:
             return
         if message.term >= self._state.term:
             self._emit(peer, m.ProbeAck(message.term, message.number))

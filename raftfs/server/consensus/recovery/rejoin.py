@@ -92,7 +92,7 @@ class Rejoin:
         self._vote_floor: tuple[int, int] | None = None  # (term, index) of the last entry of the newest log
         self._min_term = 0  # a term that this member is known to have reached
         self._polled_s = float("-inf")  # when all voters were last polled
-        self._state.takes_part = self.may_participate
+        self._state.is_participating = self.may_participate
         # Starts at a random value, so that no late response to an earlier process matches the pending request.
         self._request_number = rng.getrandbits(62) if mark.stage is not None else 0
         self._requested_s = self._last_tick_s = float("-inf")
@@ -131,7 +131,7 @@ class Rejoin:
             "neither votes nor serves reads until it has caught up; keep all other members running",
             detail,
         )
-        self._state.takes_part, self._vote_floor = False, None
+        self._state.is_participating, self._vote_floor = False, None
         self._mark.record_rollback(detail)
         self._request_number, self._responses, self._requested_from, self._target = (
             self._rng.getrandbits(61),
@@ -201,7 +201,7 @@ class Rejoin:
     def _collect_terms(self) -> None:
         if self._has_enough_terms() or self._compute_vote_floor() is not None:
             self._finish_terms_stage(
-                max(self._state.term, self._min_term, *(answer.term for answer in self._responses.values()))
+                max(self._state.term, self._min_term, *(response.term for response in self._responses.values()))
             )
         else:
             self._poll_voters()
@@ -215,7 +215,7 @@ class Rejoin:
 
     def _possible_voters(self) -> frozenset[str]:
         """Return all members that this member may have voted for, except those whose removal is committed."""
-        logs = [answer.log for answer in self._responses.values() if answer.log is not None]
+        logs = [response.log for response in self._responses.values() if response.log is not None]
         committed = max((one.configuration_index for one in logs if one.configuration_committed), default=0)
         if committed <= self._voters()[0]:
             return self._state.peers | self._known_voters()
@@ -247,13 +247,15 @@ class Rejoin:
                 newest[0],
             )
         self._vote_floor = min(newest, self._vote_floor or newest)
-        self._state.takes_part = True
+        self._state.is_participating = True
 
     def _voters_without_term(self) -> frozenset[str]:
         """Return the members whose term is still needed: they have not responded, or were not certain of it."""
         if self._mark.rolled_back and (silent := self._possible_voters() - self._responses.keys()):
             return silent
-        return self._possible_voters() - {peer for peer, answer in self._responses.items() if answer.term_is_certain}
+        return self._possible_voters() - {
+            peer for peer, response in self._responses.items() if response.term_is_certain
+        }
 
     def _has_enough_terms(self) -> bool:
         """Return True if all voters have responded, and every majority includes one that is certain of its term."""
@@ -314,7 +316,7 @@ class Rejoin:
         never restores a stage earlier than the one in which the member voted."""
         self._mark.set_stage(stage)
         self._vote_floor = None
-        self._state.takes_part = self.may_participate
+        self._state.is_participating = self.may_participate
 
     def receive_response(self, peer: str, message: m.RejoinAnswer) -> None:
         """Record a response if it belongs to the pending request."""

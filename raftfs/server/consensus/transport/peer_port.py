@@ -120,7 +120,7 @@ class _Peer(msgspec.Struct):
     """why either side rejected the last connection attempt; None if it was not rejected"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
     """the newest incoming connection of each channel"""
-    came: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
+    dialed_in: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     """set and replaced whenever the member completes a handshake with this node"""
 
 
@@ -441,8 +441,8 @@ class PeerTransport:
         peer.incoming[channel] = connection
         if old is not None:
             old.abort()
-        came, peer.came = peer.came, asyncio.Event()
-        came.set()  # the member is up, so dial it now instead of waiting for the backoff
+        dialed_in, peer.dialed_in = peer.dialed_in, asyncio.Event()
+        dialed_in.set()  # the member is up, so dial it now instead of waiting for the backoff
 
     def _check_hello(self, hello: PeerHello, connection: Connection) -> str | None:
         """Return the reason to reject a handshake, or None."""
@@ -496,7 +496,7 @@ class PeerTransport:
         while True:
             if channel == "control":
                 await peer.has_control.wait()
-            came = peer.came
+            dialed_in = peer.dialed_in
             frames: _FrameQueue = asyncio.Queue()
             connection = await self._dial(peer, peer.address, channel, frames)
             other = self._configured_addresses.get(peer.id, peer.address)
@@ -516,7 +516,7 @@ class PeerTransport:
                 delay_s = _REJECTED_REDIAL_S
             with suppress(TimeoutError):
                 async with asyncio.timeout(delay_s * (0.5 + random.random())):
-                    await came.wait()
+                    await dialed_in.wait()
             delay_s = min(2 * delay_s, longest_s)
 
     async def _dial(

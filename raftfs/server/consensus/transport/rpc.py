@@ -160,8 +160,8 @@ def _enqueue_frame(
     connection: PacedConnection, header: _RequestHeader | _ResponseHeader, payload: list[FramePart]
 ) -> QueuedFrame:
     packed = msgspec.msgpack.encode(header)
-    lane = int(sum(map(len, payload)) > _SMALL_FRAME_BYTES_MAX)
-    return connection.enqueue([_HEADER_LENGTH.pack(len(packed)), packed, *payload], lane)
+    priority = int(sum(map(len, payload)) > _SMALL_FRAME_BYTES_MAX)
+    return connection.enqueue([_HEADER_LENGTH.pack(len(packed)), packed, *payload], priority)
 
 
 def _decode_frame(raw: memoryview, header: type[Header]) -> tuple[Header, memoryview]:

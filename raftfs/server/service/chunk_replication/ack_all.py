@@ -62,7 +62,7 @@ class AckAllWaiter:
         return [name for name, peer in peers.items() if name in voters and (peer.match_index or 0) < index]
 
     async def _voters_missing_chunks(self, digests: list[bytes]) -> list[str]:
-        present, _ = await self._replicas.who_has(digests)
+        present, _ = await self._replicas.locate_replicas(digests)
         here = await self._workers.run(self._replicas.presence_flags, [*present])
         table, voters = self._reader.placement(), self._consensus.configuration.voters
         peers, lacking = voters & self._consensus.status().peers.keys(), set[str]()

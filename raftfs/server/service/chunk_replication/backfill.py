@@ -297,7 +297,7 @@ class Backfill:
         while waiting:
             page = [waiting.pop().ref for _ in range(min(len(waiting), limits.BACKFILL_FETCH_CHUNKS))]
             needed = await self._filter_still_needed(await self._replicas.fetcher.filter_not_in_flight(page))
-            sources, all_responded = await self._replicas.who_has([ref.digest for ref in needed])
+            sources, all_responded = await self._replicas.locate_replicas([ref.digest for ref in needed])
             if found := [digest for digest, peers in sources.items() if peers and digest in self._lost_chunks]:
                 self._requeue_lost_chunks(found)
                 self._queried_peers.clear()  # the same peers may have more lost chunks

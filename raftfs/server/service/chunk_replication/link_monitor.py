@@ -30,7 +30,7 @@ class LinkMonitor:
         self._me, self._consensus, self._transport = context.config.id, context.consensus, context.transport
         self._now = asyncio.get_running_loop().time
         self._waits: dict[Callable[[], float], float] = {}  # last-progress callback of each wait → its start time
-        # Keyed by ``everywhere``: a write that needs the slowest member must not block writes that do not need it.
+        # Keyed by ``ack_all``: a write that needs the slowest member must not block writes that do not need it.
         self._admission_locks = {False: asyncio.Lock(), True: asyncio.Lock()}
 
     def __repr__(self) -> str:
@@ -99,25 +99,25 @@ class LinkMonitor:
         bytes_per_s = self._transport.link_state(member).bytes_per_s or math.inf
         return min(max(bytes_per_s * _TRAILING_S_MAX, 2 * limits.CHUNK_BYTES), limits.PEER_BYTES_TRAILING_MAX)
 
-    async def wait_for_bandwidth(self, *, everywhere: bool) -> None:
-        """Wait, in FIFO order, until the links that a write needs (all links if ``everywhere``) can take another chunk.
+    async def wait_for_bandwidth(self, *, ack_all: bool) -> None:
+        """Wait, in FIFO order, until the links that a write needs (all links if ``ack_all``) can take another chunk.
         This backpressure slows a client steadily, instead of delaying the response after its last byte."""
-        if not self._admission_locks[everywhere].locked() and not self._is_congested(everywhere):
+        if not self._admission_locks[ack_all].locked() and not self._is_congested(ack_all):
             return
         with self.track_wait(self._peers):
-            async with self._admission_locks[everywhere]:
+            async with self._admission_locks[ack_all]:
                 while True:
                     await asyncio.sleep(_QUEUE_POLL_S)  # sleep first, so that the last admitted chunk is queued
-                    if not self._is_congested(everywhere):
+                    if not self._is_congested(ack_all):
                         return
 
-    def _is_congested(self, everywhere: bool) -> bool:
+    def _is_congested(self, ack_all: bool) -> bool:
         voters = self._consensus.configuration.voters
         links = [self._transport.link_state(peer) for peer in voters - {self._me} if self._transport.connected(peer)]
         backed_up = [link for link in links if link.queued_bytes > limits.CHUNK_BYTES and link.queued_s > _QUEUED_S_MAX]
         if not any(self._now() - link.last_activity_s < _ACTIVITY_WINDOW_S for link in backed_up):
             return False  # if no bytes move, let the write time out
-        return everywhere or len(links) - len(backed_up) < len(voters) // 2
+        return ack_all or len(links) - len(backed_up) < len(voters) // 2
 
     def _peers(self) -> list[str]:
         return [member.id for member in self._consensus.configuration.members if member.id != self._me]

@@ -27,30 +27,30 @@ ChunksByDigest = Mapping[bytes, bytes | memoryview]
 
 class PushResult(msgspec.Struct, frozen=True, eq=False):
     """The outcome of ``ChunkPusher.put``. ``since``: the monotonic time after which a write quorum of the replicas was
-    sent. ``coming``: the transfers still in flight, each with its target member."""
+    sent. ``in_flight``: the transfers still in flight, each with its target member."""
 
     since: float
-    spread: WriteQuorum
-    coming: dict[asyncio.Task[None], str]
+    quorum: WriteQuorum
+    in_flight: dict[asyncio.Task[None], str]
 
 
 class _Push(msgspec.Struct, eq=False):
     """The state of one call to ``ChunkPusher.put``."""
 
     chunks: ChunksByDigest
-    spread: WriteQuorum
+    quorum: WriteQuorum
     retry: Callable[[], bool]  # whether to retry a peer after a failure
     grouped: bool  # more chunks follow and may share an fsync with these
     tasks: dict[asyncio.Task[None], tuple[str, int]] = msgspec.field(default_factory=dict)  # → member, bytes
-    news: asyncio.Event = msgspec.field(default_factory=asyncio.Event)  # set when a member succeeds or fails
-    refusals: dict[str, str] = msgspec.field(default_factory=dict)  # member → error detail
+    changed: asyncio.Event = msgspec.field(default_factory=asyncio.Event)  # set when a member succeeds or fails
+    errors: dict[str, str] = msgspec.field(default_factory=dict)  # member → error detail
     full: set[str] = msgspec.field(default_factory=set)  # members out of disk space, which are not retried
-    answered: bool = False  # at least one member has stored the chunks
+    has_first_replica: bool = False  # at least one member has stored the chunks
     settled: bool = False  # the write has reached its quorum or failed, so no peer is retried
 
     def pending_members(self) -> set[str]:
         """Return the members whose first attempt is still in flight."""
-        return {member for task, (member, _) in self.tasks.items() if not task.done()} - self.refusals.keys()
+        return {member for task, (member, _) in self.tasks.items() if not task.done()} - self.errors.keys()
 
     def select_chunks(self, digests: Sequence[bytes]) -> ChunksByDigest:
         return self.chunks if len(digests) == len(self.chunks) else {digest: self.chunks[digest] for digest in digests}
@@ -122,20 +122,20 @@ class ChunkPusher:
         if self._reader.applied_position().format < PLACEMENT_SINCE:
             return []
         members = self._consensus.configuration.ids
-        return [member for member in result.spread.members_with_replica(digest, result.since) if member in members]
+        return [member for member in result.quorum.members_with_replica(digest, result.since) if member in members]
 
     async def _send_until_quorum(self, put: _Push) -> None:
-        quorum, loop, started_s = put.spread, asyncio.get_running_loop(), 0.0
+        quorum, loop, started_s = put.quorum, asyncio.get_running_loop(), 0.0
         while True:
-            unhealthy = self.health.unhealthy_members() | put.refusals.keys() if quorum.allows_substitutes else ()
+            unhealthy = self.health.unhealthy_members() | put.errors.keys() if quorum.allows_substitutes else ()
             for member, digests in quorum.choose_targets(unhealthy).items():
                 self._start_transfer(put, member, put.select_chunks(digests))
             if not started_s:
                 started_s = loop.time()
                 if quorum.is_sharded:
                     self._close_groups_if_due(put)
-            elif quorum.allows_substitutes and not put.answered and quorum.has_any_replica():
-                put.answered = True
+            elif quorum.allows_substitutes and not put.has_first_replica and quorum.has_any_replica():
+                put.has_first_replica = True
                 self.health.record_fastest_response(loop.time() - started_s)
             if quorum.is_reached():
                 return
@@ -147,16 +147,16 @@ class ChunkPusher:
                     task.result()
             if not quorum.is_still_reachable(in_flight):
                 raise self._quorum_error(put)
-            put.news.clear()
+            put.changed.clear()
             with suppress(TimeoutError):
                 async with asyncio.timeout(self.health.silence_timeout_s if quorum.allows_substitutes else None):
-                    await put.news.wait()
+                    await put.changed.wait()
 
     def _start_transfer(self, put: _Push, member: str, chunks: ChunksByDigest) -> None:
         work = self._put_locally(put, chunks) if member == self._me else self._put_on_peer(put, member, chunks)
         task = self._background.spawn(work, f"{len(chunks)} chunks to {member}")
         put.tasks[task] = member, sum(map(len, chunks.values()))
-        task.add_done_callback(lambda _: put.news.set())
+        task.add_done_callback(lambda _: put.changed.set())
         self._in_flight[member][task] = chunks
         task.add_done_callback(self._in_flight[member].pop)
 
@@ -166,15 +166,15 @@ class ChunkPusher:
         return bytes(digest in in_flight for digest in parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS))
 
     def _quorum_error(self, put: _Push) -> RaftfsError:
-        if not put.spread.is_reachable_without(put.full):
+        if not put.quorum.is_reachable_without(put.full):
             full = ", ".join(sorted(put.full))
             return StorageFull(
                 f"too many members are out of disk space: {full}. {FULL_DISK_ADVICE}", outcome="not_applied"
             )
-        reasons = [f"{member}: {reason}" for member, reason in put.refusals.items()]
+        reasons = [f"{member}: {reason}" for member, reason in put.errors.items()]
         reasons += [f"{member}: no response yet" for member in sorted(put.pending_members())]
         return Unavailable(
-            f"{put.spread.describe_shortfall()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0
+            f"{put.quorum.describe_shortfall()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0
         )
 
     def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:
@@ -190,7 +190,7 @@ class ChunkPusher:
     async def _report_under_replicated(self, put: _Push, in_flight: Sequence[asyncio.Task[None]]) -> None:
         if in_flight:
             await asyncio.wait(in_flight)
-        for digest in put.spread.under_replicated_digests():
+        for digest in put.quorum.under_replicated_digests():
             self.on_under_replicated(digest, len(put.chunks[digest]))
 
     async def _put_locally(self, put: _Push, chunks: ChunksByDigest) -> None:
@@ -199,13 +199,13 @@ class ChunkPusher:
             with self.health.track_request(self._me):
                 await self._groups.store(chunks, verified=True, grouped=put.grouped)
         except StorageFull as error:
-            if not put.spread.allows_substitutes:
+            if not put.quorum.allows_substitutes:
                 error.outcome = "not_applied"
                 raise
-            put.refusals[self._me] = error.detail
+            put.errors[self._me] = error.detail
             put.full.add(self._me)
             return
-        put.spread.record_stored(self._me, chunks, started)
+        put.quorum.record_stored(self._me, chunks, started)
 
     async def _put_on_peer(self, put: _Push, peer: str, chunks: ChunksByDigest) -> None:
         backoff_s = limits.CHUNK_RETRY_S_MIN
@@ -214,18 +214,18 @@ class ChunkPusher:
                 async with self._send_semaphores[peer].hold(sum(map(len, chunks.values()))):
                     started = self._clock.monotonic()
                     await self._send_to_peer(peer, chunks, grouped=put.grouped)
-                put.spread.record_stored(peer, chunks, started)
-                put.refusals.pop(peer, None)
+                put.quorum.record_stored(peer, chunks, started)
+                put.errors.pop(peer, None)
                 self._counters.sent += len(chunks)
                 return
             except RaftfsError as error:
-                put.refusals[peer] = error.detail
+                put.errors[peer] = error.detail
                 if isinstance(error, StorageFull):
                     put.full.add(peer)
                     self.health.mark_full(peer)
                 if put.settled or peer in put.full or not put.retry():
                     return
-                put.news.set()
+                put.changed.set()
             await asyncio.sleep(backoff_s)
             backoff_s = min(2 * backoff_s, limits.CHUNK_RETRY_S_MAX)
 

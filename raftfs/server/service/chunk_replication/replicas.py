@@ -147,7 +147,7 @@ class Replicas(CorruptChunkTracker):
             return False
         return True
 
-    async def who_has(self, digests: Sequence[bytes]) -> tuple[dict[bytes, list[str]], bool]:
+    async def locate_replicas(self, digests: Sequence[bytes]) -> tuple[dict[bytes, list[str]], bool]:
         """Return the peers that have each chunk, and whether every peer with a data directory responded."""
         sources: dict[bytes, list[str]] = {digest: [] for digest in digests}
         peers = self._peers

@@ -46,7 +46,7 @@ class UnderReplicatedChunks:
         page = [*islice(due, limits.BACKFILL_FETCH_CHUNKS)]
         if not page:
             return
-        sources, _ = await self._replicas.who_has(page)
+        sources, _ = await self._replicas.locate_replicas(page)
         here = await self._workers.run(self._replicas.presence_flags, page)
         for digest, is_here in zip(page, here, strict=True):
             length, _ = self._chunks.pop(digest)

@@ -26,44 +26,46 @@ class _ChunkQuorum(msgspec.Struct):
     holders: Sequence[str]
     substitutes: Sequence[str]  # in order of preference
     counted: frozenset[str]  # members whose replicas count towards the quorum
-    must: frozenset[str]  # members that every quorum must include
-    need: int  # quorum size
+    mandatory: frozenset[str]  # members that every quorum must include
+    size: int
     copies: int  # target number of replicas
-    asked: list[str] = msgspec.field(default_factory=list)
-    held: dict[str, float] = msgspec.field(default_factory=dict)  # member → start time of its successful put
+    tried: list[str] = msgspec.field(default_factory=list)
+    sent_at_s: dict[str, float] = msgspec.field(default_factory=dict)  # member → start time of its successful put
 
     @property
     def replica_count(self) -> int:
-        return len(self.held.keys() & self.counted)
+        return len(self.sent_at_s.keys() & self.counted)
 
     def choose_targets(self, unhealthy: Collection[str]) -> list[str]:
         """Return the additional members to send the chunk to now, and record them as tried."""
         expected = sum(
-            member in self.counted and (member in self.held or member not in unhealthy) for member in self.asked
+            member in self.counted and (member in self.sent_at_s or member not in unhealthy) for member in self.tried
         )
-        targets = [member for member in self.holders if member not in self.asked and member not in unhealthy]
+        targets = [member for member in self.holders if member not in self.tried and member not in unhealthy]
         expected += len(self.counted.intersection(targets))
-        others = [member for member in self.substitutes if member not in self.asked and member not in unhealthy]
+        others = [member for member in self.substitutes if member not in self.tried and member not in unhealthy]
         targets += others[: max(0, self.copies - expected)]
-        if expected + len(others) < self.need:  # too few healthy members, so try the unhealthy ones too
+        if expected + len(others) < self.size:  # too few healthy members, so try the unhealthy ones too
             targets += [
-                one for one in (*self.holders, *self.substitutes) if one not in self.asked and one not in targets
+                one for one in (*self.holders, *self.substitutes) if one not in self.tried and one not in targets
             ]
-        self.asked += targets
+        self.tried += targets
         return targets
 
     def record_stored(self, member: str, sent_s: float) -> None:
-        self.held[member] = sent_s
-        if member not in self.asked:
-            self.asked.append(member)
+        self.sent_at_s[member] = sent_s
+        if member not in self.tried:
+            self.tried.append(member)
 
     def is_reached(self) -> bool:
-        return self.replica_count >= self.need and self.must <= self.held.keys()
+        return self.replica_count >= self.size and self.mandatory <= self.sent_at_s.keys()
 
     def oldest_send_time_s(self) -> float:
         """Return the start time of the oldest put in the quorum that consists of the newest replicas."""
-        others = sorted((self.held[one] for one in self.held.keys() & self.counted - self.must), reverse=True)
-        return min([*(self.held[one] for one in self.must), *others[: self.need - len(self.must)]])
+        others = sorted(
+            (self.sent_at_s[one] for one in self.sent_at_s.keys() & self.counted - self.mandatory), reverse=True
+        )
+        return min([*(self.sent_at_s[one] for one in self.mandatory), *others[: self.size - len(self.mandatory)]])
 
 
 class WriteQuorum:
@@ -91,7 +93,7 @@ class WriteQuorum:
             self._chunks[digest].record_stored(member, sent_s)
 
     def has_any_replica(self) -> bool:
-        return any(chunk.held for chunk in self._chunks.values())
+        return any(chunk.sent_at_s for chunk in self._chunks.values())
 
     def is_reached(self) -> bool:
         return all(chunk.is_reached() for chunk in self._chunks.values())
@@ -99,13 +101,13 @@ class WriteQuorum:
     def is_still_reachable(self, in_flight: Collection[str]) -> bool:
         """Return True if every chunk reaches its quorum once the transfers to the ``in_flight`` members succeed."""
         return all(
-            len(chunk.counted & (chunk.held.keys() | set(in_flight).intersection(chunk.asked))) >= chunk.need
+            len(chunk.counted & (chunk.sent_at_s.keys() | set(in_flight).intersection(chunk.tried))) >= chunk.size
             for chunk in self._chunks.values()
         )
 
     def is_reachable_without(self, full: Collection[str]) -> bool:
         """Return True if the members that are not ``full`` can form a quorum for every chunk."""
-        return all(len(chunk.counted.difference(full)) >= chunk.need for chunk in self._chunks.values())
+        return all(len(chunk.counted.difference(full)) >= chunk.size for chunk in self._chunks.values())
 
     def oldest_send_time_s(self) -> float:
         """Return the earliest send time among the replicas that form the chunks' quorums. Requires ``is_reached``."""
@@ -113,32 +115,32 @@ class WriteQuorum:
 
     def members_with_replica(self, digest: bytes, since_s: float) -> list[str]:
         """Return the members that have stored a chunk that was sent to them at ``since_s`` or later."""
-        return sorted(member for member, sent_s in self._chunks[digest].held.items() if sent_s >= since_s)
+        return sorted(member for member, sent_s in self._chunks[digest].sent_at_s.items() if sent_s >= since_s)
 
     def under_replicated_digests(self) -> list[bytes]:
         return [digest for digest, chunk in self._chunks.items() if chunk.replica_count < chunk.copies]
 
     def describe_shortfall(self) -> str:
-        chunk = min(self._chunks.values(), key=lambda chunk: chunk.replica_count - chunk.need)
-        return f"a chunk is stored durably on {plural(chunk.replica_count, 'member')}, but {chunk.need} are required"
+        chunk = min(self._chunks.values(), key=lambda chunk: chunk.replica_count - chunk.size)
+        return f"a chunk is stored durably on {plural(chunk.replica_count, 'member')}, but {chunk.size} are required"
 
 
 def _full_replication_quorum(
     table: Placement, members: Configuration, me: str, digest: bytes, goal: QuorumGoal
 ) -> _ChunkQuorum:
     voters = members.voters  # replicas on learners do not count
-    need = len(voters) if goal == "holders" else len(voters) // 2 + 1
-    return _ChunkQuorum([member.id for member in members.members], (), voters, frozenset((me,)), need, len(voters))
+    size = len(voters) if goal == "holders" else len(voters) // 2 + 1
+    return _ChunkQuorum([member.id for member in members.members], (), voters, frozenset((me,)), size, len(voters))
 
 
 def _sharded_quorum(table: Placement, members: Configuration, me: str, digest: bytes, goal: QuorumGoal) -> _ChunkQuorum:
     owners = [one for one in table.slots[digest[0]] if one in members.ids]
     others = sorted(members.voters.difference(owners, table.draining))
     shift = digest[1] % len(others) if others else 0  # rotate to spread the load over the substitutes
-    need = {"enough": table.write_quorum, "copies": table.replicas, "holders": max(len(owners), table.write_quorum)}[
+    size = {"enough": table.write_quorum, "copies": table.replicas, "holders": max(len(owners), table.write_quorum)}[
         goal
     ]
     return _ChunkQuorum(
         owners, [] if goal == "holders" else others[shift:] + others[:shift], members.ids.difference(table.draining),
-        frozenset(owners) if goal == "holders" else frozenset(), need, table.replicas,
+        frozenset(owners) if goal == "holders" else frozenset(), size, table.replicas,
     )  # fmt: skip

@@ -59,7 +59,7 @@ class ClockMonitor:
         """Return the voter with the newest log among those with a correct clock, free space and intact data, if any."""
         if not (correct := self._consensus.clocks.peers_with_good_clock()):
             return None
-        statuses, peers = await self._cluster.ask_all(), self._consensus.status().peers
+        statuses, peers = await self._cluster.query_statuses(), self._consensus.status().peers
         eligible = {
             name: peers[name].match_index or 0
             for name in sorted(correct & peers.keys())

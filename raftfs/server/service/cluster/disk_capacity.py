@@ -148,8 +148,10 @@ class DiskCapacity:
         for_chunks = voters.difference(full, unreachable, table.draining)
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
-            gone = f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
-            return StorageFull(f"{where}{gone}. {FULL_DISK_ADVICE}", outcome="not_applied")
+            unreachable_note = (
+                f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
+            )
+            return StorageFull(f"{where}{unreachable_note}. {FULL_DISK_ADVICE}", outcome="not_applied")
         if me not in self._members_too_full_to_lead(table):
             return None
         return Unavailable(
@@ -184,7 +186,7 @@ class DiskCapacity:
 
     async def _poll_peer_disks(self) -> dict[str, NodeStatus | None]:
         """Query the peers' disk status. A peer that does not respond keeps its last known status."""
-        statuses = await self._cluster.ask_all()
+        statuses = await self._cluster.query_statuses()
         smallest = min(status.total_bytes or math.inf for status in statuses.values() if status is not None)
         self._bytes_until_poll = smallest / limits.SPACE_POLL_DISK_PARTS
         del statuses[self._cluster.node_id]
@@ -194,9 +196,11 @@ class DiskCapacity:
                 name for name, status in statuses.items() if (name in before if status is None else applies(status))
             }
 
-        self._full_peers = matching_peers(self._full_peers, lambda said: said.full)
+        self._full_peers = matching_peers(self._full_peers, lambda status: status.full)
         self._low_reserve_peers = matching_peers(self._low_reserve_peers, _is_reserve_low)
-        self._critical_reserve_peers = matching_peers(self._critical_reserve_peers, lambda said: said.reserve_critical)
+        self._critical_reserve_peers = matching_peers(
+            self._critical_reserve_peers, lambda status: status.reserve_critical
+        )
         return statuses
 
     async def _transfer_leadership(self, statuses: dict[str, NodeStatus | None], too_full: Set[str]) -> None:

@@ -18,14 +18,14 @@ from raftfs.server.state import SwitchFormat
 log = logging.getLogger(__name__)
 
 
-def choose_next_format(present: int, members: Collection[NodeStatus | None], *, patient: bool) -> int | None:
+def choose_next_format(present: int, members: Collection[NodeStatus | None], *, wait_for_all: bool) -> int | None:
     """Return the newest format that all members support, or None to keep the format ``present``.
 
     ``members`` has None for each member that did not respond. Such a member might run an older release, so the cluster
-    waits for it. A cluster without a format cannot wait forever: unless ``patient``, it ignores such members.
+    waits for it. A cluster without a format cannot wait forever: unless ``wait_for_all``, it ignores such members.
     """
     known = [member for member in members if member is not None]
-    if not known or (None in members and (patient or present != UNDECIDED)):
+    if not known or (None in members and (wait_for_all or present != UNDECIDED)):
         return None
     newest = min(member.format_max for member in known)
     return newest if newest > present and all(member.format_min <= newest for member in known) else None
@@ -66,9 +66,9 @@ class FormatUpgrader:
         if self._polling_since_s is None:
             self._polling_since_s = now_s
         # Query all members again: responses to an earlier leader, or from before a restart, may be outdated.
-        statuses = await self._cluster.ask_all()
-        patient = now_s - self._polling_since_s < limits.FORMING_S_MAX
-        version = choose_next_format(present, statuses.values(), patient=patient)
+        statuses = await self._cluster.query_statuses()
+        wait_for_all = now_s - self._polling_since_s < limits.FORMING_S_MAX
+        version = choose_next_format(present, statuses.values(), wait_for_all=wait_for_all)
         if version is not None:
             log.info("switching from data format %d to %d", present, version)
             await self._proposer.propose(SwitchFormat(present, version, secrets.token_bytes(16)))

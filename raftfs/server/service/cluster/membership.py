@@ -140,7 +140,7 @@ class MembershipManager:
         if not moves and not old.voter and not old.uuid:
             # Already applied, and the new machine has not started yet.
             return await self._confirm_committed(name, old, deadline_s)
-        status, peer = (await self._cluster.ask_all())[name], self._consensus.status().peers.get(name)
+        status, peer = (await self._cluster.query_statuses())[name], self._consensus.status().peers.get(name)
         alive = status is not None or (peer is not None and peer.connected)
         if old.uuid != target_uuid:
             if alive and target_uuid and not moves:
@@ -183,7 +183,7 @@ class MembershipManager:
         self._require_unused_addresses(new)
         if (old.peer, old.url) == (new.peer, new.url):
             return await self._confirm_committed(name, old, deadline_s)
-        status = (await self._cluster.ask_all())[name]
+        status = (await self._cluster.query_statuses())[name]
         if status is not None and status.peer == old.peer != new.peer:
             raise Conflict(
                 f"{name} is still running with {old.peer} in its configuration: restart it with its new address first",
@@ -225,7 +225,7 @@ class MembershipManager:
         if not self._consensus.is_leader or not learners:
             return
         commit, table = self._consensus.commit_index, self._reader.placement()
-        statuses = await self._cluster.ask_all()
+        statuses = await self._cluster.query_statuses()
         for name, learner in sorted(learners.items()):
             since, status = self._promotion_indexes.setdefault(name, commit), statuses.get(name)
             has_chunks = has_assigned_chunks(status, table, since)
@@ -260,7 +260,7 @@ class MembershipManager:
         last_s = deadline_s - limits.STATUS_S_MAX
         while True:
             present = self._consensus.configuration
-            remaining, statuses = present.without_member(name), await self._cluster.ask_all()
+            remaining, statuses = present.without_member(name), await self._cluster.query_statuses()
             table = self._reader.placement()
             if drained and not force:
                 _require_drained(name, table)
@@ -272,7 +272,7 @@ class MembershipManager:
             peer = self._consensus.status().peers.get(name)
             if not (reason or force) and (statuses.get(name) is not None or (peer is not None and peer.connected)):
                 staying = {one for one in remaining.members if statuses.get(one.id) and one.id not in table.draining}
-                reason = await self._last_copies.objection(name, staying, _remaining_s(last_s))
+                reason = await self._last_copies.reason_to_keep(name, staying, _remaining_s(last_s))
             if not reason:
                 return present
             self._proposer.require_leader()

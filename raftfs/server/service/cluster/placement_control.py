@@ -42,7 +42,7 @@ class PlacementController:
 
     async def report(self, request: PlacementChange | None = None) -> models.PlacementReport:
         """Return the cluster's usage and capacity, and the effect that ``request`` would have. Raise like ``plan``."""
-        table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
+        table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.query_statuses()
         sizes = _disk_sizes(table, used, statuses)
         planned = None if request is None else await self.plan(request, table, sizes)
         return _build_report(table, planned, used, sizes, statuses, self._backfill_bytes_per_s)
@@ -54,7 +54,7 @@ class PlacementController:
         not the current table's number, and the errors of ``plan``."""
         self._proposer.require_leader()
         self._cache_expiry_s = 0.0  # a member's size includes its chunks, so a stale sum would distort the plan
-        table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.ask_all()
+        table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.query_statuses()
         if present not in (None, table.number):
             raise PreconditionFailed(
                 f"cannot apply the new placement, because "

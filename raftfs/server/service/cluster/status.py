@@ -102,7 +102,7 @@ class ClusterView:
 
     async def status(self) -> models.ClusterStatus:
         """Query all members concurrently. Members that miss a short timeout are reported as unreachable."""
-        statuses = await self.ask_all()
+        statuses = await self.query_statuses()
         status, applied = self._consensus.status(), self._reader.applied_position()
         local_hashes = dict(self._state_hashes())
         table, voters = self._reader.placement(), self._consensus.configuration.voters
@@ -163,7 +163,7 @@ class ClusterView:
         """Return True if a placement table is active and assigns at least one slot to the member."""
         return any(member in owners for owners in self._reader.placement().slots)
 
-    async def ask_all(self) -> dict[str, NodeStatus | None]:
+    async def query_statuses(self) -> dict[str, NodeStatus | None]:
         """Return the status of every member, including this one; None for members that miss a short timeout."""
         others = [member.id for member in self._members if member.id != self.node_id]
         statuses = dict(zip(others, await asyncio.gather(*map(self._query_status, others)), strict=True))

@@ -61,7 +61,7 @@ class ErasureCoordinator:
             self._next_batch_s = self._clock.monotonic() + self._period_s
             await self._erase_batch(batch)
         if not self._erasure.all_erased_up_to(self._reader.erasure_indexes().sealed):
-            statuses = await self._cluster.ask_all()
+            statuses = await self._cluster.query_statuses()
             if any(one and one.erasure and one.erasure.needs_entry for one in statuses.values()):
                 await self._propose_throttled(Erase())
 

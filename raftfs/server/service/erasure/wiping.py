@@ -102,7 +102,7 @@ class ErasureWiper:
             return
         timeout_s = max(self._grace_s / 2, limits.ERASURE_LOG_RETENTION_S_MIN)
         if self._clock.monotonic() - goal.since_s < timeout_s:
-            statuses = await self._cluster.ask_all()
+            statuses = await self._cluster.query_statuses()
             if any(status is None or status.applied_index < first_retained for status in statuses.values()):
                 return
         consensus.expire_log(first_retained)

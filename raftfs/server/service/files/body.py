@@ -23,7 +23,7 @@ class UploadBody:
     def __init__(
         self, content: BodySource, length: int | None, *, start: int = 0, size_max: int = limits.FILE_BYTES_MAX
     ) -> None:
-        self._whole = content if isinstance(content, bytes) else None
+        self._in_memory = content if isinstance(content, bytes) else None
         self._pieces = _as_stream(content) if isinstance(content, bytes) else content
         self.size_max = size_max
         self.start = self.position = start
@@ -48,10 +48,10 @@ class UploadBody:
 
     async def read_head(self, max_bytes: int) -> bytes:
         """Read at most the first ``max_bytes + 1`` bytes, to find out whether the whole body fits ``max_bytes``."""
-        if self._whole is not None and len(self._whole) <= max_bytes:
+        if self._in_memory is not None and len(self._in_memory) <= max_bytes:
             self.ended = True
-            self._advance_position(len(self._whole))
-            return self._whole
+            self._advance_position(len(self._in_memory))
+            return self._in_memory
         buffer = memoryview(bytearray(self.next_read_size(max_bytes) + 1))
         return bytes(buffer[: await self.fill(buffer)])
 
@@ -123,5 +123,5 @@ class UploadBody:
             )
 
 
-async def _as_stream(whole: bytes) -> AsyncIterator[bytes]:
-    yield whole
+async def _as_stream(content: bytes) -> AsyncIterator[bytes]:
+    yield content

@@ -98,7 +98,7 @@ class ChunkSender:
 
     async def propose(self, command: UploadChunk, copies: PushResult, write: WriteOptions) -> Result:
         """Propose the chunk, with a timeout of at most half the grace period. Also raises TooFewReplicas."""
-        for task, member in copies.coming.items():
+        for task, member in copies.in_flight.items():
             self._in_flight[command.upload][task] = member
             task.add_done_callback(partial(self._on_transfer_done, command.upload))
         command = msgspec.structs.replace(
@@ -298,7 +298,7 @@ class ChunkWriter:
         await self._in_flight_bytes.acquire(size)
         try:
             if size > limits.BUFFERED_BODY_BYTES_MAX:  # smaller chunks bypass the queue
-                await self._sender.links.wait_for_bandwidth(everywhere=self._write.ack == "all")
+                await self._sender.links.wait_for_bandwidth(ack_all=self._write.ack == "all")
             await self._sender.memory.acquire(size)
         except BaseException:
             self._in_flight_bytes.release(size)

@@ -55,7 +55,7 @@ class UploadVerifier:
             digests = [ref.digest for _, ref in self._reader.upload_chunks(upload.id, start, start + _PAGE_BYTES)]
             here = await self._workers.run(self._replicas.presence_flags, digests)
             if elsewhere := [digest for digest, is_here in zip(digests, here, strict=True) if not is_here]:
-                owners, all_responded = await self._replicas.who_has(elsewhere)
+                owners, all_responded = await self._replicas.locate_replicas(elsewhere)
                 if all(owners.values()):
                     continue
                 if all_responded:

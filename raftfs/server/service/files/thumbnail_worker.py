@@ -54,7 +54,7 @@ _FORMATS: Final = tuple(
 )  # fmt: skip
 
 
-def give_up_rights(memory_bytes: int, seconds: int) -> None:
+def drop_privileges(memory_bytes: int, seconds: int) -> None:
     """Sandbox this process with resource limits. Limits that the system does not support are skipped."""
     os.nice(5)  # requests take priority
     with suppress(OSError), open("/proc/self/oom_score_adj", "w") as file:
@@ -99,7 +99,7 @@ def render_thumbnail(data: bytes, side: int, pixels_max: int) -> bytes:
 
 
 def main(side: int, pixels_max: int, memory_bytes: int, seconds: int) -> None:
-    give_up_rights(memory_bytes, seconds)
+    drop_privileges(memory_bytes, seconds)
     try:
         sys.stdout.buffer.write(render_thumbnail(sys.stdin.buffer.read(), side, pixels_max))
     except MemoryError:

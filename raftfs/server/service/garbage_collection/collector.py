@@ -58,7 +58,7 @@ class GarbageCollector:
         corrupt, or the leader does not respond."""
         started_s = self._store.clock()
         await self._consensus.barrier(timeout_s=self._timeout_s)
-        statuses = await self._cluster.ask_all()
+        statuses = await self._cluster.query_statuses()
         if statuses.get(self._consensus.leader_id or "") is None:
             raise Unavailable(
                 "cannot delete unreferenced chunks: the leader did not report its grace period (chunk_grace_s)"
@@ -94,7 +94,7 @@ class HoldPublisher:
         existing = self._reader.read_hold_snapshots()
         if not (existing or will_prune) or self._reader.applied_position().format < READ_HOLDS_SINCE:
             return
-        statuses = await self._cluster.ask_all()
+        statuses = await self._cluster.query_statuses()
         now_s = self._clock.monotonic()
         unreachable = [(self._consensus.term, member) for member, status in statuses.items() if status is None]
         known = self._unreachable_since_s if existing else {}  # without snapshots, the last round may be long ago

@@ -29,7 +29,7 @@ class RemoteCollector:
         leader = self._consensus.leader_id
         if not self._space.full or leader is None or self._consensus.is_leader:
             return
-        started_s, statuses = self._store.clock(), await self._cluster.ask_all()
+        started_s, statuses = self._store.clock(), await self._cluster.query_statuses()
         if (status := statuses.get(leader)) is None:
             return
         previous_index, self._leader_index = self._leader_index, status.applied_index

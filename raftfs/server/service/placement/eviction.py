@@ -65,7 +65,7 @@ class ReplicaEvictor:
         lengths = {digest: referenced[digest][1] for digest in sorted(names & referenced.keys())}
         for digests in _split_into_pages(lengths):
             await self._throttle.acquire(limits.TRIM_LOOK_BYTES * len(digests))
-            peers, _ = await self._replicas.who_has(digests)
+            peers, _ = await self._replicas.locate_replicas(digests)
             replicated = [digest for digest in digests if set(table.slots[slot]) <= set(peers[digest])]
             if replicated:
                 await self._throttle.acquire(sum(lengths[digest] for digest in replicated))

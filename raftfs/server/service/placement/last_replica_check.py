@@ -25,7 +25,7 @@ _RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finishe
 
 
 class _RemovalAudit(NamedTuple):
-    """A check of one member, valid while ``basis`` is unchanged. The task returns (objection, completion time)."""
+    """A check of one member, valid while ``basis`` is unchanged. The task returns (reason, completion time)."""
 
     basis: object
     task: asyncio.Task[tuple[str, float]]
@@ -43,7 +43,7 @@ class LastReplicaCheck:
     def __repr__(self) -> str:
         return f"<LastReplicaCheck, checking {sorted(self._audits)}>"
 
-    async def objection(self, member: str, others: Set[MemberRecord], wait_s: float) -> str:
+    async def reason_to_keep(self, member: str, others: Set[MemberRecord], wait_s: float) -> str:
         """Return the reason why a member cannot be removed yet, or "" if ``others`` have all of its referenced chunks.
         Wait at most ``wait_s`` for the check to finish. Each result is used only once."""
         basis, audit = (self._consensus.term, self._consensus.configuration, others), self._audits.get(member)
@@ -75,7 +75,7 @@ class LastReplicaCheck:
         return self._clock.monotonic() - audit.task.result()[1] > _RESULT_VALID_S
 
     async def _run_audit(self, member: str, others: list[str]) -> tuple[str, float]:
-        after, count, objection = b"", 0, ""
+        after, count, reason = b"", 0, ""
         ordered = sorted(others, key=lambda name: name != self._me)  # the local disk is the cheapest to query
         try:
             while page := await self._thread.call(partial(_read_digest_page, after)):
@@ -83,13 +83,13 @@ class LastReplicaCheck:
                 after = page[-1]
                 self._progress_percent[member] = after[0] * 100 // 256
         except RaftfsError as error:
-            objection = f"cannot check whether {member} holds the last replica of a chunk: {error.detail}"
+            reason = f"cannot check whether {member} holds the last replica of a chunk: {error.detail}"
         if count:
-            objection = (
+            reason = (
                 f"{member} holds the only replica of {plural(count, 'chunk')}, which the other members are now fetching"
             )
             await asyncio.gather(*map(self._request_full_scan, others))
-        return objection, self._clock.monotonic()
+        return reason, self._clock.monotonic()
 
     async def _find_absent_on_all(self, digests: list[bytes], members: Sequence[str]) -> list[bytes]:
         """Return the chunks that none of these members has. Raise the request's error if a member does not respond."""

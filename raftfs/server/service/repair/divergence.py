@@ -69,7 +69,7 @@ class DivergenceMonitor:
         """Compare the states once. If a majority has a different state, stop serving and fetch that state."""
         if self._consensus.rejoin_reason is not None:
             return
-        statuses = await self._cluster.ask_all()
+        statuses = await self._cluster.query_statuses()
         hashes = {name: dict(status.hashes) for name, status in statuses.items() if status is not None}
         verdict = compare_state_hashes(self._me, hashes, self._consensus.configuration.voters)
         if verdict.opposing_majority and self._consensus.rejoin_reason is None:

@@ -122,8 +122,8 @@ def _read_content_prefixes(
             try:
                 if (data := reader.read_inline_prefix(content, length, only_packed=only_packed)) is not None:
                     found[content] = data, _content_digest(content, data)
-            except CorruptContent as damage:
-                corruptions.append(damage)
+            except CorruptContent as corruption:
+                corruptions.append(corruption)
     return found, corruptions
 
 

@@ -271,7 +271,7 @@ class Scrub:
             copying.cancel()
 
     async def _intact_voters(self) -> list[str]:
-        statuses, voters = await self._cluster.ask_all(), self._consensus.configuration.voters
+        statuses, voters = await self._cluster.query_statuses(), self._consensus.configuration.voters
         return [name for name in sorted(voters) if (status := statuses.get(name)) and status.rejoining is None]
 
     async def _correct_flipped_bits(self, error: CorruptData) -> bool:

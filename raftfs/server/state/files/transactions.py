@@ -37,8 +37,8 @@ class Transactions:
         for number, condition in enumerate(command.conditions):
             try:
                 self._check_condition(condition)
-            except Rejected as refused:
-                raise Rejected(refused.code, f"if[{number}]: {refused.detail}") from None
+            except Rejected as rejection:
+                raise Rejected(rejection.code, f"if[{number}]: {rejection.detail}") from None
         return (
             self._apply_operations(command)
             if command.marker is None

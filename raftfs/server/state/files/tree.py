@@ -152,8 +152,10 @@ class Tree:
         if metadata is not given:
             try:
                 check_metadata(metadata, self.meta.rules)
-            except Rejected as refused:
-                raise Rejected(refused.code, f"including the file's mode, owner and group, {refused.detail}") from None
+            except Rejected as rejection:
+                raise Rejected(
+                    rejection.code, f"including the file's mode, owner and group, {rejection.detail}"
+                ) from None
         return metadata
 
     def inherit_for_copy(self, original: VersionRow, old: VersionRow | None) -> VersionRow:

@@ -150,8 +150,8 @@ class Export(msgspec.Struct, frozen=True):
             chunks_max = min(chunks_max, _PATCHED_CHUNKS_MAX)
         try:
             pieces = read_content(db, version.content, offset, version.size, chunks_max + 1)
-        except CorruptContent as damage:
-            if damage.content not in self.lost:
+        except CorruptContent as corruption:
+            if corruption.content not in self.lost:
                 raise
             return _export_lost_file(stat, version.content, offset, chunks_max), 0
         chunks, recipes, hashed = list[ChunkRef](), list[bytes](), 0

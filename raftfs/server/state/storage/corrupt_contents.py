@@ -37,8 +37,8 @@ def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> se
             try:
                 packs.read_record(content, stored := found[0])
                 continue
-            except CorruptContent as damage:
-                if damage.length != len(data):
+            except CorruptContent as corruption:
+                if corruption.length != len(data):
                     continue
             if is_placeholder(stored):
                 _overwrite_appended(db, content, data)

@@ -133,14 +133,14 @@ class PackReader:
             return stored
         try:
             return self.read_record(content, stored)
-        except CorruptContent as damage:
-            self.on_corruption(damage)
+        except CorruptContent as corruption:
+            self.on_corruption(corruption)
             if not is_placeholder(stored) and (data := self.substitutes.get(content)) is not None:
                 return data
             if self._tolerated_errors is None:
                 raise
-            self._tolerated_errors.append(damage)
-            return b"" if is_placeholder(stored) else bytes(damage.length)
+            self._tolerated_errors.append(corruption)
+            return b"" if is_placeholder(stored) else bytes(corruption.length)
 
     def read_record(self, content: int, stored: int) -> bytes:
         """Read a content from its pack file and verify its checksum, ignoring substitutes. Raises CorruptContent."""

@@ -157,10 +157,10 @@ class PageChecksums:
                 if not self.verify_online(fd, first, _PAGES_PER_READ):
                     return corrected
                 first += _PAGES_PER_READ
-            except CorruptPage as damage:
-                if damage.page in corrected or not self._correct_page(fd, damage.page):
+            except CorruptPage as corruption:
+                if corruption.page in corrected or not self._correct_page(fd, corruption.page):
                     raise
-                corrected.append(damage.page)
+                corrected.append(corruption.page)
 
     def _correct_page(self, fd: int, page: int) -> bool:
         with self.path.open("rb") as file:
@@ -305,6 +305,6 @@ def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:
 
 def _adjacent_runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
     """Yield (first page, encoded checksums) for each run of adjacent pages."""
-    for _, group in groupby(enumerate(sorted(sums)), key=lambda place: place[1] - place[0]):
+    for _, group in groupby(enumerate(sorted(sums)), key=lambda pair: pair[1] - pair[0]):
         pages = [page for _, page in group]
         yield pages[0], b"".join(_CHECKSUM.pack(sums[page]) for page in pages)

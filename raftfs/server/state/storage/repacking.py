@@ -177,7 +177,7 @@ class Repacker:
                 try:
                     data = self._packs.read(content, location)
                 except CorruptData:  # the scrub reports it
-                    self._corrupt_packs[number] = limits.REPACK_DAMAGED_ROUNDS
+                    self._corrupt_packs[number] = limits.REPACK_CORRUPT_ROUNDS
                     break
                 self._db.execute("UPDATE content SET data = ? WHERE id = ?", (self._packs.add(content, data), content))
                 self._packs.release(location)
@@ -207,7 +207,7 @@ class Repacker:
         if found:
             with self._transaction():
                 for content, data in found:
-                    place = self._packs.add(content, data)
-                    self._db.execute("UPDATE content SET data = ? WHERE id = ?", (place, content))
+                    location = self._packs.add(content, data)
+                    self._db.execute("UPDATE content SET data = ? WHERE id = ?", (location, content))
         self._packs.first_unpacked = stop + 1 if stop < self._meta.last_content else None
         return True

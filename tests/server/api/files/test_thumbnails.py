@@ -192,7 +192,7 @@ def test_thumbnail_worker_cannot_open_files_or_sockets_or_exceed_its_memory() ->
     directory = str(Path(thumbnail_worker.__file__).parent)
     code = (
         f"import sys; sys.path.insert(0, {directory!r}); import socket, os, thumbnail_worker as program\n"
-        "program.give_up_rights(2**30, 5)\n"
+        "program.drop_privileges(2**30, 5)\n"
         "for action in (lambda: open('/etc/hostname'), lambda: open('x', 'w'), lambda: socket.socket()):\n"
         "    try: action()\n"
         "    except OSError as error: print(error.errno)\n"

@@ -39,15 +39,15 @@ def supports(newest: int) -> NodeStatus:
         ([], None),
     ],
 )
-@pytest.mark.parametrize("patient", [True, False])
+@pytest.mark.parametrize("wait_for_all", [True, False])
 def test_format_upgrade_requires_every_member(
-    members: list[NodeStatus | None], version: int | None, patient: bool
+    members: list[NodeStatus | None], version: int | None, wait_for_all: bool
 ) -> None:
-    assert choose_next_format(5, members, patient=patient) == version
+    assert choose_next_format(5, members, wait_for_all=wait_for_all) == version
 
 
 @pytest.mark.parametrize(
-    ("members", "patient", "version"),
+    ("members", "wait_for_all", "version"),
     [
         ([supports(6), supports(6), supports(6)], True, 6),
         ([supports(6), supports(5), supports(6)], True, 5),
@@ -58,9 +58,9 @@ def test_format_upgrade_requires_every_member(
     ],
 )
 def test_new_cluster_starts_with_the_newest_format_that_all_members_support(
-    members: list[NodeStatus | None], patient: bool, version: int | None
+    members: list[NodeStatus | None], wait_for_all: bool, version: int | None
 ) -> None:
-    assert choose_next_format(UNDECIDED, members, patient=patient) == version
+    assert choose_next_format(UNDECIDED, members, wait_for_all=wait_for_all) == version
 
 
 @asynccontextmanager
