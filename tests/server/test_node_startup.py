@@ -37,7 +37,7 @@ async def test_event_loop_stays_responsive_while_data_is_loaded(slow: tuple[Node
     assert node.describe() == "n1 of c: loading its data"
     await asyncio.to_thread((config.data_dir / "node.json").write_bytes, content)
     await starting
-    assert "reads" not in node.describe()
+    assert node.describe().startswith(("n1 of c: leader, term", "n1 of c: no known leader, term"))
     await node.__aexit__(None, None, None)
 
 

@@ -8,6 +8,7 @@ import signal
 import socket
 import subprocess
 import sys
+import threading
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -235,6 +236,14 @@ def test_invalid_notify_socket_is_a_config_error(name: str) -> None:
 
 def test_full_notify_socket_does_not_block_the_server(manager: FakeSystemd) -> None:
     notifier = SystemdNotifier({"NOTIFY_SOCKET": manager.name})
-    for _ in range(10_000):  # far more than the socket's queue holds
-        notifier.notify_ready()
+
+    def flood() -> None:
+        for _ in range(10_000):  # far more than the socket's queue holds
+            notifier.notify_ready()
+
+    sender = threading.Thread(target=flood, daemon=True)
+    sender.start()
+    sender.join(WAIT_S_MAX)
+    assert not sender.is_alive()
+    assert "READY=1" in manager.receive()
     notifier.close()

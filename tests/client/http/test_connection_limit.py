@@ -121,10 +121,14 @@ async def test_watches_do_not_count_against_the_connection_limit(
     scripted.play(step)
     received = [asyncio.Event() for _ in range(CLIENT_CONNECTIONS_MAX + 1)]
     tasks = [asyncio.create_task(watch(one)) for one in received]
-    for one in received:
-        await one.wait()
-    await patient.write("/f", b"x")
-    await _cancel_all(tasks)
+    try:
+        async with asyncio.timeout(30):
+            for one in received:
+                await one.wait()
+            await patient.write("/f", b"x")
+        assert not any(task.done() for task in tasks)
+    finally:
+        await _cancel_all(tasks)
 
 
 async def test_large_downloads_do_not_block_small_requests(scripted: ScriptedServer, patient: AsyncClient) -> None:

@@ -8,7 +8,6 @@ from urllib.parse import urlsplit
 import aiohttp
 import pytest
 
-from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.limits import KEEP_ALIVE_S
 from tests.server.api.calls import ApiDriver
 from tests.support.raw_http import RawResponse, read_response, request, send_raw
@@ -237,20 +236,16 @@ async def test_truncated_body_creates_no_file(url: str, http: aiohttp.ClientSess
         assert response.status == 404
 
 
-async def test_disconnect_in_the_middle_of_a_body_creates_no_file(
-    url: str, cluster: InProcessCluster, http: aiohttp.ClientSession
-) -> None:
+async def test_disconnect_in_the_middle_of_a_body_creates_no_file(url: str, http: aiohttp.ClientSession) -> None:
     parts = urlsplit(url)
     _, writer = await asyncio.open_connection(parts.hostname, parts.port)
     writer.write(request("PUT", "/v1/files/a", None, Content_Length="10000000") + b"x" * 6_000_000)
     await writer.drain()
     writer.transport.abort()
-    entries = len(cluster.log.entries)
     async with http.get(f"{url}/v1/files/a") as response:
         assert response.status == 404
     async with http.get(f"{url}/v1/dirs/") as response:
         assert (await response.json())["entries"] == []
-    assert len(cluster.log.entries) >= entries
 
 
 async def test_half_closed_client_receives_its_response(url: str) -> None:

@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager
 import aiohttp
 import pytest
 
+from raftfs.errors import Overloaded
 from raftfs.http import HttpServer
 from raftfs.limits import ANSWER_HELD_BYTES_MAX
 from raftfs.server.frontend import Forwarder, NodeDirectory
@@ -79,9 +80,14 @@ async def test_cancelled_request_releases_its_permit() -> None:
     for _ in range(3):
         arrived = asyncio.Event()
         task = asyncio.create_task(hold())
-        await arrived.wait()
+        await asyncio.wait_for(arrived.wait(), 30)
+        with pytest.raises(Overloaded):
+            async with upstream.permit(0):
+                pass
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
+        async with upstream.permit(0):  # raises Overloaded unless the permit is free
+            pass
 
 
 async def test_response_that_is_being_streamed_holds_no_permit(http: aiohttp.ClientSession) -> None:

@@ -53,9 +53,8 @@ async def test_ambiguous_framing_cannot_smuggle_a_request(open_frontend: OpenFro
         head = f"{method} /v1/files/a HTTP/1.1\r\nHost: x\r\n".encode()
         writer.write(head + AMBIGUOUS_HEADERS[name] + b"\r\n" + CHUNKED)
         writer.write_eof()
-        received = await reader.read()
+        await reader.read()
         writer.close()
-        print(received)
         assert all("raftfs-forwarded" in exchange.headers for exchange in node.requests), (
             "a request came past the frontend"
         )

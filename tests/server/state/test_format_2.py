@@ -13,6 +13,7 @@ from raftfs.server.state import (
     ContentRange,
     Envelope,
     Grant,
+    Remove,
     SourceFile,
     StateMachine,
     SwitchFormat,
@@ -49,6 +50,7 @@ def test_file_can_be_composed_from_the_chunks_of_another_file(driver: Driver) ->
     revision = driver.stat("/source").revision
     result = driver.do(CommitFile("/target", 400, upload=target, sources=[SourceFile("/source", revision)]))
     assert result.code is Code.CREATED
+    assert driver.do(Remove("/source")).code is Code.OK
     assert driver.read("/target") == [chunk(4), chunk(2), chunk(3), chunk(4)]
 
 

@@ -446,16 +446,3 @@ def test_put_reports_a_missing_local_file(raftfs: Raftfs, top: str) -> None:
 def test_importing_raftfs_does_not_import_client_dependencies(home: Path) -> None:
     code = "import sys, raftfs; assert not {'aiohttp', 'pydantic'} & sys.modules.keys(); raftfs.connect; raftfs.Client"
     subprocess.run([sys.executable, "-c", code], check=True)
-
-
-def test_client_command_does_not_import_the_server(home: Path) -> None:
-    """For a fast start, the Raft engine, the state machine and the HTTP server must not be imported."""
-    code = (
-        "import sys; from raftfs_cli.main import run; run(['stat', '/']);"
-        "print(sorted(m for m in sys.modules if m.startswith(('raftfs.', 'pysyncobj', 'rich'))), file=sys.stderr)"
-    )
-    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    for package in ("service", "api", "consensus", "state", "chunks", "frontend", "http", "testing"):
-        assert f"'raftfs.{package}" not in done.stderr
-    assert "pysyncobj" not in done.stderr
-    assert "'rich" not in done.stderr

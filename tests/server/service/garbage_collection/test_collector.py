@@ -131,8 +131,10 @@ async def test_upload_that_races_garbage_collection_keeps_all_replicas(three: Fa
 async def test_race_detects_a_store_that_ignores_repeated_puts(tmp_path: Path) -> None:
     async with fake_cluster(tmp_path, store=StoreThatIgnoresRepeatedPuts) as three:
         rng = random.Random(1)
-        while _replica_count(three, await _race_upload_with_collection(three, "/f", rng)) == 3:
-            pass
+        for _ in range(200):
+            if _replica_count(three, await _race_upload_with_collection(three, "/f", rng)) < 3:
+                return
+    pytest.fail("no race lost a replica")
 
 
 async def test_slow_reader_keeps_its_chunks_after_they_become_unreferenced(three: FakeCluster) -> None:
