@@ -13,7 +13,9 @@ from raftfs.server.state import (
     ContentRange,
     Envelope,
     Grant,
+    Prune,
     Remove,
+    SetSettings,
     SourceFile,
     StateMachine,
     SwitchFormat,
@@ -39,7 +41,7 @@ def upload(driver: Driver, *numbers: int) -> int:
     return started.id
 
 
-def test_file_can_be_composed_from_the_chunks_of_another_file(driver: Driver) -> None:
+def test_file_composed_from_the_chunks_of_another_file_outlives_it(driver: Driver) -> None:
     source = upload(driver, 1, 2, 3)
     driver.do(CommitFile("/source", 300, upload=source))
     target = upload(driver, 4)
@@ -50,7 +52,12 @@ def test_file_can_be_composed_from_the_chunks_of_another_file(driver: Driver) ->
     revision = driver.stat("/source").revision
     result = driver.do(CommitFile("/target", 400, upload=target, sources=[SourceFile("/source", revision)]))
     assert result.code is Code.CREATED
-    assert driver.do(Remove("/source")).code is Code.OK
+    driver.do(SetSettings({"history_age_s": 0}))
+    driver.do(Remove("/source"))
+    driver.now_ms += 10**6
+    while driver.reader.is_prune_due(driver.now_ms):
+        driver.do(Prune())
+    assert [driver.reader.is_chunk_referenced(chunk(number).digest) for number in (1, 2, 3)] == [False, True, True]
     assert driver.read("/target") == [chunk(4), chunk(2), chunk(3), chunk(4)]
 
 
