@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import signal
 from collections.abc import Iterator
 from pathlib import Path
@@ -26,6 +27,9 @@ signal.signal(signal.SIGHUP, signal.SIG_DFL)
 signal.signal(signal.SIGINT, signal.default_int_handler)
 signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
+# With the default threshold, the garbage collector takes a quarter of the time that importing the tests needs.
+gc.set_threshold(20_000)
+
 
 @pytest.fixture(autouse=True, scope="session")
 def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
@@ -33,6 +37,15 @@ def state_of_clients(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
         yield
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """Do not import tests that would all be deselected."""
+    return (config.option.markexpr == "not cluster and not deep" and collection_path in CLUSTER_TEST_DIRS) or None
+
+
+def pytest_collection_finish() -> None:
+    gc.freeze()  # modules and test items live until the end, so full collections can skip them
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
