@@ -62,7 +62,7 @@ def wait_until_healthy(project, image):
     for name in MACHINE_BY_SERVICE:
         while True:
             try:
-                project.execute(name, *image.words["HEALTHCHECK"])
+                project.execute(name, *image.commands["HEALTHCHECK"])
                 break
             except subprocess.CalledProcessError as error:
                 if time.monotonic() > end:

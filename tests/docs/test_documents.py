@@ -115,7 +115,7 @@ def test_python_examples_of_every_page_compile() -> None:
 
 def test_wrong_example_is_detected_against_a_real_cluster(examples: Callable[..., Any]) -> None:
     reader = examples()
-    reader.command("raftfs dev up --detach --nodes 1", "...", "page.md")
+    reader.run_command("raftfs dev up --detach --nodes 1", "...", "page.md")
     reader.run("```console\n$ echo true | raftfs put - /a\nsent /a\n$ raftfs cat /a\ntrue\n```\n", "page.md")
     with pytest.raises(AssertionError, match=r"page\.md:2"):
         reader.run("```console\n$ raftfs cat /a\nfalse\n```\n", "page.md")

@@ -25,7 +25,8 @@ def test_quoted_messages_occur_in_the_source() -> None:
     """The page writes a message of raftfs as code in double quotes."""
     quoted = re.findall(r'"`([^`]+)`"', PAGE)
     assert len(quoted) >= 10
-    files = [file for file in (ROOT / "raftfs").rglob("*.py") if ROOT / "raftfs" / "testing" not in file.parents]
+    tools = {ROOT / "raftfs" / "testing", ROOT / "raftfs" / "fault_injection"}
+    files = [file for file in (ROOT / "raftfs").rglob("*.py") if tools.isdisjoint(file.parents)]
     strings = "\n".join(text for file in files for text in strings_in(file.read_text(encoding="utf-8")))
     assert [fragment for fragment in quoted if fragment not in strings] == []
 

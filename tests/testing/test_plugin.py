@@ -58,4 +58,4 @@ def test_unused_plugin_imports_almost_nothing() -> None:
     """Only the errors and the import aliases of raftfs are imported, and none of its dependencies."""
     script = f"import pytest\n{PRINT_IMPORTS}"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
-    assert done.stdout == "['raftfs', 'raftfs.errors', 'raftfs.compatibility.import_aliases']\n"
+    assert done.stdout == "['raftfs', 'raftfs.compatibility', 'raftfs.compatibility.import_aliases', 'raftfs.errors']\n"

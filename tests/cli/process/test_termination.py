@@ -70,10 +70,10 @@ async def test_sigterm_ends_a_put_that_is_waiting_for_input(tmp_path: Path, sour
 
 PROGRAM = """
 import signal, sys, time
-from raftfs_cli import starting, termination
+from raftfs_cli.process import startup, termination
 {before}
-starting.own_process()
-with termination.in_order():
+startup.mark_cli_process()
+with termination.cleanup_on_signal():
     try:
         print("ready", flush=True)
         while True:

@@ -267,7 +267,7 @@ class Fleet:
         """Cut the power of all machines, and remove everything that was created. Idempotent."""
         for machine in getattr(self, "machines", {}).values():
             if machine.is_on:
-                machine.cut()
+                machine.cut_power()
         self._claim.release()
         clean_up(self.run, TOOL)
         _remove_cgroups(self.run)

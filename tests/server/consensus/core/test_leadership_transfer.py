@@ -45,12 +45,12 @@ def test_proposals_pause_only_once_the_successor_has_all_committed_entries() -> 
     leader.others["c"] = 8
     one.tick()
     assert one.pauses_proposals
-    assert not leader.asked
+    assert not leader.notified
     leader.state.commit_index = leader.others["c"] = 9
     one.tick()
     one.tick()
     assert one.pauses_proposals
-    assert leader.asked == ["c"]
+    assert leader.notified == ["c"]
 
 
 def test_proposals_resume_and_another_voter_is_tried_if_nobody_takes_over() -> None:
@@ -64,7 +64,7 @@ def test_proposals_resume_and_another_voter_is_tried_if_nobody_takes_over() -> N
     now[0] = 2 * ATTEMPT_TIMEOUT_S
     one.tick()
     assert one.pauses_proposals
-    assert leader.asked == ["b", "c"]
+    assert leader.notified == ["b", "c"]
 
 
 async def test_writes_continue_while_the_chosen_successor_is_disconnected(tmp_path: Path) -> None:

@@ -58,7 +58,7 @@ class MembershipSchedule(RandomSchedule):
         if new is None:
             return
         with suppress(ValueError):
-            if raft.change(new) is not None:
+            if raft.propose_configuration(new) is not None:
                 self.changes += 1
                 self.ever_members |= new.ids
         self.guarded._settle(leader)
@@ -186,7 +186,10 @@ def change_membership_under_two_leaders(cluster: GuardedCluster) -> None:
     cluster.run(0.5)
     for name in "bcd":
         network.reset("a", name)
-    assert nodes["a"].raft.change(nodes["a"].raft.configuration.with_member(MemberRecord("e", "", ""))) is not None
+    assert (
+        nodes["a"].raft.propose_configuration(nodes["a"].raft.configuration.with_member(MemberRecord("e", "", "")))
+        is not None
+    )
     cluster.run_only("a", 0.4)
     cluster.clock.advance(ELECTION_WAIT_S)
     cluster.tick("b")
@@ -196,7 +199,7 @@ def change_membership_under_two_leaders(cluster: GuardedCluster) -> None:
     network.deliver("b", "d")  # only the vote request, nothing after it
     network.drain()
     assert cluster.is_leader("b")
-    assert nodes["b"].raft.change(nodes["b"].raft.configuration.without("a")) is not None
+    assert nodes["b"].raft.propose_configuration(nodes["b"].raft.configuration.without_member("a")) is not None
     precious = cluster.put("b", "precious")
     cluster.run_only("b", 0.4, step_s=0.05)
     assert precious.acknowledged
@@ -222,7 +225,9 @@ def is_acknowledged_by_learner_alone(cluster: GuardedCluster) -> bool:
     cluster.elect("a")
     cluster.run(0.5)
     raft = cluster.nodes["a"].raft
-    assert raft.change(raft.configuration.with_member(MemberRecord("d", "", "", voter=False))) is not None
+    assert (
+        raft.propose_configuration(raft.configuration.with_member(MemberRecord("d", "", "", voter=False))) is not None
+    )
     cluster.run(0.5)
     for name in "bc":
         cluster.network.reset("a", name)

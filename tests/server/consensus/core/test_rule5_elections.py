@@ -17,7 +17,7 @@ def leaders(cluster: GuardedCluster) -> list[str]:
 
 def transfer_leadership(cluster: GuardedCluster) -> None:
     raft = cluster.nodes["a"].raft
-    raft.hand_over(raft.successors(raft.journal.last_index)[0])
+    raft.send_timeout_now(raft.successors(raft.journal.last_index)[0])
 
 
 def test_pysyncobj_changes_leaders_because_of_one_broken_connection(plain: PySyncObjFactory) -> None:
@@ -112,7 +112,7 @@ def test_raftfs_leader_stays_only_while_data_flows_to_a_majority(guarded: Guarde
     for moving, leads in (("bc", True), ("b", False)):
         for _ in range(cluster.times.election_timeout_ms_max // 50 + 2):
             for peer in moving:
-                cluster.nodes["a"].raft.alive(peer)
+                cluster.nodes["a"].raft.on_peer_alive(peer)
             cluster.clock.advance(0.05)
             cluster.tick("a")  # no message is delivered
         assert cluster.is_leader("a") == leads

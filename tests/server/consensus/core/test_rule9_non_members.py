@@ -144,7 +144,7 @@ def test_pysyncobj_executes_code_from_a_single_frame_of_a_non_member(servers: An
     server = servers()
     proof = tmp_path / "made by the server"
     server.client.sendall(server.frame(TouchOnUnpickle(proof)))
-    assert server.until(proof.exists)
+    assert server.tick_until(proof.exists)
 
 
 def test_pysyncobj_listens_on_every_address_of_the_machine(servers: Any) -> None:
@@ -155,9 +155,9 @@ def test_pysyncobj_listens_on_every_address_of_the_machine(servers: Any) -> None
 
 def test_pysyncobj_sends_every_entry_to_a_non_member(servers: Any) -> None:
     server = servers()
-    assert server.until(server.node.isReady)
+    assert server.tick_until(server.node.isReady)
     server.client.sendall(server.frame("readonly"))
-    assert server.until(lambda: server.node.readonlyNodes)
+    assert server.tick_until(lambda: server.node.readonlyNodes)
     server.node.put("a secret")
     for _ in range(100):
         if any(b"a secret" in entry[0] for entry in server.read().get("entries", ())):
@@ -179,7 +179,7 @@ def test_pysyncobj_decompresses_a_small_frame_without_a_limit(servers: Any, monk
     monkeypatch.setattr(pysyncobj.tcp_connection.zlib, "decompress", decompress)
     bomb = zlib.compress(bytes(32 * 1024 * 1024), 9)
     server.client.sendall(server.frame(bomb, raw=True))
-    assert server.until(lambda: inflated)
+    assert server.tick_until(lambda: inflated)
     assert inflated[0] > 1000 * len(bomb)
 
 
@@ -191,7 +191,7 @@ def test_pysyncobj_always_derives_the_same_key_from_a_password() -> None:
 
 def test_pysyncobj_with_a_password_accepts_replayed_frames(servers: Any) -> None:
     server = servers(password=PASSWORD)
-    assert server.until(server.node.isReady)
+    assert server.tick_until(server.node.isReady)
     server.fernet = getEncryptor(PASSWORD)
     server.client.sendall(server.frame(b"the client's random key"))
     client_key, server_key = server.read()
@@ -201,9 +201,9 @@ def test_pysyncobj_with_a_password_accepts_replayed_frames(servers: Any) -> None
     put = type_byte["regular"] + pickle.dumps((server.node._methodToID["put_v0"], ("recorded",)))
     recorded = server.frame({"type": "apply_command", "command": put})
     server.client.sendall(recorded)
-    assert server.until(lambda: server.node.items == ["recorded"])
+    assert server.tick_until(lambda: server.node.items == ["recorded"])
     server.client.sendall(5 * recorded)  # replaying the bytes requires no key
-    assert server.until(lambda: len(server.node.items) == 6)
+    assert server.tick_until(lambda: len(server.node.items) == 6)
 
 
 async def test_raftfs_unpickles_and_inflates_nothing_and_closes_the_connection(tmp_path: Path) -> None:

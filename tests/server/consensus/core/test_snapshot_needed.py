@@ -14,7 +14,7 @@ def write_and_compact(cluster: GuardedCluster, count: int = 60, *, also: str = "
         cluster.run(0.1, step_s=0.05)
     for name in "a" + also:
         node = cluster.nodes[name]
-        node.journal.unlink(node.journal.cut(keep_segments=1, below=node.raft.state.commit_index))
+        node.journal.delete_segments(node.journal.compact(keep_segments=1, below=node.raft.state.commit_index))
         assert node.journal.first_index > 20
 
 

@@ -195,9 +195,9 @@ class GuardedCluster(VirtualCluster):
     def _on_connection_change(self, name: str, peer: str, up: bool) -> None:
         if name in self.nodes:
             raft = self.nodes[name].raft
-            (raft.connected if up else raft.disconnected)(peer)
+            (raft.on_connected if up else raft.on_disconnected)(peer)
         if not up and peer in self.nodes:
-            self.nodes[peer].raft.elections.lost(name)  # the other end sees the connection close
+            self.nodes[peer].raft.elections.on_connection_lost(name)  # the other end sees the connection close
 
     def tick(self, *names: str) -> None:
         for name in names:

@@ -251,7 +251,7 @@ class RandomSchedule:
             cluster.run(0.5)
             for name in cluster.names:
                 self._check_node(name)
-            if last is None or last.refused or last.lost:
+            if last is None or last.rejected or last.lost:
                 last = self._put_final_value()
             elif last.acknowledged and self._all_caught_up():
                 break

@@ -203,7 +203,7 @@ def test_messages_are_ignored_until_all_terms_are_known(guarded: GuardedFactory)
     cluster.run(0.3)
     assert not write.acknowledged
     assert cluster.states["b"].mark.stage == "terms"
-    assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.progress())
+    assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.describe_progress())
     cluster.network.connect_all()
     cluster.run(5.0)
     assert cluster.states["b"].mark.stage is None
@@ -388,7 +388,7 @@ def test_states_are_rebuilt_from_intact_logs_even_if_all_are_lost(guarded: Guard
     for name in "abc":
         assert cluster.values(name) == [write.value for write in writes]
         assert cluster.states[name].mark.stage is None
-        assert cluster.nodes[name].raft.rejoin.progress() is None
+        assert cluster.nodes[name].raft.rejoin.describe_progress() is None
 
 
 def test_two_members_without_terms_rejoin_if_a_majority_knows_its_term(guarded: GuardedFactory) -> None:
@@ -417,7 +417,7 @@ def test_rejoin_stalls_when_two_of_three_members_have_lost_their_terms(guarded: 
         cluster.restart(name)
     cluster.run(5.0)
     assert [cluster.states[name].mark.stage for name in "bc"] == ["terms", "terms"]
-    assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.progress())
+    assert "waiting for c to report the current Raft term" in str(cluster.nodes["b"].raft.rejoin.describe_progress())
 
 
 def test_adopted_term_survives_a_power_failure(guarded: GuardedFactory) -> None:

@@ -60,7 +60,7 @@ class ImagedCluster(GuardedCluster):
         return found
 
     def progress(self, name: str) -> str | None:
-        progress: str | None = self.nodes[name].raft.rejoin.progress()
+        progress: str | None = self.nodes[name].raft.rejoin.describe_progress()
         return progress
 
     def assert_recovered(self, values: list[str]) -> None:
@@ -202,7 +202,7 @@ def test_rolled_back_member_does_not_wait_for_a_removed_voter(imaged: ImagedFact
     cluster.restart("b")
     cluster.run(3.0)
     assert cluster.progress("b") == "its data directory is an older copy; waiting for e to report the current Raft term"
-    cluster.nodes["a"].raft.change(Configuration.from_ids("abcd"))
+    cluster.nodes["a"].raft.propose_configuration(Configuration.from_ids("abcd"))
     cluster.assert_recovered(["first"])
 
 

@@ -98,7 +98,7 @@ async def test_replacement_of_an_unresponsive_process_is_not_a_clone(
     successor = await start("a", members)
     await wait_connected(successor, "b")
     await wait_connected(b, "a")
-    assert "clone" not in caplog.text.replace("test_clones", "")
+    assert "clone" not in caplog.text.replace("test_clone_detection", "")
 
 
 async def test_outdated_member_reports_it_and_finds_peers_through_its_config_file(start: TransportFactory) -> None:

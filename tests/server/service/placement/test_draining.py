@@ -204,7 +204,7 @@ async def test_reconnected_member_is_queried_for_lost_chunks(tmp_path: Path) -> 
             (cluster.stores["n3"].evicted.directory / digest.hex()).write_bytes(data_in_half(0))
         assert not cluster.leader.backfill.is_complete
         await _backfill(cluster, "n1")
-        assert (digest in cluster.digests("n1"), cluster.leader.backfill.lost) == (True, 0)
+        assert (digest in cluster.digests("n1"), cluster.leader.backfill.lost_chunk_count) == (True, 0)
 
 
 @pytest.mark.parametrize("stopped", [False, True])
