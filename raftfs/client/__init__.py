@@ -1,7 +1,7 @@
 """The client library, which reads and writes a cluster's files over HTTP.
 
-``AsyncClient`` implements all calls; ``Client`` runs them on a background thread. Failed requests are retried across
-all endpoints until the deadline, writes with the same idempotency key. Start reading at ``async_client``.
+``api`` has the methods of ``AsyncClient``, and ``blocking`` runs them for ``Client``. ``http`` sends and retries
+requests, ``local`` accesses local files, and ``synchronization`` is ``raftfs sync``. Start reading at ``async_client``.
 
 Must never happen: a write is applied twice, a download mixes two versions, an exception makes a half-written file
 visible, or a write with an unknown outcome is reported as failed. This package never imports the server, and imports

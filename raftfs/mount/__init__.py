@@ -1,5 +1,5 @@
-"""The FUSE mount: one event loop serves the kernel's requests with the client library, and from a cache while that is
-known to be current. Start reading at ``filesystem``.
+"""The FUSE mount: one event loop serves the ``kernel``'s requests with the client library. The request ``handlers`` use
+``cache`` for metadata, ``content`` for file data and ``locking`` for locks. Start reading at ``filesystem``.
 
 Three things must never happen: ``close`` or ``fsync`` returns before a majority has the data; a program reads a mixture
 of two versions that no program wrote; ``open`` returns a file as it was before another program closed it.

@@ -1,9 +1,9 @@
 """Raft consensus: orders commands identically on every member and makes reads linearizable.
 
-``Consensus`` batches commands into log entries, replicates them with PySyncObj and passes committed entries to an
-``Applier``. This package must never acknowledge, count or apply an entry before it is durable on this node, remove an
-entry that matches the leader's, report an unknown outcome as known, or unpickle bytes from the network or the disk.
-Start reading at ``member``, then ``core.raft``.
+``member`` connects the protocol (``core``) to the disk (``log``), the network (``transport``) and the state machine.
+``recovery`` handles members that lost data. This package must never acknowledge, count or apply an entry before it is
+durable on this node, remove an entry that matches the leader's, report an unknown outcome as known, or unpickle bytes
+from the network or the disk. Start reading at ``member``.
 """
 
 from raftfs.server.consensus.cluster_time import ClusterClock, wall_ms

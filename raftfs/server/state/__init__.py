@@ -1,8 +1,9 @@
 """The replicated state machine: applies the commands of the Raft log to a SQLite database.
 
 ``StateMachine.apply`` applies each entry in one SQLite transaction: its changes, its results by idempotency key, the
-applied index and a rolling state hash. ``Reader`` queries the database from other threads. Start reading at
-``commands``, then ``machine``.
+applied index and a rolling state hash. The command handlers are in ``files``, ``chunks``, ``history``, ``erasure``,
+``locking`` and ``access``, and the tables in ``storage``. ``Reader`` runs ``queries`` in other threads. Start reading
+at ``commands``, then ``machine``.
 
 This code must be deterministic: it never uses a clock, random numbers, the network or the environment. A client error
 is a result. An exception means a full or corrupt disk or a bug, and rolls back the whole entry.
