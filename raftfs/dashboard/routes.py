@@ -36,13 +36,13 @@ _COMMON_HEADERS: Final = {
 def _load_assets() -> dict[str, tuple[bytes, dict[str, str]]]:
     """Return the body and headers of each static file, keyed by URL path."""
     assets = {}
-    for file in _STATIC_DIRECTORY.iterdir():
+    for file in _STATIC_DIRECTORY.rglob("*.*"):
         body = file.read_bytes()
         file_headers = {
             "Content-Type": _CONTENT_TYPES[file.suffix],
             "ETag": f'"{hashlib.sha256(body).hexdigest()[:32]}"',
         }
-        path = "/" if file.name == "index.html" else DASHBOARD_PREFIX + file.name
+        path = "/" if file.name == "index.html" else DASHBOARD_PREFIX + file.relative_to(_STATIC_DIRECTORY).as_posix()
         assets[path] = body, {**_COMMON_HEADERS, **file_headers}
     return assets
 

@@ -52,7 +52,7 @@ def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: s
 
 def wait_for_events(browser: Browser) -> None:
     """Wait until the page receives change events. Until then, it reloads the listing after each change."""
-    browser.wait("events", lambda: browser.run("return import('./ui/events.js').then(events => events.isLive())"))
+    browser.wait("events", lambda: browser.run("return import('./ui/api/events.js').then(events => events.isLive())"))
 
 
 def choose_folder(browser: Browser, path: Path) -> None:

@@ -23,7 +23,7 @@ __all__ = ["browser", "client", "cluster"]  # fixtures
 
 
 REQUEST_BEFORE_LOGIN = """
-return import(new URL("ui/api.js", document.baseURI)).then(({read, token}) => {
+return import(new URL("ui/api/client.js", document.baseURI)).then(({read, token}) => {
   const known = token.get();
   token.forget();
   const asked = read("v1/whoami");

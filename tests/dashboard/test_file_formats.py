@@ -73,7 +73,7 @@ def blocked_requests(browser: Browser, pattern: str) -> Iterator[None]:
 
 def test_csv_separators_are_detected(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster)
-    assert {text: call_js(browser, "separated", "parseTable", text, "a.csv") for text in TABLES} == TABLES
+    assert {text: call_js(browser, "viewer/csv", "parseTable", text, "a.csv") for text in TABLES} == TABLES
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "cp1252"])
@@ -90,7 +90,7 @@ def test_csv_from_excel_is_displayed_in_each_encoding(
 def test_preserved_times_are_parsed_as_by_the_command_line(browser: Browser, cluster: LocalCluster) -> None:
     log_in(browser, cluster)
     for metadata in TIMES:
-        found = call_js(browser, "attributes", "preservedTime", metadata)
+        found = call_js(browser, "api/file_attributes", "preservedTime", metadata)
         assert (42 if found is None else found) == modification_ms(metadata, 42), metadata
 
 

@@ -237,12 +237,12 @@ def test_pathological_text_does_not_hang_the_parsers(browser: Browser, cluster: 
             "'- '",
             "'1. x\\n\\n'",
         ],
-        "separated": ["'\"'", "','", "'\\n'", "'\"a\"'"],
+        "csv": ["'\"'", "','", "'\\n'", "'\"a\"'"],
     }
     for module, texts in inputs.items():
         for text in texts:
             seconds = browser.run(
-                f"return import('./ui/{module}.js').then(module => {{"
+                f"return import('./ui/viewer/{module}.js').then(module => {{"
                 f"const text = {text}.repeat(500000 / {text}.length), begun = performance.now();"
                 "(module.markdownOf ?? module.tableOf)(text, '/a/b.md'); return (performance.now() - begun) / 1000; })"
             )

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import io
 import re
+from importlib.resources import files
+from pathlib import Path
+from urllib.parse import urljoin
 
 import aiohttp
 
@@ -26,10 +29,12 @@ async def test_dashboard_and_all_its_assets_are_served_by_the_node(url: str, htt
         async with http.get(url + path, headers={"If-None-Match": response.headers["ETag"]}) as again:
             assert (again.status, await again.read()) == (304, b"")
         assert not re.search(r'["`]/(ui|v1)/', text), f"{path} leaves a proxy's folder"
-        named = re.findall(r'(?:href|src)="ui/([^"]+)"', text) + re.findall(r'from "\./([^"]+)"', text)
-        named = [f"/ui/{name}" for name in named]
+        named = re.findall(r'(?:href|src)="ui/([^"]+)"', text)
+        imported = re.findall(r'from "(\.[^"]+)"', text)
+        named = [f"/ui/{name}" for name in named] + [urljoin(path, name) for name in imported]
         todo += [name for name in named if name not in seen and name not in todo]
-    assert len(seen) > 10
+    static = Path(str(files("raftfs.dashboard"))) / "static"
+    assert len(seen) == sum(file.is_file() for file in static.rglob("*")), "the page uses every static file"
     async with http.get(f"{url}/ui/../page.py") as response:
         assert response.status == 404
     async with http.get(f"{url}/ui/nothing.js") as response:
