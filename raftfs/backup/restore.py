@@ -399,7 +399,8 @@ class BackupChunkReader:
                 data = self._read_bundle(chunk.bundle)[chunk.offset : chunk.offset + chunk.length]
         if len(data) != chunk.length or blake3(data).hexdigest() != chunk.digest:
             raise CorruptData(
-                f"object {chunk.object_digest} of the backup is corrupt: run `raftfs backup verify` to see what is affected"
+                f"object {chunk.object_digest} of the backup is corrupt: run `raftfs backup verify` to see what is "
+                "affected"
             )
         return data
 

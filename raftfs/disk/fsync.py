@@ -196,5 +196,8 @@ def make_directory(path: Path, mode: int = 0o700) -> None:
 
 def exit_on_failure(name: str | Path, error: Exception, operation: str = "fsync of") -> NoReturn:
     """Terminate the process because the disk failed to store ``name``. Also used for errors of SQLite's own fsync."""
-    message = f"raftfs: {operation} {name} failed: {error}. Stopping now, because written data may not have reached the disk.\n"
+    message = (
+        f"raftfs: {operation} {name} failed: {error}. Stopping now, because written data may not have reached the "
+        "disk.\n"
+    )
     _kernel.exit_process(message)

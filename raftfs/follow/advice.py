@@ -97,7 +97,10 @@ def switchover_unfinished(request: FollowArgs, source: FollowStatus) -> Unavaila
 
 
 def target_not_empty(request: FollowArgs, path: str, *, was_source: bool = False) -> Conflict:
-    back = f"If the target used to be the source, fail back with --back, which merges both sides: {request.failback_command()}. "
+    back = (
+        "If the target used to be the source, fail back with --back, which merges both sides: "
+        f"{request.failback_command()}. "
+    )
     return Conflict(
         f"the target already contains {path}, which replication would destroy: move it away first. "
         f"{back * was_source}Alternatively, {request.reseed_hint()}"
@@ -125,8 +128,9 @@ def source_mismatch(request: FollowArgs, marker: Marker, source: FollowStatus) -
         what = f"the target replicates from the cluster {marker.source}, not from {source.cluster_id}"
     elif marker.source_identity is not None:
         what = (
-            f"the target replicates from the cluster {_describe_cluster(marker.source, marker.source_identity)}, but the "
-            f"source is a different cluster with the same name, {_describe_cluster(source.cluster_id, source.identity)}"
+            f"the target replicates from the cluster {_describe_cluster(marker.source, marker.source_identity)}, but "
+            "the source is a different cluster with the same name, "
+            f"{_describe_cluster(source.cluster_id, source.identity)}"
         )
     else:
         what = (
@@ -202,16 +206,17 @@ def never_a_standby(request: FollowArgs, source: FollowStatus, target: FollowSta
 
 def not_the_old_source(request: FollowArgs, source: FollowStatus, marker: Marker, target: FollowStatus) -> Conflict:
     return Conflict(
-        f"the cluster {source.cluster_id} was a standby of {_describe_cluster(marker.source, marker.source_identity)}, and "
-        f"{_describe_cluster(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of it. Check "
-        f"the addresses. To merge its files into {source.cluster_id} and make it the standby anyway, run "
+        f"the cluster {source.cluster_id} was a standby of {_describe_cluster(marker.source, marker.source_identity)}, "
+        f"and {_describe_cluster(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of "
+        f"it. Check the addresses. To merge its files into {source.cluster_id} and make it the standby anyway, run "
         f"{request.failback_command('--force')}"
     )
 
 
 def standby_of_another(request: FollowArgs, target: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
-        f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with {request.promote_command()}"
+        f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with "
+        f"{request.promote_command()}"
     )
 
 
@@ -223,7 +228,10 @@ def target_promoted_later(request: FollowArgs, source: FollowStatus, target: Fol
 
 
 def _drop_history_hint(target: str) -> str:
-    return f"{_format_command('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} permanently deletes its history"
+    return (
+        f"{_format_command('cluster', 'settings', 'history_age_s=0', '--endpoint', target)} permanently deletes its "
+        "history"
+    )
 
 
 def target_full(request: FollowArgs, error: StorageFull) -> StorageFull:
@@ -238,5 +246,6 @@ def too_full_to_promote(target: AsyncClient, snapshot: str | None, error: Storag
     delete = f"{_format_command('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
     return StorageFull(
         f"the target is too full to undo an unfinished change ({error.detail}). To free space, "
-        f"{delete * bool(snapshot)}{_drop_history_hint(url)}. Then repeat {_format_command('follow', '--to', url, '--promote')}"
+        f"{delete * bool(snapshot)}{_drop_history_hint(url)}. Then repeat "
+        f"{_format_command('follow', '--to', url, '--promote')}"
     )

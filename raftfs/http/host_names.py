@@ -47,8 +47,8 @@ class AllowedHosts:
 
 def unknown_host_error(host: str, setting: str) -> Forbidden:
     return Forbidden(
-        f"{_normalize_host(host)[:200]!r} is not an allowed host name for this server. Without access control, unknown host "
-        f"names are rejected to prevent DNS rebinding attacks. If the name is correct, add it to {setting}",
+        f"{_normalize_host(host)[:200]!r} is not an allowed host name for this server. Without access control, unknown "
+        f"host names are rejected to prevent DNS rebinding attacks. If the name is correct, add it to {setting}",
         outcome="not_applied",
     )
 

@@ -77,7 +77,10 @@ def error_reason(detail: ErrorDetails) -> str:
         case "union_tag_not_found":
             return f"the field {context['discriminator']} is required"
         case "union_tag_invalid":
-            return f"{context['discriminator']} must be one of {context['expected_tags']}, but is {_format_value(context['tag'])}"
+            return (
+                f"{context['discriminator']} must be one of {context['expected_tags']}, but is "
+                f"{_format_value(context['tag'])}"
+            )
         case "too_short" | "too_long" | "string_too_short" | "string_too_long" | "bytes_too_short" | "bytes_too_long":
             bound, limit = ("least", context["min_length"]) if "short" in kind else ("most", context["max_length"])
             unit = {"string": "character", "bytes": "byte"}.get(kind.partition("_")[0], "item")

@@ -336,9 +336,13 @@ class LocalCluster:
             if not is_port_free(port):
                 other = "start a new cluster in another directory"
                 if not ClusterLayout.exists(self.dir):
-                    other = f"choose a base port other than {config.port} (a cluster uses {PORTS_PER_BLOCK} consecutive ports)"
+                    other = (
+                        f"choose a base port other than {config.port} (a cluster uses {PORTS_PER_BLOCK} consecutive "
+                        "ports)"
+                    )
                 raise ConfigError(
-                    f"port {port}, needed for {name}, is in use by {ClusterLayout.describe_port_owner(port)}; or {other}"
+                    f"port {port}, needed for {name}, is in use by {ClusterLayout.describe_port_owner(port)}; or "
+                    f"{other}"
                 )
 
     def _spawn(self, name: str, program: Sequence[str] | None = None) -> None:

@@ -46,7 +46,8 @@ TESTED_ELSEWHERE = {
     "docs/reference/python.md": "signatures, no examples",
 }
 
-START_FAKE_MINIO = """raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach | grep -o 'export AWS.*' > minio.env
+START_FAKE_MINIO = """\
+raftfs dev up --port 7404 --nodes 1 --dir minio --auth --detach | grep -o 'export AWS.*' > minio.env
 . ./minio.env
 aws s3 mb s3://reports
 for month in q3 q4; do echo month,sum | aws s3 cp - s3://reports/2026/$month.csv; done

@@ -76,8 +76,8 @@ def _default_port() -> int | None:
     taken = next((port for port in range(DEFAULT_PORT, DEFAULT_PORT + PORTS_PER_BLOCK) if not is_port_free(port)), None)
     if taken is not None:
         output.say(
-            f"port {taken} is in use by {ClusterLayout.describe_port_owner(taken)}. This cluster will use free ports instead of the "
-            f"default range that starts at {DEFAULT_PORT}"
+            f"port {taken} is in use by {ClusterLayout.describe_port_owner(taken)}. This cluster will use free ports "
+            f"instead of the default range that starts at {DEFAULT_PORT}"
         )
     return DEFAULT_PORT if taken is None else None
 

@@ -30,7 +30,10 @@ _SIGV2_PARAMETERS: Final = frozenset({"AWSAccessKeyId", "Signature", "Expires"})
 
 _ACL_HEADERS: Final = "x-amz-acl x-amz-grant-full-control"
 _CHECKSUMS: Final = "x-amz-checksum"
-_NEW_OBJECT: Final = f"{_ACL_HEADERS} x-amz-meta- x-amz-storage-class x-amz-tagging x-amz-website-redirect-location if-match if-none-match"
+_NEW_OBJECT: Final = (
+    f"{_ACL_HEADERS} x-amz-meta- x-amz-storage-class x-amz-tagging x-amz-website-redirect-location if-match "
+    "if-none-match"
+)
 _LISTING: Final = "?delimiter ?encoding-type ?prefix"
 _OBJECT_READ: Final = (
     "?versionId ?partNumber ?response-cache-control ?response-content-disposition ?response-content-encoding "
@@ -43,7 +46,9 @@ _COPY_SOURCE: Final = (
 SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "AbortMultipartUpload": "x-amz-if-match-initiated-time",
     "CompleteMultipartUpload": f"{_CHECKSUMS} x-amz-checksum-type x-amz-mp-object-size if-match if-none-match",
-    "CopyObject": f"{_NEW_OBJECT} {_COPY_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive x-amz-tagging-directive",
+    "CopyObject": (
+        f"{_NEW_OBJECT} {_COPY_SOURCE} x-amz-checksum-algorithm x-amz-metadata-directive x-amz-tagging-directive"
+    ),
     "CreateBucket": f"{_ACL_HEADERS} {_CHECKSUMS} x-amz-object-ownership",
     "CreateMultipartUpload": f"{_NEW_OBJECT} x-amz-checksum-algorithm x-amz-checksum-type",
     "DeleteObject": "?versionId if-match x-amz-if-match-last-modified-time x-amz-if-match-size",
@@ -60,7 +65,9 @@ SUPPORTED_NAMES: Final[Mapping[str, str]] = {
     "ListObjects": f"{_LISTING} ?marker ?max-keys",
     "ListObjectsV2": f"{_LISTING} ?continuation-token ?fetch-owner ?max-keys ?start-after",
     "ListParts": "?encoding-type ?max-parts ?part-number-marker",
-    "PostObject": f"{_NEW_OBJECT} {_CHECKSUMS} x-amz-checksum-algorithm x-amz-algorithm x-amz-credential x-amz-signature",
+    "PostObject": (
+        f"{_NEW_OBJECT} {_CHECKSUMS} x-amz-checksum-algorithm x-amz-algorithm x-amz-credential x-amz-signature"
+    ),
     "PutBucketAccelerateConfiguration": _CHECKSUMS,
     "PutBucketAcl": f"{_ACL_HEADERS} {_CHECKSUMS}",
     "PutBucketCors": _CHECKSUMS,

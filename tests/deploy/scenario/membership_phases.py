@@ -37,7 +37,10 @@ async def late_disk(trial: Scenario) -> None:
     serves once the disk is mounted."""
     site, leader = trial.site, await trial.leader()
     late = next(name for name in site.members if name != leader)
-    unmount = f"systemctl stop raftfs-node && mkdir -p {_PARKED_MOUNT} && mount --bind {DATA} {_PARKED_MOUNT} && umount {DATA}"
+    unmount = (
+        f"systemctl stop raftfs-node && mkdir -p {_PARKED_MOUNT} && mount --bind {DATA} {_PARKED_MOUNT} && umount "
+        f"{DATA}"
+    )
     await site.run(late, f"{unmount} && systemctl start --no-block raftfs-node")
 
     async def has_restarted() -> bool:

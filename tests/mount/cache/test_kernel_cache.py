@@ -20,10 +20,11 @@ pytestmark = pytest.mark.cluster
 MOUNT_SCRIPT = """
 import asyncio, sys
 from raftfs import limits
-from raftfs.mount import Mount, freshness, keptnames
+from raftfs.mount import Mount
+from raftfs.mount.cache import kernel_names, validation
 
-freshness._FRESH_S_MIN = freshness._FRESH_S_MAX = 0.3
-keptnames._ASK_S = 0.35
+validation._FRESH_S_MIN = validation._FRESH_S_MAX = 0.3
+kernel_names._BYPASS_S = 0.35
 limits.MOUNT_NODES_MAX = int(sys.argv[3])
 
 async def main():

@@ -35,7 +35,8 @@ UNSUPPORTED_TESTS = {
     "win32": [
         # The directory says who may read it.
         "client/local/test_local_files.py::test_download_preserves_the_mode_owner_and_xattrs_of_a_private_file",
-        "client/local/test_local_files.py::test_file_modified_during_upload_is_stored_consistently_or_rejected[replace-True]",  # cannot be replaced
+        # An open file cannot be replaced.
+        "client/local/test_local_files.py::test_file_modified_during_upload_is_stored_consistently_or_rejected[replace-True]",
         # Pipes always block.
         "client/local/test_local_files.py::test_empty_read_from_a_non_blocking_pipe_is_not_treated_as_eof",
         "client/synchronization/test_local_sync.py::test_cancelled_download_of_a_large_file_is_resumed",  # restarts

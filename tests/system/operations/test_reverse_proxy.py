@@ -54,7 +54,10 @@ def documented_config(language: str, folder: Path, port: int, server: str) -> st
 def nginx(folder: Path, port: int, server: str) -> list[str]:
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     temp_paths = "".join(f"{kind}_temp_path {folder / kind};\n" for kind in kinds)
-    about = f"daemon off; pid {folder / 'pid'}; error_log stderr; events {{}}\nhttp {{ access_log off; gzip on;\n{temp_paths}"
+    about = (
+        f"daemon off; pid {folder / 'pid'}; error_log stderr; events {{}}\nhttp "
+        f"{{ access_log off; gzip on;\n{temp_paths}"
+    )
     (folder / "nginx.conf").write_text(f"{about}{documented_config('nginx', folder, port, server)}}}\n")
     return ["nginx", "-e", "stderr", "-p", str(folder), "-c", str(folder / "nginx.conf")]
 

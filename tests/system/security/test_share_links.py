@@ -75,8 +75,8 @@ async def test_link_serves_file_bytes_to_non_browser_clients(cluster: InProcessC
 
 async def test_link_serves_html_pages_and_a_zip_to_browsers(cluster: InProcessCluster) -> None:
     url = cluster.urls[1]
-    await send(url, "PUT", "/v1/files/top/site/" + ODD_NAME.replace("%", "%25").replace("?", "%3F").replace("#", "%23"), ROOT,
-              b"<script>odd</script>", Content_Type="text/plain")  # fmt: skip
+    name = ODD_NAME.replace("%", "%25").replace("?", "%3F").replace("#", "%23")
+    await send(url, "PUT", f"/v1/files/top/site/{name}", ROOT, b"<script>odd</script>", Content_Type="text/plain")
     target = await share(url, "/top/site")
     for address in (target, f"{target}/"):
         page = await send(url, "GET", address, Accept=HTML)

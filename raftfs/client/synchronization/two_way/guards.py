@@ -15,8 +15,8 @@ from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdent
 from raftfs.errors import InvalidRequest
 
 _RECOVERY_HINT: Final = (
-    f"If the files were deleted on purpose, {OVERRIDE_HINT}. To copy them back from the other side instead, run it once "
-    "with --resync (Python: resync=True)"
+    f"If the files were deleted on purpose, {OVERRIDE_HINT}. To copy them back from the other side instead, run it "
+    "once with --resync (Python: resync=True)"
 )
 
 

@@ -118,8 +118,8 @@ ETAG: Final = Parameter(
     {"type": "string", "pattern": '^"r[0-9]+"$'},
     required=True,
 )
-REVISION: Final = Parameter(header_names.REVISION, "The revision that was read, or that the write created.", int_schema(),
-                            required=True)  # fmt: skip
+REVISION: Final = Parameter(header_names.REVISION, "The revision that was read, or that the write created.",
+                            int_schema(), required=True)  # fmt: skip
 REPLAYED: Final = Parameter(
     header_names.REPLAYED, "`true` if an earlier request with the same idempotency key already applied the write."
 )

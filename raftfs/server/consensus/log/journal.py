@@ -135,7 +135,10 @@ class Journal:
             raise
 
     def __repr__(self) -> str:
-        return f"<Journal {self._directory}: entries {self._first_index} to {self.last_index}, durable to {self.durable_index}>"
+        return (
+            f"<Journal {self._directory}: entries {self._first_index} to {self.last_index}, durable to "
+            f"{self.durable_index}>"
+        )
 
     # --- reading -------------------------------------------------------------------------------------------------
 
@@ -529,8 +532,8 @@ class Journal:
             return
         if self._first_index > max(1, self._commit_floor):  # ``raft`` relies on the first entry being applied
             raise CorruptData(
-                f"{self._directory}: the Raft log begins at index {self._first_index}, but the state database has applied "
-                f"only up to index {self._commit_floor}; the entries in between were lost"
+                f"{self._directory}: the Raft log begins at index {self._first_index}, but the state database has "
+                f"applied only up to index {self._commit_floor}; the entries in between were lost"
             )
         if self.last_index < self._commit_floor:
             raise CorruptData(

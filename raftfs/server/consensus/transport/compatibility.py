@@ -38,7 +38,8 @@ def find_incompatibility(me: str, mine: SupportedVersions, other: str, theirs: S
     if mine.protocol_min > theirs.protocol_max or theirs.protocol_min > mine.protocol_max:
         return (
             f"{me} supports peer protocol {_format_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "
-            f"{_format_range(theirs.protocol_min, theirs.protocol_max)}: upgrade {_older_member(me, mine, other, theirs)}"
+            f"{_format_range(theirs.protocol_min, theirs.protocol_max)}: upgrade "
+            f"{_older_member(me, mine, other, theirs)}"
         )
     active = max(mine.format, theirs.format)
     for name, versions in ((me, mine), (other, theirs)):

@@ -181,6 +181,6 @@ class ErasureWiper:
             status.activity = "waiting for the grace period of unreferenced chunks (chunk_grace_s)"
         elif directories := self._leftover_directories():
             status.wipe_problem = (
-                f"{', '.join(directories)} may still contain permanently deleted data: delete it manually to finish the "
-                "erasure"
+                f"{', '.join(directories)} may still contain permanently deleted data: delete it manually to finish "
+                "the erasure"
             )

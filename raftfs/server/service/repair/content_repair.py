@@ -97,8 +97,8 @@ class ContentRepair:
                 corruption = found
             if corruption.content in tried:
                 raise ChunkUnavailable(
-                    f"{what} cannot be read on this member: {corruption.detail}, and no other member has sent an intact "
-                    "replica yet. Start the members that are down, or read from another member",
+                    f"{what} cannot be read on this member: {corruption.detail}, and no other member has sent an "
+                    "intact replica yet. Start the members that are down, or read from another member",
                     outcome="not_applied",
                     retry_after_s=1.0,
                 )

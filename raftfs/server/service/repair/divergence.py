@@ -97,7 +97,7 @@ class DivergenceMonitor:
             )
         if self.disputed_with:
             raise Unavailable(
-                f"this member's state database differs from that of {', '.join(self.disputed_with)}, and there is no majority "
-                "to decide which is correct",
+                f"this member's state database differs from that of {', '.join(self.disputed_with)}, and there is no "
+                "majority to decide which is correct",
                 retry_after_s=1.0,
             )

@@ -115,7 +115,8 @@ class PageChecksums:
             if page not in newer and page != LOCK_PAGE and page_checksum(page, data) != sums[page - 1]:
                 raise CorruptData(
                     f"{self._database}: page {page}, at offset {(page - 1) * PAGE_BYTES}, is corrupt: it does not "
-                    f"match the checksum at offset {_CHECKSUMS_OFFSET + (page - 1) * _CHECKSUM.size} of {self.path.name}"
+                    f"match the checksum at offset {_CHECKSUMS_OFFSET + (page - 1) * _CHECKSUM.size} of "
+                    f"{self.path.name}"
                 )
         return not lost
 

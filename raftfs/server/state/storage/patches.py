@@ -138,8 +138,8 @@ def _read_patches(db: StateConnection, patched: PatchedContent, start: int, stop
     """Return the patches that overlap [start, stop), oldest first. Of several patches to exactly the same range, such
     as the first page of a database file, only the newest is read."""
     rows = db.execute(
-        f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_OVERLAPPING_SQL} GROUP BY offset, length)"
-        " JOIN content ON id = newest ORDER BY id",
+        f"SELECT offset, id, data FROM (SELECT offset, max(content) AS newest {_OVERLAPPING_SQL} GROUP BY offset, "
+        "length) JOIN content ON id = newest ORDER BY id",
         {"series": patched.series, "last": patched.last, "start": start, "stop": stop},
     ).fetchall()  # as in ``read_pieces``
     return [Patch(offset, db.packs.read(content, stored)) for offset, content, stored in rows]
