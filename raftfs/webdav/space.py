@@ -27,6 +27,7 @@ class SpaceMeter:
     def __init__(self) -> None:
         self._queried_s = float("-inf")
         self._cached_free_bytes: int | None = None
+        self._query_lock = asyncio.Lock()
 
     async def measure(self, store: AsyncClient, directory: str) -> SpaceUsage:
         names = paths.components(directory)
@@ -39,9 +40,10 @@ class SpaceMeter:
 
     async def _cluster_free_bytes(self, store: AsyncClient) -> int | None:
         """Return how many more bytes of files the cluster can store, or None if too few members respond."""
-        if time.monotonic() - self._queried_s >= _CACHE_TTL_S:
-            self._queried_s = time.monotonic()
-            self._cached_free_bytes = (await store.cluster_status()).free_bytes
+        async with self._query_lock:
+            if time.monotonic() - self._queried_s >= _CACHE_TTL_S:
+                self._queried_s = time.monotonic()  # before the query, so that waiters do not each repeat a failure
+                self._cached_free_bytes = (await store.cluster_status()).free_bytes
         return self._cached_free_bytes
 
 

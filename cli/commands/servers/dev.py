@@ -263,6 +263,8 @@ def _parse_settings(settings: list[str]) -> dict[str, Any]:
         section = values
         for table in tables:
             section = section.setdefault(table, {})
+            if not isinstance(section, dict):
+                raise typer.BadParameter(f"cannot set {key}: {table} is not a table", param_hint="--set")
         section[last] = parsed
     return values
 

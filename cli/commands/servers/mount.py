@@ -171,6 +171,8 @@ def _parse_options(options: str) -> _MountOptions:
         elif name in ("uid", "gid", "umask", "timeo"):
             if not value.isdecimal():
                 raise ConfigError(f"-o {name}={value}: the value must be a number")
+            if name == "umask" and any(int(digit) > 7 for digit in value):
+                raise ConfigError(f"-o umask={value}: the value must be an octal number")
             found.numbers[name] = int(value, 8 if name == "umask" else 10)
         elif name not in _IGNORED_OPTIONS | {"soft", "writeback"} and not name.startswith(("x-", "comment")):
             raise ConfigError(f"-o {name}: unknown mount option")

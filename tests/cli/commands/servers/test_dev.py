@@ -149,3 +149,11 @@ def test_frontend_reports_a_port_that_is_in_use(process: Raftfs, cluster: LocalC
     done = process("frontend", "run", "--listen", listen, "--node", cluster.node_urls["n1"])
     assert done.code == exit_codes.FAILURE
     assert listen.rpartition(":")[2] in done.err.splitlines()[-1]
+
+
+@pytest.mark.parametrize("nested", ["times.heartbeat_ms=2", "times.a.b=2"])
+def test_setting_inside_a_value_that_is_not_a_table_is_a_usage_error(raftfs: Raftfs, alone: Path, nested: str) -> None:
+    done = raftfs("dev", "up", "--dir", "d", "--set", "times=1", "--set", nested)
+    assert done.code == exit_codes.USAGE
+    assert "times is not a table" in done.err
+    assert not (alone / "d").exists()

@@ -5,6 +5,8 @@ from __future__ import annotations
 import random
 import sqlite3
 from contextlib import closing
+from functools import partial
+from pathlib import Path
 
 import pytest
 
@@ -25,7 +27,7 @@ from raftfs.server.state import (
     check_copy,
     copy_database,
 )
-from tests.server.state.driver import Driver
+from tests.server.state.driver import Driver, open_test_machine
 
 TTL_MS = 1_000
 LAST = 2**63 - 1
@@ -208,3 +210,16 @@ def test_locks_by_path_and_by_inode_exclude_each_other(driver: Driver, first_by_
     driver.assert_rejected(LockSet("/f", other, 1, "read", 20, 21, second), Code.DELEGATED)
     driver.do(ReturnDelegation("/f", one, 7, [], first))
     assert driver.do(LockSet("/f", other, 1, "write", 0, 10, second)).code is Code.OK
+
+
+def test_expired_locks_count_towards_the_limit_until_the_next_unlock(tmp_path: Path) -> None:
+    """This is a flaw, but members must apply the logs of existing data formats identically."""
+    with Driver(tmp_path / "state.db", partial(open_test_machine, leases_max=3)) as driver:
+        crashed = lease(driver)
+        for path in ("/a", "/b", "/c"):
+            assert driver.do(LockSet(path, crashed, 1, "write", 0, 1)).code is Code.OK
+        driver.now_ms += TTL_MS + 1
+        other = lease(driver, "/other")
+        driver.assert_rejected(LockSet("/f", other, 1, "write", 0, 1), Code.INVALID)
+        assert driver.do(LockSet("/f", other, 1, "none", 0, 1)).code is Code.OK
+        assert driver.do(LockSet("/f", other, 1, "write", 0, 1)).code is Code.OK

@@ -1,0 +1,19 @@
+"""The options of ``raftfs mount``, which are checked before anything is mounted."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from raftfs_cli.terminal import exit_codes
+from tests.cli.conftest import Raftfs
+
+pytestmark = pytest.mark.cluster
+
+
+@pytest.mark.parametrize("umask", ["9", "028"])
+def test_umask_that_is_not_octal_is_a_usage_error(raftfs: Raftfs, tmp_path: Path, umask: str) -> None:
+    done = raftfs("mount", "-o", f"umask={umask}", str(tmp_path))
+    assert done.code == exit_codes.USAGE
+    assert f"-o umask={umask}: the value must be an octal number" in done.err
