@@ -216,7 +216,11 @@ def firing_alerts(folder: Path, cases: dict[str, dict[str, str]]) -> dict[str, s
         for name, series in cases.items()
     ]
     path = folder / "test.yml"
-    path.write_text(yaml.safe_dump({"rule_files": [str(PROMETHEUS_DIR / "alerts.yml")], "tests": tests}))
+    path.write_text(
+        yaml.safe_dump(
+            {"rule_files": [str(PROMETHEUS_DIR / "alerts.yml")], "evaluation_interval": "5m", "tests": tests}
+        )
+    )
     done = promtool("test", "rules", path)
     output = done.stdout + done.stderr
     assert ("SUCCESS" in output) != ("alertname:" in output), output

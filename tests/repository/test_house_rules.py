@@ -38,7 +38,15 @@ class SourceFile:
 
     @cached_property
     def nodes(self) -> list[ast.AST]:
-        return list(ast.walk(self.tree))
+        """All nodes except the load and store contexts. This is faster than ``ast.walk``."""
+        nodes: list[ast.AST] = [self.tree]
+        for node in nodes:
+            for field in vars(node).values():
+                if isinstance(field, list):
+                    nodes += [item for item in field if isinstance(item, ast.AST)]
+                elif isinstance(field, ast.AST) and not isinstance(field, ast.expr_context):
+                    nodes.append(field)
+        return nodes
 
     def is_in(self, *folders: str) -> bool:
         return self.name.split("/")[0] in folders
@@ -79,7 +87,7 @@ def no_numbered_placeholders(source: SourceFile) -> Iterator[str]:
 
 def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
     """A test that patches our own code no longer tests that code; inject a fake instead."""
-    if not source.is_in("tests", "bench"):
+    if not source.is_in("tests", "bench") or not re.search("mock|monkeypatch", source.text):
         return
     own = _names_from_own_packages(source.nodes)
     for node in source.nodes:
@@ -95,7 +103,7 @@ def own_code_is_not_patched(source: SourceFile) -> Iterator[str]:
 
 def functions_fit_a_screen(source: SourceFile) -> Iterator[str]:
     for node in source.nodes:
-        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+        if isinstance(node, (ast.FunctionDef, ast.AsyncFunctionDef)):
             lines = (node.end_lineno or node.lineno) - node.lineno + 1
             if lines > FUNCTION_LINES_MAX:
                 yield f"{source.name}:{node.lineno}: {node.name} has {lines} lines, at most {FUNCTION_LINES_MAX}"
@@ -177,7 +185,7 @@ def state_limits_come_from_the_format(source: SourceFile) -> Iterator[str]:
     if not source.name.startswith(STATE_MACHINE) or module in ("rules", *READ_ONLY):
         return
     found: list[tuple[int, str]] = []
-    for node in ast.walk(source.tree):
+    for node in source.nodes:
         if isinstance(node, ast.Attribute) and _root_name(node) == "limits":
             found.append((node.lineno, node.attr))
         if isinstance(node, ast.ImportFrom) and node.module == "raftfs.limits":
@@ -243,9 +251,11 @@ def _names_from_own_packages(nodes: list[ast.AST]) -> set[str]:
     return names
 
 
-def _sources() -> list[SourceFile]:
-    paths = [path for folder in ALL_CODE for path in sorted((ROOT / folder).rglob("*.py"))]
-    return [SourceFile(str(path.relative_to(ROOT)), path.read_text(encoding="utf-8")) for path in paths]
+def _sources() -> Iterator[SourceFile]:
+    """Yield one file at a time: the garbage collector would scan the syntax trees of all files repeatedly."""
+    for folder in ALL_CODE:
+        for path in sorted((ROOT / folder).rglob("*.py")):
+            yield SourceFile(str(path.relative_to(ROOT)), path.read_text(encoding="utf-8"))
 
 
 def test_work_tree_follows_every_rule() -> None:

@@ -11,6 +11,7 @@ import pytest
 
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.errors import InvalidRequest
+from tests.support.stages import quick_first
 
 NAMES = ["a", "b", "ab", "a.txt", "b.tmp", "[x]", "c d", "x\\y", "-", "größe"]
 PARTS = [
@@ -41,7 +42,7 @@ def make_patterns(rng: random.Random) -> list[str]:
     ]
 
 
-@pytest.mark.parametrize("seed", range(20))
+@pytest.mark.parametrize("seed", quick_first(5, range(20)))
 def test_random_patterns_exclude_the_same_files_as_rsync(seed: int, tmp_path: Path) -> None:
     rng = random.Random(seed)
     for number in range(3):

@@ -14,6 +14,7 @@ import pytest
 from raftfs import AsyncClient, Client, Slice, errors, limits
 from raftfs.client import Progress
 from raftfs.client.synchronization.remote_sync import diff_since_revision
+from tests.support.stages import quick_first
 
 LARGE_FILE_BYTES = limits.CLIENT_COMPARED_BYTES_MIN + 5
 
@@ -356,7 +357,7 @@ def contents(top: Path) -> dict[Path, bytes | None]:
     return {path.relative_to(top): None if path.is_dir() else path.read_bytes() for path in top.rglob("*")}
 
 
-@pytest.mark.parametrize("seed", range(8))
+@pytest.mark.parametrize("seed", quick_first(3, range(8)))
 def test_sync_with_delete_makes_any_random_target_equal_to_the_source(
     blocking: Client, other_url: str, folder: str, tmp_path: Path, seed: int
 ) -> None:

@@ -13,6 +13,7 @@ import pytest
 from raftfs import AsyncClient, Client, errors
 from raftfs.client.synchronization.two_way import SyncAction, decide
 from raftfs.disk.file_attributes import is_executable
+from tests.support.stages import quick_first
 
 
 @pytest.fixture(autouse=True)
@@ -172,7 +173,7 @@ def test_decide_returns_the_expected_action_for_each_combination_of_changes() ->
     assert decide(here=False, there=True, changed_here=True, changed_there=True, known=False) is SyncAction.FETCH
 
 
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", quick_first(3, range(12)))
 async def test_two_machines_and_the_store_converge_after_random_changes(
     seed: int, fs: AsyncClient, folder: str, tmp_path: Path
 ) -> None:

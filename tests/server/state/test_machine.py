@@ -41,6 +41,7 @@ from raftfs.server.state import (
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from tests.server.state.driver import Driver, chunk
 from tests.server.state.table_dump import dump_rows
+from tests.support.stages import quick_first
 
 REPLAY_SCRIPT = Path(__file__).with_name("replay.py")
 
@@ -243,7 +244,7 @@ def test_separate_processes_compute_the_same_state(tmp_path: Path) -> None:
     assert all_rows(tmp_path / "one") == all_rows(tmp_path / "two") == all_rows(tmp_path / "three")
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", quick_first(1, range(5)))
 @pytest.mark.parametrize("draw", [random_entries, new_files])
 def test_batching_of_new_files_does_not_change_the_state(
     tmp_path: Path, draw: Callable[[int, int], list[list[bytes]]], seed: int

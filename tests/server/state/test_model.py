@@ -48,7 +48,7 @@ TestModel.settings = settings(
 )
 
 
-@pytest.mark.parametrize("seed", quick_first(5, range(SEED_COUNT)))
+@pytest.mark.parametrize("seed", quick_first(2, range(SEED_COUNT)))
 def test_long_random_history_matches_the_reference_model(seed: int) -> None:
     run_random_history(Comparison, seed)
 

@@ -12,6 +12,7 @@ from raftfs.server.service import ReadOptions, WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.compose import ComposePart, Slice, StagedUpload
 from raftfs.server.state import Append, CommitFile, MakeDirectory, Transaction
+from tests.support.stages import quick_first
 from tests.support.three_services import FakeCluster, pieces
 
 CHUNK = limits.CHUNK_BYTES
@@ -52,7 +53,7 @@ async def test_repeated_small_overwrites_leave_no_tiny_chunks(three: FakeCluster
     assert all(limits.SEALED_BYTES_MIN <= length <= CHUNK for length in chunk_lengths(three, "/made")[:-1])
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize("seed", quick_first(2, range(6)))
 async def test_composed_file_equals_the_concatenation_of_random_parts(three: FakeCluster, seed: int) -> None:
     rng = random.Random(seed)
     contents = {

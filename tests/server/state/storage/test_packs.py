@@ -36,6 +36,7 @@ from raftfs.server.state.storage.packs import PackLocation
 from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.driver import Driver
 from tests.server.state.table_dump import dump_rows
+from tests.support.stages import quick_first
 
 SMALL_PACKS = PackSizes(content_bytes_min=10, pack_bytes_max=20_000)
 NO_PACKS = PackSizes(content_bytes_min=10**6)
@@ -82,7 +83,7 @@ def random_entry(rng: random.Random, index: int) -> list[bytes]:
     return commands
 
 
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", quick_first(2, range(5)))
 def test_node_with_packs_has_the_same_state_as_a_node_without(tmp_path: Path, seed: int) -> None:
     """This holds across restarts, checkpoints and repacking, even with very small packs."""
     rng = random.Random(seed)

@@ -33,6 +33,7 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.patches import apply_patches
 from tests.server.state.driver import Driver
 from tests.server.state.reference_model.retention import check_references
+from tests.support.stages import quick_first
 
 
 class FileStore:
@@ -161,7 +162,7 @@ def test_chunk_uses_include_files_patched_over_the_chunk(files):
     assert [(use.kind, use.path) for use in uses] == [("file", "/f"), ("version", "/f")]
 
 
-@pytest.mark.parametrize("seed", range(40))
+@pytest.mark.parametrize("seed", quick_first(4, range(40)))
 def test_random_changes_match_a_byte_string_model(files, seed):
     rng, driver, reader = random.Random(seed), files.driver, files.reader
     now, history, patched = {}, [], set()
