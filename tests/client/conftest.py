@@ -14,6 +14,7 @@ from raftfs import AsyncClient, Client
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.testing import LocalCluster
 from raftfs.testing.ports import free_ports
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.scripted_server import ScriptedServer
 
 _directory_numbers = itertools.count(1)
@@ -38,7 +39,7 @@ def _run_single_node(directory: Path) -> Iterator[str]:
         data_dir=directory / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
-        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+        reserve_bytes=SMALL_RESERVE_BYTES,
         backfill_period_s=0.2,
     )
     thread = LoopThread()

@@ -19,6 +19,7 @@ from raftfs.config import FrontendConfig, MemberConfig, NodeConfig
 from raftfs.net.addresses import split_address
 from raftfs.server.node import Node
 from raftfs.testing.processes import raftfs_environment
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
 
@@ -121,7 +122,11 @@ def health_check_passes(url: str) -> bool:
 async def test_health_check_passes_only_while_the_node_responds(tmp_path: Path) -> None:
     url = f"http://{free_address()}"
     member = MemberConfig(id="n1", peer=free_address(), url=url)
-    async with Node(NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path / "data", members=[member])):
+    async with Node(
+        NodeConfig(
+            id="n1", cluster_id="c", data_dir=tmp_path / "data", reserve_bytes=SMALL_RESERVE_BYTES, members=[member]
+        )
+    ):
         assert await asyncio.to_thread(health_check_passes, f"{url}/livez")
         assert not await asyncio.to_thread(health_check_passes, f"{url}/nothing-here")
     assert not health_check_passes(f"{url}/livez")

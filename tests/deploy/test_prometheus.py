@@ -26,6 +26,7 @@ from raftfs.limits import DOCTOR_LAG_ENTRIES_MAX
 from raftfs.models.replication import Lag
 from raftfs.net.certificates import issue, make_ca
 from raftfs.server.node import Node
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.host_resources import skip_unsupported
 from tests.support.ports import free_address
 from tests.support.repository import ROOT
@@ -52,8 +53,8 @@ def node_with_tls(folder: Path) -> NodeConfig:
     files = {"cert": cert, "key": cert.with_suffix(".key"), "ca": folder / "ca.crt"}
     member = MemberConfig(id="n1", peer=free_address(), url=f"https://{free_address()}")
     return NodeConfig(
-        id="n1", cluster_id="c", data_dir=folder / "data", members=[member], peer_tls=PeerTLS(**files),
-        client_tls=ClientTLS(**files),
+        id="n1", cluster_id="c", data_dir=folder / "data", reserve_bytes=SMALL_RESERVE_BYTES, members=[member],
+        peer_tls=PeerTLS(**files), client_tls=ClientTLS(**files),
     )  # fmt: skip
 
 
@@ -217,9 +218,7 @@ def firing_alerts(folder: Path, cases: dict[str, dict[str, str]]) -> dict[str, s
     ]
     path = folder / "test.yml"
     path.write_text(
-        yaml.safe_dump(
-            {"rule_files": [str(PROMETHEUS_DIR / "alerts.yml")], "evaluation_interval": "5m", "tests": tests}
-        )
+        json.dumps({"rule_files": [str(PROMETHEUS_DIR / "alerts.yml")], "evaluation_interval": "5m", "tests": tests})
     )
     done = promtool("test", "rules", path)
     output = done.stdout + done.stderr

@@ -18,6 +18,7 @@ from raftfs.fault_injection.in_memory.fakes import WatchedKernel
 from raftfs.server.node import Node
 from raftfs.server.state.storage.schema import translate_error
 from raftfs.testing.ports import free_ports
+from tests.support.clusters import SMALL_RESERVE_BYTES
 
 
 def recording_kernel(seen: list[tuple[str, Path]]) -> WatchedKernel:
@@ -41,7 +42,9 @@ async def test_node_creates_its_data_directory_durably(tmp_path: Path) -> None:
     seen: list[tuple[str, Path]] = []
     http, peer = free_ports(2)
     members = [MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")]
-    config = NodeConfig(id="n1", cluster_id="test", data_dir=tmp_path / "new" / "n1", members=members)
+    config = NodeConfig(
+        id="n1", cluster_id="test", data_dir=tmp_path / "new" / "n1", reserve_bytes=SMALL_RESERVE_BYTES, members=members
+    )
     with fsync.simulated(recording_kernel(seen)):
         async with Node(config):
             pass

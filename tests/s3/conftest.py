@@ -19,6 +19,7 @@ from raftfs.net.tokens import digest_of, make_token
 from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing.ports import free_ports
+from tests.support.clusters import SMALL_RESERVE_BYTES
 
 _numbers = itertools.count(1)
 
@@ -52,7 +53,7 @@ def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
         data_dir=tmp_path_factory.mktemp("node") / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
-        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+        reserve_bytes=SMALL_RESERVE_BYTES,
         auth=AuthConfig(root_tokens=[digest.hex()]),
     )
     thread = LoopThread()

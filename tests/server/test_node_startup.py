@@ -11,6 +11,7 @@ import pytest
 
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.server.node import Node
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 from tests.support.three_services import until
 
@@ -19,7 +20,7 @@ from tests.support.three_services import until
 async def slow(tmp_path: Path) -> tuple[NodeConfig, bytes]:
     """A node whose ``node.json`` is a FIFO, so that its start blocks until the returned bytes are written."""
     member = MemberConfig(id="n1", peer=free_address(), url=f"http://{free_address()}")
-    config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, members=[member])
+    config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, reserve_bytes=SMALL_RESERVE_BYTES, members=[member])
     async with Node(config):
         pass
     identity = tmp_path / "node.json"

@@ -8,6 +8,7 @@ from pathlib import Path
 from raftfs import AsyncClient, Node
 from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.server.frontend import Frontend
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 
 
@@ -22,7 +23,9 @@ def describe_all(before: list[object]) -> dict[str, str]:
 async def test_each_object_describes_itself(tmp_path: Path) -> None:
     before = gc.get_objects()  # includes objects of earlier tests
     member = {"id": "n1", "peer": free_address(), "url": f"http://{free_address()}"}
-    node = Node(NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, members=[member]))
+    node = Node(
+        NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path, reserve_bytes=SMALL_RESERVE_BYTES, members=[member])
+    )
     frontend = Frontend(FrontendConfig(listen=free_address(), nodes=[member["url"]]))
     async with node, frontend, AsyncClient(frontend.url) as client:
         await client.write("/a", b"a")

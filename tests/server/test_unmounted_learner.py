@@ -9,6 +9,7 @@ import pytest
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.server.node import Node
 from raftfs.server.state import MakeDirectory, SetPlacement
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 from tests.support.three_services import until
 
@@ -31,10 +32,17 @@ async def test_empty_directory_takes_over_the_learner_id_only_if_it_owns_no_slot
     first, second = (
         MemberConfig(id=name, peer=free_address(), url=f"http://{free_address()}") for name in ("n1", "n2")
     )
-    config = NodeConfig(id="n1", cluster_id="c", data_dir=tmp_path / "n1", members=[first])
+    config = NodeConfig(
+        id="n1", cluster_id="c", data_dir=tmp_path / "n1", reserve_bytes=SMALL_RESERVE_BYTES, members=[first]
+    )
     # The learner checks its chunks only once, before it has a log, so it is never promoted to voter.
     joining = NodeConfig(
-        id="n2", cluster_id="c", data_dir=tmp_path / "n2", members=[first, second], backfill_period_s=3600
+        id="n2",
+        cluster_id="c",
+        data_dir=tmp_path / "n2",
+        reserve_bytes=SMALL_RESERVE_BYTES,
+        members=[first, second],
+        backfill_period_s=3600,
     )
     async with Node(config) as leader:
         await until(lambda: leader.service.cluster.is_leader)

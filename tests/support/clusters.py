@@ -21,6 +21,9 @@ _POLL_S = 0.02
 _LOG_LINES = 40
 _Value = TypeVar("_Value")
 
+SMALL_RESERVE_BYTES = 16 * 1024**2
+"""A node's ``reserve_bytes``. Allocating the default of up to 1 GiB takes seconds if the test's files are in memory."""
+
 FAST_HOUSEKEEPING: dict[str, Any] = {"backfill_period_s": 1.0, "collect_period_s": 1.0}
 """Background tasks that run often enough for a test to wait for them."""
 

@@ -21,6 +21,7 @@ from raftfs.net.tokens import digest_of, make_token
 from raftfs.testing.ports import free_ports
 from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.server import WebdavConfig, WebdavServer
+from tests.support.clusters import SMALL_RESERVE_BYTES
 
 _numbers = itertools.count(1)
 
@@ -99,7 +100,7 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DavCluster]:
         data_dir=tmp_path_factory.mktemp("node") / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http_port}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
-        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+        reserve_bytes=SMALL_RESERVE_BYTES,
         auth=AuthConfig(root_tokens=[digest.hex()]),
     )
     with ExitStack() as stack:

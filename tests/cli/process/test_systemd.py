@@ -19,6 +19,7 @@ import tomli_w
 from raftfs.errors import ConfigError
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from raftfs_cli.process.systemd import SystemdNotifier
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 
 WAIT_S_MAX = 60.0
@@ -72,7 +73,15 @@ def test_node_reports_readiness_leadership_watchdog_pings_and_shutdown(manager: 
     config = tmp_path / "node.toml"
     member = {"id": "n1", "peer": free_address(), "url": url}
     config.write_text(
-        tomli_w.dumps({"id": "n1", "cluster_id": "c", "data_dir": str(tmp_path / "data"), "members": [member]})
+        tomli_w.dumps(
+            {
+                "id": "n1",
+                "cluster_id": "c",
+                "data_dir": str(tmp_path / "data"),
+                "reserve_bytes": SMALL_RESERVE_BYTES,
+                "members": [member],
+            }
+        )
     )
     words = [*raftfs_command(), "node", "run", "--config", str(config)]
     process = start_process(words, manager)

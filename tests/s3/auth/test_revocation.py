@@ -24,6 +24,7 @@ from tests.s3.conftest import Endpoint
 from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import wait_for
 from tests.s3.test_fast_path import CountingServer, GatewayPair, exchange, signed
 from tests.server.api.test_fast_path import requires_fast_path
+from tests.support.clusters import SMALL_RESERVE_BYTES
 
 
 @pytest.fixture(scope="module", params=["access control", "no access control", "a token that the nodes ignore"])
@@ -35,7 +36,7 @@ def ways(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         id="n1", cluster_id="revocation", data_dir=tmp_path_factory.mktemp("node") / "n1",
         members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")],
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
-        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+        reserve_bytes=SMALL_RESERVE_BYTES,
         **({"auth": AuthConfig(root_tokens=[digest.hex()])} if request.param == "access control" else {}),
     )  # fmt: skip
     token = None if request.param == "no access control" else root

@@ -17,6 +17,7 @@ from raftfs.config import FrontendConfig, FrontendTLS, MemberConfig, NodeConfig,
 from raftfs.net.tls import client_context
 from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.three_services import until
 from tests.system.security.token_requests import AUTH
 from tests.system.tls.invalid_certificates import valid_certificate
@@ -61,7 +62,14 @@ async def tls_cluster(folder: Path, **settings: Any) -> AsyncIterator[TlsCluster
         files = asdict(valid_certificate(ca, member.id))
         values = {"peer_tls": files, "client_tls": files, "auth": AUTH, **settings}
         nodes[member.id] = Node(
-            NodeConfig(id=member.id, cluster_id="c", data_dir=folder / member.id, members=members, **values)
+            NodeConfig(
+                id=member.id,
+                cluster_id="c",
+                data_dir=folder / member.id,
+                reserve_bytes=SMALL_RESERVE_BYTES,
+                members=members,
+                **values,
+            )
         )
     mine = valid_certificate(ca, "frontend")
     config = FrontendConfig(

@@ -18,6 +18,7 @@ from raftfs.server.frontend import Frontend
 from raftfs.testing.ports import free_ports
 from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.server import WebdavConfig, WebdavServer
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.three_services import until
 from tests.system.security.token_requests import AUTH, ROOT, send
 
@@ -65,7 +66,14 @@ async def serve(stack: AsyncExitStack, folder: Path, auth: AuthConfig | None) ->
     member = MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=f"http://127.0.0.1:{http}")
     times = RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200)
     config = NodeConfig(
-        id="n1", cluster_id="c", data_dir=folder, members=[member], times=times, auth=auth, host_names=["files.example"]
+        id="n1",
+        cluster_id="c",
+        data_dir=folder,
+        reserve_bytes=SMALL_RESERVE_BYTES,
+        members=[member],
+        times=times,
+        auth=auth,
+        host_names=["files.example"],
     )
     node = await stack.enter_async_context(Node(config))
     await until(lambda: all(ok for _, ok, _ in node.service.cluster.readiness_checks()))

@@ -39,6 +39,7 @@ from raftfs.webdav.server import WebdavConfig, WebdavServer
 from raftfs_cli.main import run
 from raftfs_cli.terminal.exit_codes import DENIED
 from tests.mount.conftest import skip_unless_mountable
+from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.system.security.token_requests import AUTH, ROOT
 
 ROLES = ("reader", "writer", "admin")
@@ -294,7 +295,7 @@ def servers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Servers]:
     config = NodeConfig(
         id="n1", cluster_id="ways", data_dir=tmp_path_factory.mktemp("node") / "n1", members=[member], auth=AUTH,
         times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200),
-        reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+        reserve_bytes=SMALL_RESERVE_BYTES,
     )  # fmt: skip
     with ExitStack() as stack:
         thread = LoopThread()

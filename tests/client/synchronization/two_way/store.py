@@ -10,6 +10,7 @@ from raftfs import Client, Node, NodeConfig
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.config import MemberConfig, RaftTimes
 from raftfs.testing.ports import free_ports
+from tests.support.clusters import SMALL_RESERVE_BYTES
 
 
 class RestorableStore:
@@ -22,7 +23,7 @@ class RestorableStore:
             id="n1", cluster_id="sync-tests", data_dir=directory / "data",
             members=[MemberConfig(id="n1", peer=f"127.0.0.1:{peer}", url=self.url)],
             times=RaftTimes(heartbeat_ms=20, election_timeout_ms_min=100, election_timeout_ms_max=200), **options,
-            reserve_bytes=16 * 1024**2,  # not 1 GiB: the directory outlives the test, and may be in memory
+            reserve_bytes=SMALL_RESERVE_BYTES,
         )  # fmt: skip
 
     def __enter__(self) -> Self:
