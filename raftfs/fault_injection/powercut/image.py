@@ -314,9 +314,6 @@ class DiskImage:
                 remaining.append(rest)
         self._pending_names = [change for change in remaining if change]
 
-    def pending_names(self) -> list[list[NameChange]]:
-        return [list(change) for change in self._pending_names]
-
     def survivors(self, rng: random.Random) -> Iterator[tuple[str, FileInode | None]]:
         """Yield each relative path that survives a power cut, parents first, with its file (None for a directory)."""
         names = {number: dict(node.synced) for number, node in self.inodes.items() if isinstance(node, DirectoryInode)}

@@ -13,7 +13,7 @@ from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
 from raftfs.s3 import bucket_settings, cors
-from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
+from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, is_bucket_name, xml_response
 from raftfs.s3.notify import rules as notifications
 from raftfs.s3.operations import public_access
 from raftfs.s3.operations.listing import decode_token, encode_token
@@ -24,7 +24,6 @@ from raftfs.s3.protocol.xml import time_from_ms
 
 _NEW_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]|\.(?!\.)){1,61}[a-z0-9]")
 _IPV4_PATTERN: Final = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+")
-_LISTED_NAME_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
 _BUCKETS_MAX: Final = 10_000
 _TAGS_MAX: Final = limits.S3_BUCKET_TAGS_MAX
 _OWNERSHIP_MODES: Final = ("BucketOwnerPreferred", "ObjectWriter", public_access.OWNER_ENFORCED)
@@ -56,11 +55,7 @@ async def list_buckets(call: S3Call) -> Response:
 
 async def _visible_buckets(call: S3Call) -> list[Entry]:
     """Return the buckets that the client may read at least in part."""
-    return [
-        each
-        async for each in call.store.list("/")
-        if each.type == "directory" and _LISTED_NAME_PATTERN.fullmatch(each.name)
-    ]
+    return [each async for each in call.store.list("/") if each.type == "directory" and is_bucket_name(each.name)]
 
 
 async def create_bucket(call: S3Call) -> Response:

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from multidict import CIMultiDict
 
-from raftfs import errors
+from raftfs import errors, limits
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.http.request import is_digits
@@ -254,7 +254,7 @@ def tag_set_xml(tags: dict[str, str]) -> Value:
     return {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags.items()]}}
 
 
-def parse_tagging(document: Element, limit: int = 10) -> dict[str, str]:
+def parse_tagging(document: Element, limit: int = limits.S3_TAGS_MAX) -> dict[str, str]:
     """Return the tags in a Tagging document. More than ``limit`` tags are an error."""
     found = document.find("TagSet")
     if found is None:

@@ -132,13 +132,9 @@ async def create_directory_key(
     return (await apply_operations(call, operations)).results[-1].revision
 
 
-async def apply_operations(
-    call: S3Call, operations: Sequence[Operation], conditions: Iterable[Precondition] = ()
-) -> TransactionResult:
+async def apply_operations(call: S3Call, operations: Sequence[Operation]) -> TransactionResult:
     """Apply the operations in one transaction, provided that the bucket exists."""
-    return await _commit_in_bucket(
-        call, Transaction(TransactionRequest(operations=list(operations), conditions=list(conditions)))
-    )
+    return await _commit_in_bucket(call, Transaction(TransactionRequest(operations=list(operations))))
 
 
 async def _commit_in_bucket(call: S3Call, changes: Transaction) -> TransactionResult:

@@ -11,7 +11,6 @@ is a result. An exception means a full or corrupt disk or a bug, and rolls back 
 
 from raftfs.server.state.commands import (
     Append,
-    AppliedOperation,
     ChunkRef,
     Code,
     Command,
@@ -83,9 +82,8 @@ from raftfs.server.state.machine import ReclaimResult, StateMachine
 from raftfs.server.state.queries.chunk_usage import ChunkUse
 from raftfs.server.state.queries.events import Change, Event, changes_for_prefix
 from raftfs.server.state.queries.export import ExportedEntry, ExportPage
-from raftfs.server.state.queries.key_history import KeyHistoryPage
 from raftfs.server.state.queries.listing import cursor_revision
-from raftfs.server.state.queries.path_history import HistoryPage, PastVersion, Removal
+from raftfs.server.state.queries.path_history import PastVersion, Removal
 from raftfs.server.state.reader import Reader
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES
 from raftfs.server.state.storage.schema import AppliedPosition, reject_newer_format
@@ -93,7 +91,6 @@ from raftfs.server.state.storage.schema import AppliedPosition, reject_newer_for
 __all__ = [
     "PAGE_BYTES",
     "Append",
-    "AppliedOperation",
     "AppliedPosition",
     "Change",
     "ChunkRef",
@@ -117,8 +114,6 @@ __all__ = [
     "FileVersion",
     "Forget",
     "Grant",
-    "HistoryPage",
-    "KeyHistoryPage",
     "Lease",
     "LeaseAcquire",
     "LeaseRelease",

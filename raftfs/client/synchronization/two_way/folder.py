@@ -18,7 +18,7 @@ from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.local import symlinks
 from raftfs.client.local.filters import ExcludeRules
-from raftfs.client.synchronization.local_sync import parents_of
+from raftfs.client.local.names import parents_of
 from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity
 
 _TIMESTAMP_RESOLUTION_NS: Final = 20_000_000  # two changes within this time may produce the same timestamps

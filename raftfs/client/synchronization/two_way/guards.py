@@ -7,8 +7,9 @@ from collections import Counter
 from collections.abc import Collection, Mapping
 from typing import Final
 
+from raftfs.client.local.names import parents_of
 from raftfs.client.synchronization.deletion_limit import OVERRIDE_HINT, are_all_hidden, describe_excess, without_clutter
-from raftfs.client.synchronization.local_sync import RemoteEntries, parents_of
+from raftfs.client.synchronization.local_sync import RemoteEntries
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
 from raftfs.client.synchronization.two_way.plan import TwoWayPlan
 from raftfs.client.synchronization.two_way.record import SyncedFile, VolumeIdentity, whole_file_digest

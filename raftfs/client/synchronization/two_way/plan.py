@@ -12,7 +12,8 @@ from enum import Enum
 
 from raftfs import paths
 from raftfs.client.api import transfer
-from raftfs.client.synchronization.local_sync import RemoteEntries, entry_mtime_ns, file_matches_chunks, parents_of
+from raftfs.client.local.names import parents_of
+from raftfs.client.synchronization.local_sync import RemoteEntries, entry_mtime_ns, file_matches_chunks
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_if_stable
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
 from raftfs.disk.file_attributes import is_executable

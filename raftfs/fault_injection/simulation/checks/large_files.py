@@ -115,7 +115,7 @@ class ChunkDurabilityChecker:
         for ref in newest.service.reader.chunks_by_digest(b"", _CHUNKS_MAX):
             owners = {name for name, node in self._nodes.items() if node.machine.disk.chunks.is_durable(ref.digest)}
             self._destroyed -= {(ref.digest, name) for name in owners}
-            expected, required = replica_requirement(newest, ref.digest, membership_changes=self.membership_changes)
+            expected, required = replica_requirement(newest, membership_changes=self.membership_changes)
             destroyed = {name for name in expected if (ref.digest, name) in self._destroyed}
             if len(expected & (owners | destroyed)) >= required and owners:
                 continue
@@ -174,7 +174,7 @@ async def verify_large_files(contents: LargeFileModel, nodes: Sequence[SimNode])
                 raise Violation("every member has every file", f"{path} has other bytes at {node.name}")
 
 
-def replica_requirement(node: SimNode, _digest: bytes, *, membership_changes: bool) -> tuple[frozenset[str], int]:
+def replica_requirement(node: SimNode, *, membership_changes: bool) -> tuple[frozenset[str], int]:
     """Return the members that should store a chunk according to ``node``'s configuration, and how many of them must
     have it at all times: a majority. Just after a new member becomes a voter, the chunk may be one replica short of a
     majority, but it is still on more members than the largest minority."""

@@ -52,7 +52,6 @@ class SimDisk:
         """A planted bug: syncing a file with this suffix does nothing. ``CHUNK_PSEUDO_SUFFIX`` selects all chunks."""
         self.skips_name: SkipNamePredicate = lambda _path: False
         """A planted bug: a directory sync skips the names for which this function returns True."""
-        self.sync_count = 0
         self.torn_file_count = 0
         self._names = DurabilityTracker(
             self.root,
@@ -99,7 +98,6 @@ class SimDisk:
         self._names.sync_directory(path, self.skips_name)
 
     def _inject_sync_faults(self) -> None:
-        self.sync_count += 1
         if self.fail_next_sync:
             self.fail_next_sync = False
             current_process().loop.event_counts["disk: failed"] += 1
