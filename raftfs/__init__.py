@@ -36,8 +36,8 @@ if TYPE_CHECKING:
     from raftfs.client import WritableFile as WritableFile
     from raftfs.client import WritableTextFile as WritableTextFile
     from raftfs.client import connect as connect
-    from raftfs.client.api.files import Ack as Ack
     from raftfs.client.http.body import Source as Source
+    from raftfs.client.http.encoding import Ack as Ack
     from raftfs.config import NodeConfig as NodeConfig
     from raftfs.models import Bookmark as Bookmark
     from raftfs.models import CertificateReport as CertificateReport
@@ -87,7 +87,7 @@ _PUBLIC_NAMES_BY_MODULE = {
         Options Progress Slice SyncSummary Transaction TreeSummary WritableFile WritableTextFile connect
     """,
     "raftfs.client.http.body": "Source",
-    "raftfs.client.api.files": "Ack",
+    "raftfs.client.http.encoding": "Ack",
     "raftfs.config": "NodeConfig",
     "raftfs.models": """
         Bookmark CertificateReport Change Check ClusterStatus Consistency Damage Entry EntryList EntryType

@@ -9,11 +9,11 @@ from typing import TypeAlias, cast
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.base import BaseCalls
-from raftfs.client.api.files import Ack
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
+from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import json_request
 from raftfs.client.http.responses import error_hints, map_already_exists
 from raftfs.models import Entry

@@ -23,6 +23,7 @@ from raftfs.client.api.open_files import (
 from raftfs.client.http import encoding
 from raftfs.client.http.body import SeekableBody, Source, make_body
 from raftfs.client.http.download import call_timeout, check_byte_range, open_download, pin_version
+from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
 from raftfs.client.http.responses import error_hints, map_already_exists
 from raftfs.client.http.resume import ResumableUpload
@@ -31,8 +32,6 @@ from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, 
 from raftfs.models import Consistency, Entry, MoveRequest
 from raftfs.models.validation import build_model
 from raftfs.paths import StorePath
-
-Ack = Literal["quorum", "all"]
 
 _PARENTS_HINT: Final = "pass parents=True to create it"
 _LIST_HINT: Final = "use list to see its contents"

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from raftfs import paths
-from raftfs.client.api.base import BaseCalls
+from raftfs.client.api.cluster import ClusterCalls
 from raftfs.client.http import encoding
 from raftfs.client.http.request import Request, json_request
 from raftfs.errors import InvalidRequest, NotFound, UpgradeUnfinished
@@ -16,13 +15,10 @@ from raftfs.models.validation import build_model
 from raftfs.net.tokens import make_share_secret, share_digest, share_name
 from raftfs.paths import StorePath
 
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
-
 _SHARE_LINK_PREFIX = "/s/"
 
 
-class ShareCalls(BaseCalls):
+class ShareCalls(ClusterCalls):
     async def share(
         self, path: StorePath, *, expires_s: float | None = None, password: str | None = None, public: bool = False,
         revision: int | None = None, timeout: float | None = None,
@@ -88,7 +84,7 @@ class ShareCalls(BaseCalls):
             await self._send_delete(f"/v1/shares/{quote(name, safe='')}", timeout)
 
 
-async def revoke_with_shares(client: AsyncClient, name: str) -> None:
+async def revoke_with_shares(client: ShareCalls, name: str) -> None:
     """Revoke a token and its shares. If the cluster cannot do so atomically yet, revoke the token first, so that it
     cannot create further shares. Raises NotFound, Forbidden."""
     with suppress(UpgradeUnfinished, InvalidRequest):  # InvalidRequest comes from nodes of an older release

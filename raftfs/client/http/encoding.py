@@ -7,7 +7,7 @@ import functools
 import hashlib
 import re
 from collections.abc import AsyncIterator, Mapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Literal, Protocol, TypeVar
 from urllib.parse import quote
 
 from raftfs import paths
@@ -17,15 +17,21 @@ from raftfs.paths import StorePath
 if TYPE_CHECKING:
     from mimetypes import MimeTypes
 
-    from raftfs.client.api.files import Ack
-    from raftfs.client.api.leases import HeldLease
     from raftfs.models import Consistency
 
 V = TypeVar("V")
+Ack = Literal["quorum", "all"]
 
 _UNSAFE_KEY_CHARS = re.compile(r"[^a-z0-9._-]")
 _TYPES_WITH_OWN_CHARSET = frozenset({"text/css", "text/html", "text/xml"})
 _CONSISTENCIES = ("linearizable", "bounded", "stale")
+
+
+class LeaseClaim(Protocol):
+    """A lease that fences a write, such as ``HeldLease``."""
+
+    @property
+    def claim(self) -> str: ...
 
 
 def file_target(path: StorePath) -> str:
@@ -69,7 +75,7 @@ def ack_query(ack: Ack) -> dict[str, str]:
     return {} if ack == "quorum" else {"ack": ack}
 
 
-def condition_headers(if_match: int | None, if_absent: bool = False, lease: HeldLease | None = None) -> dict[str, str]:
+def condition_headers(if_match: int | None, if_absent: bool = False, lease: LeaseClaim | None = None) -> dict[str, str]:
     """Return the headers for a write's preconditions. Raises LeaseLost if the lease is known to be lost."""
     if lease is not None:
         if not hasattr(lease, "claim"):

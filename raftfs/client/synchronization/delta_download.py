@@ -18,13 +18,13 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from blake3 import blake3
 
 from raftfs.client.api import transfer
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.local.files import DownloadTarget, copy_permissions, default_mode
 from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
 
 if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
     from raftfs.client.export_pages import TreeEntry
 
 P = ParamSpec("P")
@@ -34,7 +34,7 @@ _CONCURRENT_CHUNKS: Final = 4
 
 
 async def download_delta(
-    client: AsyncClient, entry: TreeEntry, local: Path, revision: int, on_bytes: Callable[[int], None], mtime_ns: int
+    client: StoreCalls, entry: TreeEntry, local: Path, revision: int, on_bytes: Callable[[int], None], mtime_ns: int
 ) -> bool:
     """Update the local file to match ``entry`` at ``revision``. Return False, with nothing changed, if another process
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""

@@ -7,17 +7,15 @@ from contextlib import aclosing
 from functools import partial
 from itertools import groupby
 from operator import itemgetter
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from raftfs import limits
 from raftfs.client.api.compose import Slice
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
 from raftfs.client.synchronization.chunk_lists import hash_body, locate_chunks
 from raftfs.errors import Conflict, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
 from raftfs.models import Entry
-
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
 
 _COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, NoSuchRoute, UpgradeUnfinished)
 """Errors that mean the file cannot be composed from the stored version's chunks, and must be uploaded in full."""
@@ -43,7 +41,7 @@ class _FileSlice(SeekableBody):
 
 
 async def upload_delta(
-    client: AsyncClient,
+    client: StoreCalls,
     path: str,
     file: PathBody,
     on_reused: Callable[[int], None],
@@ -69,7 +67,7 @@ async def upload_delta(
         return None
 
 
-async def _has_lost_chunks(client: AsyncClient) -> bool:
+async def _has_lost_chunks(client: StoreCalls) -> bool:
     """Return True if the store may reference chunks that no member has, as after a recovery. Uploading a file again is
     how it is repaired, so unchanged chunks must then be uploaded too."""
     members = (await client.cluster_status()).members
@@ -94,7 +92,7 @@ def _report_progress(
             note(number, done[number])
 
 
-async def _plan_parts(client: AsyncClient, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
+async def _plan_parts(client: StoreCalls, path: str, file: PathBody) -> list[Slice | _FileSlice] | None:
     """Split the local file into parts for ``compose``: unchanged chunks of the stored version, and ranges to upload.
 
     Return None if no chunk in an evenly spread sample is unchanged. The other chunks have then probably changed too,
@@ -126,7 +124,7 @@ async def _plan_parts(client: AsyncClient, path: str, file: PathBody) -> list[Sl
     return parts
 
 
-async def _list_chunks(client: AsyncClient, path: str) -> tuple[list[tuple[str, int]], int]:
+async def _list_chunks(client: StoreCalls, path: str) -> tuple[list[tuple[str, int]], int]:
     """Return the digest and length of each chunk of a file, and the file's revision. A directory has no chunks."""
     chunks, cursor = list[tuple[str, int]](), None
     while True:

@@ -23,6 +23,8 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
+from raftfs.client.api.file_transfers import TransferCalls
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import OnError, SyncSummary
 from raftfs.client.local import names as local_names
@@ -45,7 +47,6 @@ from raftfs.errors import (
 )
 
 if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
     from raftfs.client.export_pages import TreeEntry
 
 RemoteEntries: TypeAlias = dict[str, "TreeEntry"]
@@ -173,7 +174,7 @@ def plan_from_paths(
 
 
 async def list_remote(
-    client: AsyncClient, top: str, *, missing_ok: bool = False, revision: int | None = None,
+    client: StoreCalls, top: str, *, missing_ok: bool = False, revision: int | None = None,
     excluded: ExcludeRules | None = None,
 ) -> tuple[RemoteEntries, int]:  # fmt: skip
     """Return the non-excluded entries below ``top`` and the listing's revision. Raises NotADirectory, NotFound."""
@@ -218,7 +219,7 @@ def entry_mtime_ns(entry: TreeEntry) -> int:
 
 
 async def sync_to_store(
-    client: AsyncClient, local: Path, top: str, options: SyncOptions, on_error: OnError | None
+    client: TransferCalls, local: Path, top: str, options: SyncOptions, on_error: OnError | None
 ) -> SyncSummary:
     """Implement ``AsyncClient.sync_put``."""
     unread: list[Path] = []
@@ -319,7 +320,7 @@ def file_matches_chunks(path: Path, chunks: Iterable[tuple[str, int]]) -> bool:
         return not file.read(1)
 
 
-async def remove_remote_entries(client: AsyncClient, entries: list[TreeEntry], top: str) -> list[str]:
+async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], top: str) -> list[str]:
     """Delete the entries that are unchanged since the listing, in batches. Return their paths relative to ``top``."""
     removed: list[str] = []
     step = limits.CLIENT_BUNDLE_FILES_MAX
@@ -345,7 +346,7 @@ async def remove_remote_entries(client: AsyncClient, entries: list[TreeEntry], t
 # Downloading
 
 
-async def sync_from_store(client: AsyncClient, top: str, local: Path, options: SyncOptions) -> SyncSummary:
+async def sync_from_store(client: TransferCalls, top: str, local: Path, options: SyncOptions) -> SyncSummary:
     """Implement ``AsyncClient.sync_get``."""
     excluded = options.excluded.preceded_by(temporary_files.internal_path_patterns(local))
     stored, revision = await list_remote(client, top, revision=options.revision, excluded=excluded)
@@ -427,7 +428,7 @@ def _plan_link_replacement(
 
 
 async def _download_files(
-    client: AsyncClient, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
+    client: TransferCalls, top: str, files: RemoteEntries, to_local: Callable[[str], Path], tally: Tally,
     concurrency: int, revision: int, *, together: bool,
 ) -> None:  # fmt: skip
     """Download the large files one at a time, each in concurrent chunks, and then all other files."""

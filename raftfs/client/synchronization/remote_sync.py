@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from raftfs import limits, paths
 from raftfs.client.api import transfer
 from raftfs.client.api.compose import Slice
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.api.transfer import SyncSummary
 from raftfs.client.http.body import SeekableBody
@@ -36,14 +37,13 @@ from raftfs.errors import Conflict, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.models import LeaderStatus
 
 if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
     from raftfs.client.export_pages import TreeEntry
 
 
 class _RemoteFileSlice(SeekableBody):
     """An upload body that reads a byte range of a file from another store, at a fixed revision."""
 
-    def __init__(self, client: AsyncClient, path: str, revision: int, start: int, size: int) -> None:
+    def __init__(self, client: StoreCalls, path: str, revision: int, start: int, size: int) -> None:
         self._client, self._path, self._revision, self._start, self.size = client, path, revision, start, size
 
     async def chunks_from(self, start: int) -> AsyncIterator[bytes]:
@@ -53,7 +53,7 @@ class _RemoteFileSlice(SeekableBody):
 
 
 async def sync_remote(
-    client: AsyncClient, source: str, to: Configured | None, target: str, options: SyncOptions
+    client: StoreCalls, source: str, to: Configured | None, target: str, options: SyncOptions
 ) -> SyncSummary:
     """Implement ``AsyncClient.sync_copy``."""
     overlap = paths.is_inside(source, target) or paths.is_inside(target, source)
@@ -67,7 +67,7 @@ async def sync_remote(
         return await _RemoteSyncRun(client, source, other, target, options).run()
 
 
-async def diff_since_revision(client: AsyncClient, path: str, revision: int) -> SyncSummary:
+async def diff_since_revision(client: StoreCalls, path: str, revision: int) -> SyncSummary:
     """Return the entries added, changed or removed below ``path`` since a revision. ``path`` need not exist."""
     options = SyncOptions(
         delete=True, update=False, dry_run=True, progress=None, concurrency=limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
@@ -82,17 +82,17 @@ async def diff_since_revision(client: AsyncClient, path: str, revision: int) -> 
     return replace(found, added=sorted([*found.added, *created]))
 
 
-async def find_cluster_id(client: AsyncClient) -> str:
+async def find_cluster_id(client: StoreCalls) -> str:
     return (await _fetch_leader_status(client)).cluster_id
 
 
-async def _is_same_cluster(client: AsyncClient, other: AsyncClient) -> bool:
+async def _is_same_cluster(client: StoreCalls, other: StoreCalls) -> bool:
     """Return True unless the two clients' clusters differ in name or identity."""
     one, two = await _fetch_leader_status(client), await _fetch_leader_status(other)
     return one.cluster_id == two.cluster_id and len({one.identity, two.identity} - {None}) < 2
 
 
-async def _fetch_leader_status(client: AsyncClient) -> LeaderStatus:
+async def _fetch_leader_status(client: StoreCalls) -> LeaderStatus:
     return parse_model(
         LeaderStatus, await client._transport.send(LEADER_REQUEST, read_response), client.options.endpoints[0]
     )
@@ -112,7 +112,7 @@ class _RemoteSyncRun:
     """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
     def __init__(
-        self, client: AsyncClient, source: str, other: AsyncClient, target: str, options: SyncOptions, *,
+        self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions, *,
         since: int | None = None,
     ) -> None:  # fmt: skip
         self._since = since

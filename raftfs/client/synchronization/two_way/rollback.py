@@ -16,6 +16,7 @@ from blake3 import blake3
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
+from raftfs.client.api.store import StoreCalls
 from raftfs.client.synchronization.local_sync import RemoteEntries, file_matches_chunks, list_remote
 from raftfs.client.synchronization.two_way.folder import file_fingerprint
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
@@ -23,14 +24,13 @@ from raftfs.errors import Diverged, NotADirectory, NotFound, Pruned
 from raftfs.models import Bookmark
 
 if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
     from raftfs.client.export_pages import TreeEntry
 
 
 class RecordValidator:
     """Validates the sync record of ``local`` against the history of the remote directory ``top``."""
 
-    def __init__(self, client: AsyncClient, local: Path, top: str, concurrency: int) -> None:
+    def __init__(self, client: StoreCalls, local: Path, top: str, concurrency: int) -> None:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
 
     async def list_and_validate(self, record: SyncRecord) -> RemoteEntries:

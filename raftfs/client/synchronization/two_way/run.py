@@ -6,12 +6,13 @@ import asyncio
 import sys
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import msgspec
 
 from raftfs import paths
 from raftfs.client.api import transfer
+from raftfs.client.api.file_transfers import TransferCalls
 from raftfs.client.api.transfer import BothSummary
 from raftfs.client.local import names, temporary_files
 from raftfs.client.local.filters import ExcludeRules
@@ -31,14 +32,11 @@ from raftfs.disk.user_state import locked_state_file
 from raftfs.errors import ConfigError, Diverged, InvalidRequest, NotFound
 from raftfs.limits import SYNC_TRASH_DAYS_DEFAULT
 
-if TYPE_CHECKING:
-    from raftfs.client.async_client import AsyncClient
-
 _ENTRY_CHANGED_ERRORS: Final = (*transfer.CONDITION_ERRORS, NotFound)
 
 
 async def sync_two_way(
-    client: AsyncClient, local: Path, top: str, excluded: ExcludeRules, *,
+    client: TransferCalls, local: Path, top: str, excluded: ExcludeRules, *,
     dry_run: bool, progress: bool | ProgressCallback | None, concurrency: int, on_error: transfer.OnError | None,
     max_delete: float | None = None, resync: bool = False, trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
 ) -> BothSummary:  # fmt: skip
@@ -68,7 +66,7 @@ class _TwoWayRun:
     """One run of ``sync_both``. Names are relative to the sync roots."""
 
     def __init__(
-        self, client: AsyncClient, local: Path, top: str, concurrency: int, state: Path,
+        self, client: TransferCalls, local: Path, top: str, concurrency: int, state: Path,
         on_error: transfer.OnError | None, trash_days: float,
     ) -> None:  # fmt: skip
         self._client, self._top, self._concurrency, self._record_path = client, top, concurrency, state
