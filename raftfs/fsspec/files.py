@@ -11,18 +11,15 @@ import contextlib
 import io
 import warnings
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
-from fsspec.asyn import sync
+from fsspec.asyn import AsyncFileSystem, sync
 from fsspec.spec import AbstractBufferedFile
 
 from raftfs.client.api.open_files import AsyncWriter, encoding_for_append, parse_mode
 from raftfs.client.time_parsing import Moment
 from raftfs.fsspec.transaction import SpooledFile
 from raftfs.models import Entry
-
-if TYPE_CHECKING:
-    from raftfs.fsspec.filesystem import RaftfsFileSystem
 
 
 class DiscardOnErrorMixin:
@@ -41,7 +38,7 @@ class RaftfsFile(DiscardOnErrorMixin, AbstractBufferedFile):
 
     def __init__(
         self,
-        fs: RaftfsFileSystem,
+        fs: AsyncFileSystem,
         path: str,
         mode: str = "rb",
         block_size: int | str | None = "default",

@@ -10,18 +10,15 @@ from __future__ import annotations
 import asyncio
 from contextvars import ContextVar
 from tempfile import SpooledTemporaryFile
-from typing import TYPE_CHECKING, Final, Self
+from typing import Final, Self
 
-from fsspec.asyn import sync
+from fsspec.asyn import AsyncFileSystem, sync
 
 from raftfs.client import Transaction
 from raftfs.client.api.open_files import ModeLetter
 from raftfs.client.http.responses import map_already_exists
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models import Entry
-
-if TYPE_CHECKING:
-    from raftfs.fsspec.filesystem import RaftfsFileSystem
 
 _active_transactions: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = ContextVar(
     "raftfs_fsspec_transactions", default=()
@@ -32,7 +29,7 @@ _active_transactions: Final[ContextVar[tuple[RaftfsTransaction, ...]]] = Context
 class RaftfsTransaction:
     """The value of ``fs.transaction``. Nested transactions join the outermost one, which commits all changes."""
 
-    def __init__(self, fs: RaftfsFileSystem) -> None:
+    def __init__(self, fs: AsyncFileSystem) -> None:
         self.fs = fs
         # The number of nested ``with`` blocks, and whether any of them raised an exception.
         self._depth, self._has_failed = 0, False
@@ -41,7 +38,7 @@ class RaftfsTransaction:
         self.spooled_files: list[SpooledFile] = []  # the data of these files
 
     @staticmethod
-    def current(fs: RaftfsFileSystem) -> RaftfsTransaction | None:
+    def current(fs: AsyncFileSystem) -> RaftfsTransaction | None:
         """Return the current thread's or task's transaction on this filesystem, or None."""
         return next((one for one in _active_transactions.get() if one.fs is fs), None)
 

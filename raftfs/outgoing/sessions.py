@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from aiohttp.tracing import Trace
 
     from raftfs.errors import RaftfsError
-    from raftfs.outgoing.multiplexing import BufferedResponse
+    from raftfs.outgoing.buffered_response import BufferedResponse
 
 TlsSetting: TypeAlias = ssl.SSLContext | bool
 """An SSL context, or True to trust the system's CAs."""

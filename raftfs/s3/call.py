@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from functools import lru_cache
@@ -21,18 +20,16 @@ from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache
 from raftfs.s3.notify.position import PositionFile
 from raftfs.s3.protocol import checksums, xml
+from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.documents import SCHEMAS
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.request import S3Request
+from raftfs.s3.protocol.request import S3Request, is_bucket_name
 
-OWNER_ID: Final = "raftfs"
-"""The nominal owner of all buckets and objects; S3 responses require one."""
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER_ID, "DisplayName": OWNER_ID}
 PARTS_MAX: Final = limits.S3_PARTS_MAX
 KEY_BYTES_MAX: Final = 1024
 XML_BYTES_MAX: Final = limits.S3_XML_BYTES_MAX
 _PATH_CONFLICT_HINT: Final = "raftfs stores keys as paths, and a path cannot be both a file and a directory"
-_BUCKET_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
 PUBLIC_READ: Final = "public-read"
 """The canned ACL that allows anonymous reads."""
 _ACCEPTED_ACLS: Final = ("", "private", "bucket-owner-full-control", "bucket-owner-read", PUBLIC_READ)
@@ -181,11 +178,6 @@ def xml_response(
     root: str, content: xml.Value, *, status: int = 200, headers: dict[str, str] | None = None
 ) -> Response:
     return Response(xml.render(root, content), status=status, headers=headers, content_type="application/xml")
-
-
-def is_bucket_name(name: str) -> bool:
-    """Return True if a top-level directory with this name counts as a bucket."""
-    return _BUCKET_PATTERN.fullmatch(name) is not None and name not in (".", "..")
 
 
 @lru_cache(1024)

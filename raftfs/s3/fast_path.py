@@ -27,7 +27,7 @@ from raftfs.http.proxies import Headers
 from raftfs.http.response import http_date
 from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.overload import AdaptiveTimeout
-from raftfs.outgoing.multiplexing import split_raw_response
+from raftfs.outgoing.buffered_response import split_raw_response
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from raftfs.http.connections.multiplexed_connection import FramedResponse
-from raftfs.outgoing.multiplexing import BufferedResponse
+from raftfs.outgoing.buffered_response import BufferedResponse
 
 
 def raw_response(revision: int, etag: str = '"r5"') -> BufferedResponse:

@@ -9,7 +9,8 @@ from typing import TypeAlias
 import msgspec
 
 from raftfs.http.connections.multiplexed_connection import FramedResponse
-from raftfs.outgoing.multiplexing import BufferedResponse, MultiplexedConnection, ResponseDeadline
+from raftfs.outgoing.buffered_response import BufferedResponse
+from raftfs.outgoing.multiplexing import MultiplexedConnection, ResponseDeadline
 
 ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]
 

@@ -15,12 +15,13 @@ from raftfs.client import AsyncClient
 from raftfs.models import WatchEvent
 from raftfs.s3 import bucket_settings
 from raftfs.s3.bucket_settings import BucketSettings
-from raftfs.s3.call import OWNER_ID, is_bucket_name
 from raftfs.s3.notify import rules
 from raftfs.s3.notify.changes import ChangedPath, ObjectChange, changed_paths, object_changes, sort_key
 from raftfs.s3.notify.position import DeliveryPosition
 from raftfs.s3.notify.rules import NotificationRule
 from raftfs.s3.protocol import attributes, xml
+from raftfs.s3.protocol.attributes import OWNER_ID
+from raftfs.s3.protocol.request import is_bucket_name
 
 log = logging.getLogger(__name__)
 

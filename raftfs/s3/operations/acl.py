@@ -10,11 +10,12 @@ from typing import Final
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry, Version
-from raftfs.s3.call import OWNER_ELEMENT, OWNER_ID, PUBLIC_READ, S3Call, xml_response
+from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.operations import public_access
 from raftfs.s3.operations.objects import stat_object
 from raftfs.s3.operations.public_access import PRIVATE
 from raftfs.s3.protocol import xml
+from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.errors import S3Error, not_implemented, to_s3_error
 
 _ALL_USERS_URI: Final = "http://acs.amazonaws.com/groups/global/AllUsers"

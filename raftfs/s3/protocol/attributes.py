@@ -24,6 +24,8 @@ from raftfs.s3.protocol import checksums
 from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.request import S3Request, decode_text
 
+OWNER_ID: Final = "raftfs"
+"""The nominal owner of all buckets and objects; S3 responses require one."""
 _KEY_PREFIX: Final = "s3:"
 _TAGS_KEY: Final = _KEY_PREFIX + "tags"
 _REDIRECT_KEY: Final = _KEY_PREFIX + "x-amz-website-redirect-location"

@@ -27,6 +27,7 @@ SIGV4_PARAMETERS: Final = frozenset({
 })  # fmt: skip
 _CACHED_QUERY_BYTES_MAX: Final = 1024
 """Longer queries are not cached, because even unauthenticated clients can send them."""
+_BUCKET_PATTERN: Final = re.compile(r"[A-Za-z0-9._-]{1,255}")
 _URL_ORIGIN_PATTERN: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
 
 
@@ -166,3 +167,8 @@ def _url_decode(raw: str) -> str:
 
 _cached_decode: Final = lru_cache(1024)(_url_decode)  # names and credentials recur in most queries
 _cached_query: Final = lru_cache(1024)(S3Query)  # presigned URLs are reused, and other queries vary little
+
+
+def is_bucket_name(name: str) -> bool:
+    """Return True if a top-level directory with this name counts as a bucket."""
+    return _BUCKET_PATTERN.fullmatch(name) is not None and name not in (".", "..")

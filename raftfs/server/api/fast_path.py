@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import nullcontext
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec.structs import replace
 
@@ -30,7 +30,9 @@ from raftfs.server.service.proposals import raise_if_rejected
 
 if TYPE_CHECKING:
     from raftfs.http import Request
-    from raftfs.server.api.app import NodeApp
+    from raftfs.http.proxies import Headers
+    from raftfs.server.api.access.authentication import Authenticator
+    from raftfs.server.api.protocol.json_writes import PreparedWrite
     from raftfs.server.service.service import Service
     from raftfs.server.state import CommitFile, Result
 
@@ -44,10 +46,23 @@ def _parse_put_headers(headers: InternedHeaders, parents: bool) -> tuple[CommitF
     return put_file_command(headers, parents), parse_idempotency_key(headers)
 
 
+class SlowPathApp(Protocol):
+    """What the fast path needs of ``NodeApp``."""
+
+    authenticator: Authenticator | None
+    has_audit_log: bool
+
+    def allows_anonymous(self, headers: Headers) -> bool: ...
+
+    async def resume_on_slow_path(
+        self, request: Request, caller: Caller | None, pending: PreparedWrite | None = None
+    ) -> Response: ...
+
+
 class NodeFastPath:
     """Serves small-file GETs on any node and PUTs on the leader, if this node already knows the caller's token."""
 
-    def __init__(self, app: NodeApp, service: Service) -> None:
+    def __init__(self, app: SlowPathApp, service: Service) -> None:
         self._app, self._service = app, service
         self._default_parents = QueryParameters("", WriteRoutes(service).handlers()["files", "PUT"].query_schemas).get(
             "parents"

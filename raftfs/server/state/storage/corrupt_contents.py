@@ -9,12 +9,17 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Mapping
-from typing import TYPE_CHECKING
+from contextlib import AbstractContextManager
+from typing import Protocol
 
+from raftfs.server.state.storage.pack_writer import PackWriter
 from raftfs.server.state.storage.packs import CorruptContent, StateConnection, is_placeholder, placeholder_location
 
-if TYPE_CHECKING:
-    from raftfs.server.state.machine import StateMachine
+
+class LocalTransactions(Protocol):
+    """What a repair needs of the ``StateMachine``."""
+
+    def local_transaction(self) -> AbstractContextManager[tuple[sqlite3.Connection, PackWriter]]: ...
 
 
 def add_placeholder(db: StateConnection, content: int, length: int) -> None:
@@ -24,7 +29,7 @@ def add_placeholder(db: StateConnection, content: int, length: int) -> None:
     db.packs.on_corruption(db.packs.missing_content_error(content, stored))
 
 
-def restore_contents(machine: StateMachine, contents: Mapping[int, bytes]) -> set[int]:
+def restore_contents(machine: LocalTransactions, contents: Mapping[int, bytes]) -> set[int]:
     """Store the correct bytes of those ``contents`` that still exist and are corrupt, and return their ids. Call this
     between entries. A crash may undo the repair; the corruption is then detected again. Raises StorageFull."""
     restored = set[int]()
