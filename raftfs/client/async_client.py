@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable, Mapping
 from os import PathLike
 from pathlib import Path
-from typing import IO, Self
+from typing import IO
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
@@ -60,22 +60,6 @@ class AsyncClient(TransferCalls):
     A client can be pickled; the pickle contains its configuration, including the token. It can also be used after a
     fork: the child process opens its own connections.
     """
-
-    async def close(self) -> None:
-        """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
-        await self._transport.aclose()
-
-    def let_go(self) -> None:
-        """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
-        owns the connections has stopped."""
-        self._transport.close_from_finalizer()
-
-    async def __aenter__(self) -> Self:
-        self._transport.get_session()
-        return self
-
-    async def __aexit__(self, *exc: object) -> None:
-        await self.close()
 
     async def put(
         self,

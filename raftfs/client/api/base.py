@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import cached_property, partial
+from typing import Self
 
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import Model, read_model, read_response
@@ -15,6 +16,22 @@ class BaseCalls(Configured):
     @cached_property
     def _transport(self) -> Transport:
         return Transport(self.options)
+
+    async def close(self) -> None:
+        """Close all connections. Calls on a closed client raise RuntimeError; closing it again has no effect."""
+        await self._transport.aclose()
+
+    def let_go(self) -> None:
+        """Close all connections from a finalizer, which may run on any thread. Has no effect if the event loop that
+        owns the connections has stopped."""
+        self._transport.close_from_finalizer()
+
+    async def __aenter__(self) -> Self:
+        self._transport.get_session()
+        return self
+
+    async def __aexit__(self, *exc: object) -> None:
+        await self.close()
 
     async def _fetch_json(self, request: Request, model: type[Model]) -> Model:
         return await self._transport.send(request, partial(read_model, model))
