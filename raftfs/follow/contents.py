@@ -13,11 +13,11 @@ from blake3 import blake3
 
 from raftfs import limits
 from raftfs.client import AsyncClient, Held, Slice
+from raftfs.client.api.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.client.api.staging import ContentStager, delete_upload
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.client.http.body import SeekableBody
-from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.errors import ChunkUnavailable, Conflict, CorruptData, DeadlineExceeded, RaftfsError, Unavailable
 from raftfs.follow.bandwidth_limit import BandwidthLimiter
 from raftfs.follow.tree_comparison import EntryDiff, RemoteTree

@@ -12,9 +12,9 @@ from blake3 import blake3
 
 from raftfs import paths
 from raftfs.client import AsyncClient, Transaction
+from raftfs.client.api.chunk_lists import locate_chunks
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
-from raftfs.client.synchronization.chunk_lists import locate_chunks
 from raftfs.disk.file_attributes import undo_inherited
 from raftfs.errors import (
     AlreadyExists,

@@ -48,7 +48,7 @@ class TransferCalls(StoreCalls):
         try:
             entry = None
             if isinstance(body, PathBody) and body.size >= limits.CLIENT_COMPARED_BYTES_MIN:
-                from raftfs.client.synchronization.delta_upload import upload_delta  # few programs need to hash chunks
+                from raftfs.client.api.delta_upload import upload_delta  # few programs need to hash chunks
 
                 entry = await upload_delta(self, name, body, tally.add_resumed_bytes, **options)
             if entry is None:

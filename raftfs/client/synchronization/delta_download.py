@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 from blake3 import blake3
 
 from raftfs.client.api import transfer
+from raftfs.client.api.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.local.files import DownloadTarget, copy_permissions, default_mode
-from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 
 assert sys.platform != "win32"  # Windows cannot replace an open file
 

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftfs import limits, paths
 from raftfs.client.api import transfer
+from raftfs.client.api.chunk_lists import hash_body, locate_chunks
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.api.transactions import Transaction
@@ -21,7 +22,6 @@ from raftfs.client.http.endpoints import LEADER_REQUEST
 from raftfs.client.http.responses import parse_model, read_response
 from raftfs.client.options import Configured, create_ignoring_env
 from raftfs.client.progress import Tally, progress_reporter
-from raftfs.client.synchronization.chunk_lists import hash_body, locate_chunks
 from raftfs.client.synchronization.local_sync import (
     RemoteEntries,
     SyncOptions,

@@ -13,10 +13,10 @@ import msgspec
 from blake3 import blake3
 
 from raftfs import limits
+from raftfs.client.api.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
-from raftfs.client.synchronization.chunk_lists import LocatedChunk, locate_chunks
 from raftfs.errors import InvalidRequest, NotFound
 from raftfs.follow.bucket.marker import StoredRecord
 from raftfs.follow.bucket.object_headers import Headers, stored_digest

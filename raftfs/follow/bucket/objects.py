@@ -10,9 +10,9 @@ from functools import partial
 from typing import Any, Final
 
 from raftfs import limits
+from raftfs.client.api.chunk_lists import locate_chunks
 from raftfs.client.api.leases import HeldLease
 from raftfs.client.export_pages import TreeEntry
-from raftfs.client.synchronization.chunk_lists import locate_chunks
 from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
 from raftfs.follow.bucket import object_headers
 from raftfs.follow.bucket.marker import MARKER_NAME, StoredRecord

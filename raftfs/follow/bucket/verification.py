@@ -9,7 +9,7 @@ from typing import Final
 
 from blake3 import blake3
 
-from raftfs.client.synchronization.chunk_lists import locate_chunks
+from raftfs.client.api.chunk_lists import locate_chunks
 from raftfs.errors import Unavailable
 from raftfs.follow.bucket.multipart import PendingObject, choose_part_bytes, read_range
 from raftfs.follow.bucket.requests import Bucket, ProviderError

@@ -10,10 +10,10 @@ from operator import itemgetter
 from typing import Any, Final
 
 from raftfs import limits
+from raftfs.client.api.chunk_lists import hash_body, locate_chunks
 from raftfs.client.api.compose import Slice
 from raftfs.client.api.store import StoreCalls
 from raftfs.client.http.body import LocalFileModified, PathBody, SeekableBody
-from raftfs.client.synchronization.chunk_lists import hash_body, locate_chunks
 from raftfs.errors import Conflict, NoSuchRoute, NotFound, Pruned, UpgradeUnfinished
 from raftfs.models import Entry
 
