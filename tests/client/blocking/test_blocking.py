@@ -268,9 +268,9 @@ print("raftfs.server" in sys.modules, "raftfs.testing" in sys.modules)
 
 
 def test_client_submodules_are_imported_on_attribute_access() -> None:
-    code = "import raftfs.client; print(raftfs.client.api.transfer.__name__, hasattr(raftfs.client, 'nothing'))"
+    code = "import raftfs.client; print(raftfs.client.options.__name__, hasattr(raftfs.client, 'nothing'))"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
-    assert done.stdout.split() == ["raftfs.client.api.transfer", "False"]
+    assert done.stdout.split() == ["raftfs.client.options", "False"]
 
 
 def test_package_lists_its_public_names_and_rejects_unknown_ones() -> None:
