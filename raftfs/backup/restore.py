@@ -83,7 +83,7 @@ async def restore(
     the backup is corrupt (the affected file is not written), and any error from writing to the cluster.
     """
     info = await asyncio.to_thread(validate_manifest, source, name)
-    return await _RestoreRun(client, source, info, "refuse", whole=True).run([("/", "/")], report, concurrency)
+    return await _RestoreRun(client, source, info, "refuse", is_full=True).run([("/", "/")], report, concurrency)
 
 
 async def restore_paths(
@@ -115,15 +115,15 @@ async def restore_paths(
             raise InvalidRequest(f"{top} is specified twice, either directly or through a parent directory")
     info = await asyncio.to_thread(validate_manifest, source, name)
     roots = [(top, top if to is None else paths.normalize(to)) for top in tops]
-    return await _RestoreRun(client, source, info, existing, whole=False).run(roots, report, concurrency)
+    return await _RestoreRun(client, source, info, existing, is_full=False).run(roots, report, concurrency)
 
 
 class _RestoreRun:
-    """One restore operation. With ``whole``, it restores the entire backup into an otherwise empty cluster."""
+    """One restore operation. With ``is_full``, it restores the entire backup into an otherwise empty cluster."""
 
-    def __init__(self, client: AsyncClient, source: Source, info: Info, existing: Existing, *, whole: bool) -> None:
+    def __init__(self, client: AsyncClient, source: Source, info: Info, existing: Existing, *, is_full: bool) -> None:
         self._client, self._source, self._info = client, source, info
-        self._existing, self._is_full = existing, whole
+        self._existing, self._is_full = existing, is_full
         self._chunk_reader = BackupChunkReader(source)
         self._files = self._size = 0  # count and total bytes of the files to restore
         self._written = self._same = self._skipped = 0

@@ -235,7 +235,7 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
     return marker
 
 
-async def go_back(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
+async def fail_back(source: AsyncClient, target: AsyncClient, *, force: bool = False) -> list[str]:
     """Make the old source (``target``) a read-only standby of the promoted ``source``, and return the replicated paths.
     ``follow`` then merges the target's unreplicated changes into the source, which needs ``admin:/`` on both.
 
@@ -285,7 +285,7 @@ async def _is_old_source(new: Standby, old: Standby) -> bool:
     )
 
 
-async def change_sites(source: AsyncClient, target: AsyncClient, *, jobs: int = _DEFAULT_JOBS) -> Marker:
+async def switch_over(source: AsyncClient, target: AsyncClient, *, jobs: int = _DEFAULT_JOBS) -> Marker:
     """Swap the roles without data loss: make the source read-only, replicate the remaining changes, promote the
     standby, and return its marker. ``follow`` then runs in the opposite direction. An interrupted switchover can be
     repeated. Raises Conflict, leaving the source writable, if replication has skipped files."""

@@ -18,7 +18,7 @@ from raftfs.models import Entry
 from raftfs.s3.auth.signature_v4 import Signer
 from raftfs.s3.body import VerifiedBody
 from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache
-from raftfs.s3.notify.position import PositionFile
+from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.protocol import checksums, xml
 from raftfs.s3.protocol.attributes import OWNER_ID
 from raftfs.s3.protocol.documents import SCHEMAS
@@ -56,7 +56,7 @@ class S3Call:
     def __init__(
         self, request: S3Request, store: GatewayClient, anonymous_store: GatewayClient, signer: Signer, payload: str,
         buckets: BucketSettingsCache, settings: S3Settings, defer: Callable[[Coroutine[None, None, None]], None],
-        receivers: Mapping[str, PositionFile],
+        receivers: Mapping[str, DeliveryPositionFile],
     ) -> None:  # fmt: skip
         self.request, self.store, self.bucket_cache, self.settings = request, store, buckets, settings
         self.anonymous_store, self.receivers = anonymous_store, receivers

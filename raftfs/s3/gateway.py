@@ -21,7 +21,7 @@ from raftfs.s3.auth.signature_v4 import ANONYMOUS_SIGNER, UNSIGNED_PAYLOAD, Secr
 from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.call import S3Call, S3Settings, bucket_path
 from raftfs.s3.fast_path import S3FastPath
-from raftfs.s3.notify.position import PositionFile
+from raftfs.s3.notify.position import DeliveryPositionFile
 from raftfs.s3.operations import post_forms
 from raftfs.s3.operations.table import find_operation
 from raftfs.s3.protocol import xml
@@ -58,7 +58,7 @@ class S3Gateway:
     has_audit_log = False
 
     def __init__(
-        self, keys: AccessKeys, settings: S3Settings, deadline_s: float, receivers: Mapping[str, PositionFile]
+        self, keys: AccessKeys, settings: S3Settings, deadline_s: float, receivers: Mapping[str, DeliveryPositionFile]
     ) -> None:
         self._receivers = receivers
         self.metrics, self.deadline_s = HttpMetrics(), deadline_s

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from raftfs.follow import advice, follow, go_back, promote, read_status
+from raftfs.follow import advice, fail_back, follow, promote, read_status
 from raftfs.follow.target import Standby
 from raftfs.models.replication import Marker
 from raftfs_cli.main import run
@@ -115,7 +115,7 @@ async def test_advice_for_mutual_standbys_promotes_one_of_them(operator, cluster
     a, b = pair
     saved = clusters.log_length(b)
     await promote(b)
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await fail_back(b, a))
     rolled_back = await clusters.rolled_back(b, saved)
     await operator.fail_and_resolve(rolled_back, a, "--once", "/d", saying="each cluster is the standby of the other")
     await assert_is_standby(a, rolled_back, "/d/common")
@@ -200,7 +200,7 @@ async def test_advice_for_a_promoted_target_fails_back_or_reseeds(operator, pair
 async def test_advice_completes_an_unfinished_failback(operator, pair):
     a, b = pair
     await promote(b)
-    await go_back(b, a)
+    await fail_back(b, a)
     await operator.fail_and_resolve(b, a, "--change-paths", "--once", "/e", saying="finish the failback")
     await assert_is_standby(b, a, "/d/common")
 
@@ -209,7 +209,7 @@ async def test_advice_completes_an_unfinished_failback(operator, pair):
 async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
     a, b = pair
     await operator.fail_and_resolve(b, a, "--back", "--once", saying="is not promoted")
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await fail_back(b, a))
 
 
 @pytest.mark.parametrize("is_promoted", [False, True])
@@ -236,7 +236,7 @@ async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(
     await catch_up((a, c), ["/d"])
     await promote(b)
     await operator.fail_and_resolve(b, c, "--back", "--once", saying="c is a standby of a")
-    await catch_up((b, c), await go_back(b, c))
+    await catch_up((b, c), await fail_back(b, c))
     await assert_is_standby(b, c, "/d/common")
 
 
@@ -244,7 +244,7 @@ async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(
 async def test_advice_swaps_the_clusters_if_the_target_was_promoted_later(operator, pair):
     a, b = pair
     await promote(b)
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await fail_back(b, a))
     await promote(a)
     await operator.fail_and_resolve(b, a, "--back", "--once", saying="a was promoted after b")
     await assert_is_standby(a, b, "/d/common")

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from raftfs.follow import go_back, promote
+from raftfs.follow import fail_back, promote
 from tests.follow.standby_checker import catch_up, read_tree
 
 PRIVATE = {"mode": "0100600", "uid": "1000", "gid": "100"}
@@ -30,7 +30,7 @@ async def test_failback_merges_files_with_their_exact_attributes(sites) -> None:
     await promote(promoted)
     await old.set_metadata("/f", dict.fromkeys(PRIVATE))
     await old.write("/f", b"late", metadata={"ctime": "5"})
-    await catch_up((promoted, old), await go_back(promoted, old))
+    await catch_up((promoted, old), await fail_back(promoted, old))
     assert (await read_tree(promoted))["/f"][2:] == ({"ctime": "5"}, b"late")
     await catch_up((promoted, old))
     assert await read_tree(promoted) == await read_tree(old)

@@ -6,7 +6,7 @@ import pytest
 
 from raftfs import errors
 from raftfs.client import AsyncClient
-from raftfs.follow import change_sites, follow, promote, read_status
+from raftfs.follow import follow, promote, read_status, switch_over
 from raftfs.testing import LocalCluster
 from tests.follow.standby_checker import catch_up, read_tree, replicating
 
@@ -97,7 +97,7 @@ async def test_tokens_are_replicated_and_only_an_administrator_can_change_the_ma
                     await bob.share("/")
                 await alice.share("/")
                 await source.token_revoke("bob", shares=True)
-                await change_sites(source, target)
+                await switch_over(source, target)
                 await alice.write("/f", b"")
             assert [token.name for token in await target.token_list()] == ["alice", "both", "key"]
             assert [share.maker for share in await target.shares()] == ["alice"]

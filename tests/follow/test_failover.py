@@ -12,7 +12,7 @@ import pytest
 from raftfs import errors, limits
 from raftfs.client import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import Rate, change_sites, follow, go_back, promote, read_status
+from raftfs.follow import Rate, fail_back, follow, promote, read_status, switch_over
 from tests.follow.standby_checker import catch_up, changes_since, read_tree
 
 
@@ -70,7 +70,7 @@ async def test_failback_preserves_the_writes_on_both_clusters(sites):
 
     with pytest.raises(errors.Conflict, match="fail back with --back"):
         await follow(b, a)
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await fail_back(b, a))
     assert await read_tree(a) == await read_tree(b)
     assert await read_files(b) == {
         "/by a": b"a", "/by b": b"b", "/by both.txt": b"b", "/by both (a).txt": b"a", "/alike": b"same",
@@ -97,7 +97,7 @@ async def test_failback_after_an_incomplete_initial_copy_removes_nothing(sites):
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
     await b.write("/f", b"b")
-    await catch_up((b, a), await go_back(b, a))
+    await catch_up((b, a), await fail_back(b, a))
     assert await read_files(a) == await read_files(b) == {"/large": large, "/f": b"b", "/f (a)": b"a"}
 
 
@@ -116,30 +116,30 @@ async def test_switchovers_in_both_directions_lose_no_writes(sites):
         async with asyncio.timeout(120), asyncio.TaskGroup() as tasks:
             running = tasks.create_task(follow(source, target))
             writing = tasks.create_task(write_until_rejected(source))
-            await change_sites(source, target)
+            await switch_over(source, target)
             await writing
             running.cancel()
             assert await read_files(target) == written
         await catch_up((target, source))
     with pytest.raises(errors.Conflict, match="is not promoted"):
-        await go_back(a, b)
+        await fail_back(a, b)
 
 
 async def test_most_recently_promoted_cluster_cannot_be_demoted_by_a_failback(sites):
     a, b = sites
     with pytest.raises(errors.Conflict, match="b was not a standby of a"):
-        await go_back(b, a)
+        await fail_back(b, a)
     await catch_up(sites)
     await promote(b)
-    await go_back(b, a)
+    await fail_back(b, a)
     await promote(a)  # no replicator has run yet, so it can still fail back
     with pytest.raises(errors.Conflict, match="b was promoted after a"):
-        await go_back(a, b)
-    await catch_up((b, a), await go_back(b, a))
+        await fail_back(a, b)
+    await catch_up((b, a), await fail_back(b, a))
     await promote(a)
     with pytest.raises(errors.Conflict, match="a was promoted after b"):
-        await go_back(b, a)
-    await catch_up((a, b), await go_back(a, b))
+        await fail_back(b, a)
+    await catch_up((a, b), await fail_back(a, b))
 
 
 @pytest.mark.parametrize("goes_back", [True, False])
@@ -151,9 +151,9 @@ async def test_rebuilt_source_causes_no_deletions_and_can_become_the_source_agai
     async with InProcessCluster(tmp_path / "new", nodes=1, cluster_id="a") as new, AsyncClient(new.urls[0]) as a:
         if goes_back:
             await a.write("/g", b"at the same revision")
-            await go_back(b, a, force=True)
+            await fail_back(b, a, force=True)
         await catch_up((b, a))
-        await change_sites(b, a)
+        await switch_over(b, a)
         assert (
             await read_files(a)
             == await read_files(b)

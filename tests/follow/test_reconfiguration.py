@@ -9,10 +9,10 @@ import pytest
 
 from raftfs import errors, limits
 from raftfs.client.http.request import Request
-from raftfs.follow import detach, follow, go_back, promote, read_status
+from raftfs.follow import detach, fail_back, follow, promote, read_status
 from raftfs.follow.retry_loop import REPLICATOR_LEASE
 from raftfs.models import UploadList
-from raftfs.s3.notify.position import PositionFile
+from raftfs.s3.notify.position import DeliveryPositionFile
 from tests.follow.clusters import interrupt_large_change, read_files
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
@@ -90,7 +90,7 @@ async def test_failback_to_a_cluster_restored_from_a_backup_merges_both_trees(cl
     await catch_up((lost, standby))
     await promote(standby)
     await restored.write("/after the restore", b"new")
-    await catch_up((standby, restored), await go_back(standby, restored))
+    await catch_up((standby, restored), await fail_back(standby, restored))
     expected = {"/old": b"/old", "/changed": b"/changed", "/late": b"late", "/after the restore": b"new"}
     assert await read_files(standby) == await read_files(restored) == expected
 
@@ -101,7 +101,7 @@ async def test_failback_with_once_returns_after_the_merged_files_are_replicated_
     await catch_up((a, b))
     await promote(b)
     await a.write("/late", bytes(limits.CHUNK_BYTES))
-    await go_back(b, a)
+    await fail_back(b, a)
     if has_service:
         async with running_replicator(b, a):
             await catch_up((b, a))
@@ -133,9 +133,9 @@ async def test_detaching_leaves_two_writable_clusters_without_reports_or_snapsho
 @pytest.mark.parametrize("was_waiting", [True, False])
 async def test_notifications_on_a_standby_start_at_its_promotion(clusters, was_waiting):
     source, target = await clusters.new("a", "/bucket/old"), await clusters.new("b")
-    position = PositionFile(target, "hook")
+    position = DeliveryPositionFile(target, "hook")
     if not was_waiting:  # the source's position then shows that the receiver is not new
-        await PositionFile(source, "hook").load_or_create()
+        await DeliveryPositionFile(source, "hook").load_or_create()
     await catch_up((source, target))
     if was_waiting:
         with pytest.raises(errors.Forbidden):

@@ -14,7 +14,7 @@ from blake3 import blake3
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
-from raftfs.follow import change_sites, follow, go_back, read_status
+from raftfs.follow import fail_back, follow, read_status, switch_over
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.follow import test_bucket
 from tests.follow.standby_checker import catch_up, read_tree
@@ -67,7 +67,7 @@ async def test_overlong_path_is_listed_as_skipped_until_it_is_moved(sites):
     for site in sites:
         assert [report.lag.failed_files for report in (await read_status(site)).lags] == [3]
     with pytest.raises(errors.Conflict, match="would be missing files"):
-        await change_sites(source, standby)
+        await switch_over(source, standby)
     await source.copy(LONG, f"{LONG}2")
     await catch_up(sites)
     assert [*(await skipped_counts(standby)).values()] == [3, 3]
@@ -86,7 +86,7 @@ async def test_command_reports_skipped_files_and_failback_tolerates_them(sites):
     code, output = await run_cli("follow", *to, "--promote")
     assert (code, "NOT replicated: 3 files in" in output) == (0, True)
     await source.write("/late", b"late")
-    await catch_up((standby, source), await go_back(standby, source))
+    await catch_up((standby, source), await fail_back(standby, source))
     assert await standby.read("/late") == b"late"
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from raftfs import errors
 from raftfs.client.doctor import diagnose
-from raftfs.follow import Rate, change_sites, detach, follow, go_back, measure_lag, promote, read_status
+from raftfs.follow import Rate, detach, fail_back, follow, measure_lag, promote, read_status, switch_over
 from tests.follow.clusters import read_files
 from tests.follow.standby_checker import catch_up, read_tree, wait_for_status
 
@@ -30,17 +30,17 @@ async def test_different_cluster_with_the_same_id_is_rejected_as_the_source(clus
             with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
                 await catch_up((other, target), **options)
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
-            await change_sites(other, target)
+            await switch_over(other, target)
         with pytest.raises(errors.Conflict, match="a different cluster with the same name"):
             await measure_lag(other, before.marker, target)
     after = await read_status(target)
     assert (after.version, after.newest) == (before.version, before.newest)
     await promote(target)
     with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
-        await go_back(target, older)
+        await fail_back(target, older)
     with pytest.raises(errors.Conflict, match="neither that cluster nor a restored copy"):
-        await change_sites(newer, target)
-    await catch_up((target, source), await go_back(target, source))
+        await switch_over(newer, target)
+    await catch_up((target, source), await fail_back(target, source))
 
 
 async def test_empty_source_is_distinguished_from_another_cluster_with_the_same_id(clusters):

@@ -176,7 +176,7 @@ class _ClusterPair:
             lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
             return _show_state(marker, await self._failed_paths(), *lines)
         if mode == "--back":
-            paths = await following.go_back(self.source, self.target, force=force)
+            paths = await following.fail_back(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
         _show_state(marker, failures := await self._failed_paths())
         if failures and how["once"]:
@@ -206,10 +206,10 @@ class _ClusterPair:
         _show_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
     async def _promote(self, jobs: int) -> None:
-        from raftfs.follow import change_sites, promote, read_status
+        from raftfs.follow import promote, read_status, switch_over
 
         if self.has_source:
-            marker = await change_sites(self.source, self.target, jobs=jobs)
+            marker = await switch_over(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
             return _show_state(marker, await self._failed_paths(), line)
         lag, age_s = _reported_lag_and_age_s(await read_status(self.target))

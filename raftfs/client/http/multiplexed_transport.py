@@ -68,7 +68,7 @@ class MultiplexedTransport(Transport):
         return self._cached_headers
 
     async def _attempt(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, budget: CallDeadline,
+        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
         consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
         pending = None if request.pending_read is None or request.pending_read.is_claimed else request.pending_read
@@ -77,16 +77,16 @@ class MultiplexedTransport(Transport):
             self.get_session()  # raises RuntimeError if the client is closed; drops another event loop's connections
             connection = self._pool.get(endpoint, self._tls_context(endpoint))
         if data is None or (connection is None and pending is None):
-            return await super()._attempt(request, headers, endpoint, budget, consume, direct=direct)
+            return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
         limiter, response = self._limiters[False], None
-        await limiter.acquire(budget)
+        await limiter.acquire(deadline)
         sent = headers
         if not request.is_transfer or request.timeout_s is not None:
-            sent = {**headers, "Raftfs-Timeout": self._timeout_header(budget, mutation=request.mutation)}
+            sent = {**headers, "Raftfs-Timeout": self._timeout_header(deadline, mutation=request.mutation)}
         idle_s = self._idle_timeout_s(request, direct=direct)
-        timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, budget.end_s), budget.end_s)
+        timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
         try:
-            with self._wait_while_alive(request, endpoint, idle_s, budget, timeout.extend):
+            with self._wait_while_alive(request, endpoint, idle_s, deadline, timeout.extend):
                 if pending is not None:
                     response = await pending.wait(timeout)
                 elif connection is not None:
@@ -98,7 +98,7 @@ class MultiplexedTransport(Transport):
         finally:
             limiter.release()
         if response is None:
-            return await super()._attempt(request, headers, endpoint, budget, consume, direct=direct)
+            return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
         try:
             result = await self._handle_response(request, response, endpoint, consume, direct=direct)
         except RaftfsError as error:

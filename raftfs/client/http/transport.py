@@ -183,14 +183,14 @@ class Transport:
         request: Request,
         headers: Mapping[str, str],
         endpoint: str,
-        budget: CallDeadline,
+        deadline: CallDeadline,
         consume: Callable[[NodeResponse], Awaitable[T]],
         *,
         direct: bool = False,
     ) -> T:
         """Send a request once. ``direct``: to a discovered member, with a shorter timeout and no write forwarding."""
         if request.upload is not None:
-            await self._query_upload_offset(request, request.upload, endpoint, budget, direct=direct)
+            await self._query_upload_offset(request, request.upload, endpoint, deadline, direct=direct)
         start = 0 if request.upload is None else request.upload.offset
         body = request.body
         sender = None
@@ -201,19 +201,19 @@ class Transport:
         self.get_session(long_body=long_body)
         limiter = self._limiters[long_body]
         idle_s = self._idle_timeout_s(request, direct=direct)
-        watchdog = IdleWatchdog(idle_s, budget, limiter)
+        watchdog = IdleWatchdog(idle_s, deadline, limiter)
         if body is not None:
             data = sender = BodySender(body, watchdog, start)
             if start and body.size is not None:
                 headers = {**headers, "Content-Length": str(body.size - start)}
-        await limiter.acquire(budget)
+        await limiter.acquire(deadline)
         if not request.is_transfer or request.timeout_s is not None:
-            headers = {**headers, "Raftfs-Timeout": self._timeout_header(budget, mutation=request.mutation)}
+            headers = {**headers, "Raftfs-Timeout": self._timeout_header(deadline, mutation=request.mutation)}
         try:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    with self._wait_while_alive(request, endpoint, idle_s, budget, watchdog.extend, watchdog):
+                    with self._wait_while_alive(request, endpoint, idle_s, deadline, watchdog.extend, watchdog):
                         response = await self._send_http(endpoint, request.method, url, headers, data)
                 except BaseException:
                     limiter.release()

@@ -30,7 +30,7 @@ from raftfs.client.api.transfer import OnError, SyncSummary
 from raftfs.client.local import names as local_names
 from raftfs.client.local import symlinks, temporary_files
 from raftfs.client.local.filters import ExcludeRules
-from raftfs.client.local.names import parents_of as parents_of
+from raftfs.client.local.names import parents_of
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
 from raftfs.disk.file_attributes import execution_changes, is_executable, metadata_for_stat, read_attributes

@@ -11,7 +11,7 @@ import sys
 from pathlib import Path
 
 from raftfs.fault_injection.nemesis.command import format_json, format_text, run_and_report
-from raftfs.fault_injection.powercut.run import Options, run
+from raftfs.fault_injection.powercut.run import PowerCutOptions, run
 
 
 def main() -> int:
@@ -29,7 +29,7 @@ def main() -> int:
     args = parser.parse_args()
     seed = secrets.randbelow(2**31) if args.seed is None else args.seed
     print(f"powercut: seed {seed}, {args.rounds} rounds", file=sys.stderr, flush=True)
-    options = Options(seed, args.rounds, args.clients, args.dir, args.keep, args.node_script)
+    options = PowerCutOptions(seed, args.rounds, args.clients, args.dir, args.keep, args.node_script)
     return run_and_report("powercut", lambda: run(options), format_json if args.json else format_text)
 
 

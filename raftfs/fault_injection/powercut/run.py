@@ -48,7 +48,7 @@ _LOG_LINES_SHOWN_MAX: Final = 3
 
 
 @dataclass(frozen=True)
-class Options:
+class PowerCutOptions:
     """The options of a power cut run. ``folder``, ``keep`` and ``node_script`` work as in the nemesis's options. With
     ``move_chunks``, chunks are stored on two of the nodes and move between nodes during the run."""
 
@@ -61,7 +61,7 @@ class Options:
     move_chunks: bool = False
 
 
-def run(options: Options) -> Report:
+def run(options: PowerCutOptions) -> Report:
     """Run the test, which needs root and FUSE. Raise CannotRun if a prerequisite is missing."""
     check_prerequisites()
     check_fuse()
@@ -115,12 +115,12 @@ def _read_stored_term(tree: Path) -> int:
         return file.term
 
 
-async def _run_trial(options: Options, servers: ServerProcesses, disks: dict[str, PowerCutDisk]) -> Report:
+async def _run_trial(options: PowerCutOptions, servers: ServerProcesses, disks: dict[str, PowerCutDisk]) -> Report:
     return await _PowerCutTrial(options, servers, disks).run()
 
 
 class _PowerCutTrial(FaultTrial):
-    def __init__(self, options: Options, servers: ServerProcesses, disks: dict[str, PowerCutDisk]) -> None:
+    def __init__(self, options: PowerCutOptions, servers: ServerProcesses, disks: dict[str, PowerCutDisk]) -> None:
         super().__init__(Report(options.seed, 0, len(NODES)), servers, Workload(servers, options.seed, options.clients))
         self._options, self._disks = options, disks
         self._membership = MembershipFaults(servers, self.observer, copies=2)

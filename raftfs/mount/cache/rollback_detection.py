@@ -147,12 +147,12 @@ class _GuardedTransport(Transport):
         return await super().send(request, record_and_consume)
 
     async def _attempt(
-        self, request: Request, headers: Mapping[str, str], endpoint: str, budget: CallDeadline,
+        self, request: Request, headers: Mapping[str, str], endpoint: str, deadline: CallDeadline,
         consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
         if request is not LEADER_REQUEST:
-            await self._store.verify_history(budget.left_s(asyncio.get_running_loop().time()))
-        return await super()._attempt(request, headers, endpoint, budget, consume, direct=direct)
+            await self._store.verify_history(deadline.left_s(asyncio.get_running_loop().time()))
+        return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 
 
 class _GuardedMultiplexedTransport(_GuardedTransport, MultiplexedTransport):

@@ -16,7 +16,7 @@ from raftfs.client.api.leases import AsyncLease, run_while_held
 from raftfs.errors import RaftfsError
 from raftfs.models import WatchEvent
 from raftfs.outgoing.webhook import Webhook
-from raftfs.s3.notify.position import STATE_DIRECTORY, DeliveryPosition, PositionFile
+from raftfs.s3.notify.position import STATE_DIRECTORY, DeliveryPosition, DeliveryPositionFile
 from raftfs.s3.notify.records import MessageBuilder
 
 log = logging.getLogger(__name__)
@@ -27,7 +27,7 @@ class Notifier:
 
     def __init__(self, store: AsyncClient, name: str, hook: Webhook, region: str) -> None:
         self.store, self.name, self.hook, self.region = store, name, hook, region
-        self.position_file = PositionFile(store, name)
+        self.position_file = DeliveryPositionFile(store, name)
 
     async def run(self) -> None:
         """Deliver notifications until cancelled."""

@@ -41,7 +41,7 @@ class DeliveryPosition(msgspec.Struct, frozen=True, omit_defaults=True):
         return Bookmark(revision=self.revision, timeline=self.timeline)
 
 
-class PositionFile:
+class DeliveryPositionFile:
     """The file that stores the position of the receiver ``name``. ``store`` uses the gateway's own token."""
 
     def __init__(self, store: AsyncClient, name: str) -> None:

@@ -152,7 +152,7 @@ async def test_emptied_local_directory_deletes_nothing_in_the_store(
 def test_decide_returns_the_expected_action_for_each_combination_of_changes() -> None:
     found = {
         (here, there, changed_here, changed_there): decide(
-            here=here, there=there, changed_here=changed_here, changed_there=changed_there, known=True
+            local=here, remote=there, local_changed=changed_here, remote_changed=changed_there, known=True
         ).name
         for here, there, changed_here, changed_there in itertools.product((True, False), repeat=4)
         if (here or not changed_here) and (there or not changed_there)
@@ -168,9 +168,9 @@ def test_decide_returns_the_expected_action_for_each_combination_of_changes() ->
         (False, True, False, False): "REMOVE_THERE",
         (False, False, False, False): "NOTHING",
     }
-    assert decide(here=True, there=True, changed_here=True, changed_there=True, known=False) is SyncAction.KEEP_BOTH
-    assert decide(here=True, there=False, changed_here=True, changed_there=True, known=False) is SyncAction.SEND
-    assert decide(here=False, there=True, changed_here=True, changed_there=True, known=False) is SyncAction.FETCH
+    assert decide(local=True, remote=True, local_changed=True, remote_changed=True, known=False) is SyncAction.KEEP_BOTH
+    assert decide(local=True, remote=False, local_changed=True, remote_changed=True, known=False) is SyncAction.SEND
+    assert decide(local=False, remote=True, local_changed=True, remote_changed=True, known=False) is SyncAction.FETCH
 
 
 @pytest.mark.parametrize("seed", quick_first(3, range(12)))

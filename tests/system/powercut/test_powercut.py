@@ -11,7 +11,7 @@ import pytest
 
 from raftfs.fault_injection.nemesis import Report
 from raftfs.fault_injection.nemesis.machine import clean_up
-from raftfs.fault_injection.powercut.run import Options, run
+from raftfs.fault_injection.powercut.run import PowerCutOptions, run
 from tests.system.powercut.requirements import NEEDS_ROOT
 
 BROKEN = Path(__file__).parent / "broken"
@@ -23,7 +23,9 @@ pytestmark = NEEDS_ROOT
 
 
 def _run(tmp_path: Path, rounds: int, script: Path | None, seed: int, *, move_chunks: bool = False) -> Report:
-    report = run(Options(seed, rounds=rounds, folder=tmp_path / f"{seed}", node_script=script, move_chunks=move_chunks))
+    report = run(
+        PowerCutOptions(seed, rounds=rounds, folder=tmp_path / f"{seed}", node_script=script, move_chunks=move_chunks)
+    )
     print(f"seed {seed}: {report.verdict}, {report.outcomes}, {report.faults}, {report.complaints[:1]}")
     return report
 

@@ -30,18 +30,17 @@ class SyncAction(Enum):
     KEEP_BOTH = "both have changed it"
 
 
-def decide(*, here: bool, there: bool, changed_here: bool, changed_there: bool, known: bool) -> SyncAction:
-    """Return the action for a file that differs between the sides. ``here`` and ``there`` say whether it exists locally
-    and in the store, ``known`` whether the last run recorded it, and ``changed_*`` whether it differs from that
-    record."""
-    if here and there:
-        if known and not changed_here:
+def decide(*, local: bool, remote: bool, local_changed: bool, remote_changed: bool, known: bool) -> SyncAction:
+    """Return the action for a file that differs between the sides. ``local`` and ``remote`` say where it exists,
+    ``known`` whether the last run recorded it, and ``*_changed`` whether it differs from that record."""
+    if local and remote:
+        if known and not local_changed:
             return SyncAction.FETCH
-        return SyncAction.SEND if known and not changed_there else SyncAction.KEEP_BOTH
-    if here:
-        return SyncAction.REMOVE_HERE if known and not changed_here else SyncAction.SEND
-    if there:
-        return SyncAction.REMOVE_THERE if known and not changed_there else SyncAction.FETCH
+        return SyncAction.SEND if known and not remote_changed else SyncAction.KEEP_BOTH
+    if local:
+        return SyncAction.REMOVE_HERE if known and not local_changed else SyncAction.SEND
+    if remote:
+        return SyncAction.REMOVE_THERE if known and not remote_changed else SyncAction.FETCH
     return SyncAction.NOTHING
 
 
@@ -78,15 +77,15 @@ class TwoWayPlan:
         """Plan the action for a file that exists on at least one side."""
         local, entry, known = self.local, self.remote_files.get(name), self.record.files.get(name)
         content = local.content_ids.get(name)
-        changed_here = known is None or content != known.content_id or name in self.record.pending
-        changed_there = known is None or entry is None or entry.revision != known.revision
-        if known is not None and known.content_id and entry is not None and not changed_there:
-            changed_there = whole_file_digest(entry) not in (
+        local_changed = known is None or content != known.content_id or name in self.record.pending
+        remote_changed = known is None or entry is None or entry.revision != known.revision
+        if known is not None and known.content_id and entry is not None and not remote_changed:
+            remote_changed = whole_file_digest(entry) not in (
                 None,
                 known.digest,
             )  # files of one transaction share a revision
         if content is not None and entry is not None:
-            is_same = not changed_here and not changed_there
+            is_same = not local_changed and not remote_changed
             is_alike = entry.size == local.sizes[name] and is_executable(entry.metadata) == content.endswith("x")
             if is_alike and not is_same:
                 try:
@@ -104,8 +103,8 @@ class TwoWayPlan:
                 )
                 return
         action = decide(
-            here=content is not None, there=entry is not None, changed_here=changed_here, changed_there=changed_there,
-            known=known is not None,
+            local=content is not None, remote=entry is not None, local_changed=local_changed,
+            remote_changed=remote_changed, known=known is not None,
         )  # fmt: skip
         for steps, actions in (
             (self.uploads, (SyncAction.SEND, SyncAction.KEEP_BOTH)),
