@@ -154,25 +154,26 @@ EXEMPT_CONSTANTS = {
         "RECLAIM_FREE_PARTS", "RECLAIM_STEP_BYTES", "RECLAIM_STEP_ROWS",
     },
     "storage/time_index": {"_MINUTE_MS"},  # never changes
-    "storage/name_prefetch": {"_NAMES_AT_ONCE", "_NAMES_FEW", "_NAMES_MIN"},
-    "storage/batch_insert": {"_ROWS_AT_ONCE"},
+    "storage/name_prefetch": {"_LARGE_BATCH", "_SMALL_BATCH", "_BATCH_MIN"},
+    "storage/batch_insert": {"_ROWS_PER_INSERT"},
     "storage/namespace": {"PRUNED_INODE"},  # a reserved value in the tables, like ROOT_INODE
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
-    "storage/packs": {"_ALIGNED", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
-    "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_AT_ONCE"},
+    "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_FIRST_READ_BYTES", "NO_PACK"},
+    "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},
     "storage/pieces": {"CHUNK_BYTES"},
     "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
     "storage/repacking": {
-        "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS",
+        "REPACK_LOW_DEAD_PERCENTS", "REPACK_FULL_DEAD_PERCENTS", "_DEAD_PERCENTS_MIN",
         "REPACK_URGENT_PACK_PARTS", "REPACK_SCANNED_ROWS_MAX", "REPACK_FOUND_ROWS_MAX",
-        "REPACK_PLANNED_ROWS_MAX", "REPACK_CORRUPT_ROUNDS", "PLACE_BYTES_MAX",
+        "REPACK_PLANNED_ROWS_MAX", "REPACK_CORRUPT_ROUNDS", "PACKED_LENGTH_MAX",
     },
     "storage/schema": {
         "STATE_READER_CACHE_BYTES", "STATE_SPARE_BYTES", "STATE_WAL_BYTES",
-        "STATE_WRITER_CACHE_BYTES", "ROOT_INODE", "INTEGER_MAX", "_APPLICATION_ID", "_BUSY_S", "_STATEMENTS_CACHED",
+        "STATE_WRITER_CACHE_BYTES", "ROOT_INODE", "INTEGER_MAX", "_APPLICATION_ID", "_BUSY_TIMEOUT_S",
+        "_STATEMENT_CACHE_SIZE",
     },
-    "storage/timelines": {"_ID_BYTES", "_ENDED"},  # the layout of its table
+    "storage/timelines": {"_ID_BYTES", "_ENDED_TERM"},  # the layout of its table
     "files/tree": {"_DIRECTORIES_CACHED_MAX"},
 }  # fmt: skip
 """For each remaining module, the constants that affect only its reads, caches and file layout, but no result."""

@@ -13,7 +13,7 @@ from standardwebhooks import Webhook as Verifier
 
 from raftfs_cli.main import run
 from tests.s3.conftest import Endpoint
-from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import (
+from tests.s3.test_notifications import (
     Receiver,
     configure,
     notifying_gateway,

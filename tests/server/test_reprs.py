@@ -33,4 +33,6 @@ async def test_each_object_describes_itself(tmp_path: Path) -> None:
     assert texts["Node"] == f"<Node n1 of c, {node.url}>"
     assert texts["Replicas"] == "<Replicas of n1, 0 damaged chunks>"
     assert texts["Frontend"] == f"<Frontend {frontend.url} of ['{node.url}']>"
-    assert {"Backfill", "Clocks", "NodeDirectory", "PeerTransport", "Proposals", "Rejoin", "Scrub"} < set(texts)
+    assert {"Backfill", "ClusterClock", "NodeDirectory", "PeerTransport", "ProposalQueue", "Rejoin", "Scrub"} < set(
+        texts
+    )

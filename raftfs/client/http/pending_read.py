@@ -33,7 +33,10 @@ class PendingRead:
         self._request_id = request_id
 
     def __repr__(self) -> str:
-        return f"<PendingRead of {self._target} from {self._connection.node}, {'open' if self._result is None else 'answered'}>"
+        return (
+            f"<PendingRead of {self._target} from {self._connection.node}, "
+            f"{'open' if self._result is None else 'answered'}>"
+        )
 
     def _deliver(self, result: FramedResponse | Exception) -> None:
         self._result = result

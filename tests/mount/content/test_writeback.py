@@ -16,8 +16,8 @@ import pytest
 from raftfs import Client
 from raftfs.mount.content.unsaved_files import default_unsaved_directory, list_unsaved
 from tests.mount.conftest import MountProcess, SharedDirectory
-from tests.mount.test_external_programs_unpack_the_archive import create_sample_tree
 from tests.mount.test_faults import fsync_directory
+from tests.mount.test_programs import create_sample_tree
 
 pytestmark = pytest.mark.cluster
 

@@ -16,7 +16,7 @@ import pytest
 
 from raftfs import Client
 from tests.mount.conftest import MountProcess, SharedDirectory
-from tests.mount.test_external_programs_unpack_the_archive import run_program
+from tests.mount.test_programs import run_program
 
 pytestmark = pytest.mark.cluster
 

@@ -21,8 +21,8 @@ from raftfs.s3.server import S3Config
 from raftfs.testing.ports import free_ports
 from tests.s3.auth.test_scope import call_all_operations
 from tests.s3.conftest import Endpoint
-from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import wait_for
 from tests.s3.test_fast_path import CountingServer, GatewayPair, exchange, signed
+from tests.s3.test_notifications import wait_for
 from tests.server.api.test_fast_path import requires_fast_path
 from tests.support.clusters import SMALL_RESERVE_BYTES
 

@@ -16,7 +16,7 @@ from raftfs.s3.auth.access_keys import AccessKeys
 from raftfs.s3.server import S3Config, S3Server
 from raftfs.testing import LocalCluster
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_objects import error_code
 
 DENIED = ("AccessDenied", "403")
 

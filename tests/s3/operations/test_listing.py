@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_objects import error_code
 
 KEYS = ["a-b", "a/b", "a/b-c", "a/c/d", "a0", "b+c d", "b/1", "b/2", "c", "c/", "ü/\U0001f600", "z&<>"]
 KEYS.remove("c")  # its path is the directory of "c/"

@@ -12,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError, HTTPClientError
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_objects import error_code
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ import pytest
 import urllib3
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_objects import error_code
 from tests.s3.test_fast_path import exchange, signed
 
 KEYS = ["top", "users-old", "users/1/photo", "users/2/photo", "users/é", "users0"]

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
 from tests.s3.operations.test_object_versions import list_history, put, read, set_versioning
 from tests.s3.operations.test_object_versions import versioned as versioned
+from tests.s3.operations.test_objects import error_code
 
 
 def set_tag(s3: Any, bucket: str, value: str, **which: str) -> str | None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_objects import error_code
 
 NOT_CONFIGURED_ERRORS = {
     "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",

@@ -17,7 +17,7 @@ from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
 from tests.s3.conftest import Endpoint
-from tests.s3.operations.test_object_responses_have_all_fields import error_code
+from tests.s3.operations.test_objects import error_code
 
 PARTS = [b"a" * (5 << 20), b"bc"]
 CHECKSUM_FUNCTIONS = {

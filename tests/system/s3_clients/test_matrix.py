@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from raftfs import Client
-from tests.s3.test_bucket_notifications_pass_standard_webhooks_verification import wait_for
+from tests.s3.test_notifications import wait_for
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 from tests.system.s3_clients.conftest import CLIENTS_DIR, FILES, LARGE, MODE, MTIME, Shell

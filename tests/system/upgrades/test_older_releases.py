@@ -22,7 +22,7 @@ from tests.support.clusters import NO_ELECTIONS, wait_caught_up, wait_until
 from tests.support.http_requests import status_of
 from tests.support.next_release import Release
 from tests.support.repository import ROOT
-from tests.system.faults.test_put_on_a_full_disk_raises_and_leaves_no_file import DISK_BYTES, small_disk
+from tests.system.faults.test_full_disk import DISK_BYTES, small_disk
 
 RELEASES = {
     1: "a2d680543e5af8de965ee0ca49ddf0979a1dcec1",

@@ -13,7 +13,7 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.repair.state_transfer import install_state_snapshot
 from raftfs.server.state import Reader, SetSettings, StateMachine
 from tests.server.service.repair.test_state_transfer import build_journal
-from tests.server.service.test_put_on_a_full_disk_raises_and_leaves_no_file import BIG, make_disks_full, poll_free_space
+from tests.server.service.test_full_disk import BIG, make_disks_full, poll_free_space
 from tests.support.three_services import GRACE_S, FakeCluster, fake_cluster, until
 
 SIZE = limits.INLINE_BYTES_MAX

@@ -93,14 +93,14 @@ def files(tmp_path):
 
 def test_patch_adds_no_chunk_and_preserves_the_old_version(files):
     files.put("/f", bytes(1000))
-    before, chunks = files.driver.stat("/f"), files.rows("content_chunk")
+    before, chunks = files.driver.stat("/f"), files.count_rows("content_chunk")
     assert (
         files.driver.do(files.patch_command("/f", 1002, Patch(95, b"0123456789"), Patch(999, b"end"))).code
         is Code.REPLACED
     )
     assert files.read("/f") == bytes(95) + b"0123456789" + bytes(894) + b"end"
     assert files.read("/f", before.revision) == bytes(1000)
-    assert files.rows("content_chunk") == chunks
+    assert files.count_rows("content_chunk") == chunks
     assert [change.kind for change in files.reader.events(before.revision)[0].changes] == ["modified"]
 
 
@@ -127,7 +127,7 @@ def test_compaction_changes_no_file_and_keeps_later_patches(files):
 )  # fmt: skip
 def test_empty_overlapping_or_out_of_range_patches_are_rejected(files, size, patches):
     files.put("/f", bytes(1000))
-    files.driver.refused(files.patch_command("/f", size, *patches), Code.INVALID)
+    files.driver.assert_rejected(files.patch_command("/f", size, *patches), Code.INVALID)
 
 
 def test_patch_is_subject_to_the_same_checks_as_other_writes(files):
@@ -135,22 +135,22 @@ def test_patch_is_subject_to_the_same_checks_as_other_writes(files):
     driver.do(MakeDirectory("/d"))
     files.put("/d/f", bytes(1000))
     driver.do(SetQuota("/d", bytes=1000))
-    driver.refused(files.patch_command("/d/f", 1001, Patch(1000, b"x")), Code.QUOTA_EXCEEDED)
-    driver.refused(files.patch_command("/d/f", 1, Patch(0, b"x"), source="/d"), Code.IS_A_DIRECTORY)
-    driver.refused(files.patch_command("/", 1, Patch(0, b"x"), source="/d/f"), Code.IS_A_DIRECTORY)
-    driver.refused(PatchFile(CommitFile("/d/f", 1), [Patch(0, b"x")]), Code.INVALID)
+    driver.assert_rejected(files.patch_command("/d/f", 1001, Patch(1000, b"x")), Code.QUOTA_EXCEEDED)
+    driver.assert_rejected(files.patch_command("/d/f", 1, Patch(0, b"x"), source="/d"), Code.IS_A_DIRECTORY)
+    driver.assert_rejected(files.patch_command("/", 1, Patch(0, b"x"), source="/d/f"), Code.IS_A_DIRECTORY)
+    driver.assert_rejected(PatchFile(CommitFile("/d/f", 1), [Patch(0, b"x")]), Code.INVALID)
     late = files.patch_command("/d/f", 1000, Patch(0, b"x"))
-    driver.refused(Transaction([], [late, Remove("/missing")]), Code.NOT_FOUND)
-    assert files.rows("patch") == files.rows("series") == 0
+    driver.assert_rejected(Transaction([], [late, Remove("/missing")]), Code.NOT_FOUND)
+    assert files.count_rows("patch") == files.count_rows("series") == 0
     driver.do(SetMetadata("/d/f", {"a": "b"}))
-    driver.refused(late, Code.SOURCE_CHANGED)
-    driver.refused(CompactPatches(files.reader.open("/d/f").content, 1), Code.NOT_FOUND)
+    driver.assert_rejected(late, Code.SOURCE_CHANGED)
+    driver.assert_rejected(CompactPatches(files.reader.open("/d/f").content, 1), Code.NOT_FOUND)
 
 
 def test_compaction_with_a_short_upload_is_rejected(files):
     files.put("/f", bytes(1000))
     files.driver.do(files.patch_command("/f", 1000, Patch(0, b"x")))
-    files.driver.refused(
+    files.driver.assert_rejected(
         CompactPatches(files.reader.open("/f").content, files.upload(bytes(999))), Code.OFFSET_MISMATCH
     )
 
@@ -197,7 +197,7 @@ def test_random_changes_match_a_byte_string_model(files, seed):
             now[source] += more
         elif roll < 0.8:
             if (run := reader.find_inline_run(driver.stat(source).inode, len(now[source]))) is not None:
-                assert driver.do(CompactAppends(run.content, run.offset, files.chunk(run.data))).code is Code.OK
+                assert driver.do(CompactAppends(run.content, run.offset, files.store_chunk(run.data))).code is Code.OK
         elif roll < 0.9:
             if left := sorted(content for content in patched if reader.patched_content(content)):
                 assert files.compact(rng.choice(left)) is Code.OK
@@ -210,7 +210,7 @@ def test_random_changes_match_a_byte_string_model(files, seed):
         for path, revision, data in [*history[-len(now) :], rng.choice(history)]:
             assert files.read(path, revision) == data
             start, stop = sorted(rng.sample(range(len(data) + 1), 2))
-            assert files.content(reader.open(path, revision).content, start, stop) == data[start:stop]
+            assert files.read_content(reader.open(path, revision).content, start, stop) == data[start:stop]
         check_references(reader)
     pages = [reader.export("/", limit=10)]
     while pages[-1].next is not None:
@@ -228,7 +228,7 @@ def test_random_changes_match_a_byte_string_model(files, seed):
         driver.do(Remove(path))
     files.prune()
     tables = ("series", "patch", "patched", "content", "content_share", "content_chunk", "content_freed", "chunk")
-    assert {table: files.rows(table) for table in tables} == dict.fromkeys(tables, 0)
+    assert {table: files.count_rows(table) for table in tables} == dict.fromkeys(tables, 0)
 
 
 def test_export_in_small_pages_covers_every_byte_once(files):

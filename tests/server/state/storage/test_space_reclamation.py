@@ -16,7 +16,7 @@ from raftfs.server.state.storage.pack_writer import PackSizes
 from raftfs.server.state.storage.repacking import DiskPressure
 from tests.server.state.driver import Driver
 from tests.support.host_resources import fill_disk
-from tests.system.faults.test_put_on_a_full_disk_raises_and_leaves_no_file import small_disk
+from tests.system.faults.test_full_disk import small_disk
 
 KIB, MIB = 2**10, 2**20
 
