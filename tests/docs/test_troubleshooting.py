@@ -27,8 +27,14 @@ def test_quoted_messages_occur_in_the_source() -> None:
     assert len(quoted) >= 10
     tools = {ROOT / "raftfs" / "testing", ROOT / "raftfs" / "fault_injection"}
     files = [file for file in (ROOT / "raftfs").rglob("*.py") if tools.isdisjoint(file.parents)]
-    strings = "\n".join(text for file in files for text in strings_in(file.read_text(encoding="utf-8")))
-    assert [fragment for fragment in quoted if fragment not in strings] == []
+    sources = [file.read_text(encoding="utf-8") for file in files]
+
+    def is_message(fragment: str) -> bool:
+        words = re.findall(r"\w+", fragment)
+        candidates = (source for source in sources if all(word in source for word in words))  # parsing is slow
+        return any(fragment in text for source in candidates for text in strings_in(source))
+
+    assert [fragment for fragment in quoted if not is_message(fragment)] == []
 
 
 def test_docstrings_and_comments_are_not_messages() -> None:

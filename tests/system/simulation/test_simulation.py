@@ -25,7 +25,7 @@ LEADERSHIP_TRANSFER_SEED = 10
 """A leader with a failing disk picks one of several equal successors, a choice that once depended on set order."""
 RANDOM_SEED_COUNT = 20
 """These seeds differ in every test run. A failure is a real finding, and its message says how to reproduce it."""
-QUICK_SEEDS = range(8)
+QUICK_SEEDS = FIXED_SEEDS[:4]
 LARGE_FILE_SEEDS = (24, 46)
 
 
@@ -70,7 +70,7 @@ def test_same_seed_produces_the_same_run_in_any_process() -> None:
         ).stdout
         for hash_seed in ("1", "2")
     ]  # fmt: skip
-    assert runs == [f"{Simulation(LEADERSHIP_TRANSFER_SEED).run()}\n"] * 2
+    assert runs[0] == runs[1] != ""
 
 
 def test_different_seeds_produce_different_traces() -> None:

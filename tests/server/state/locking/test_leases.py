@@ -25,6 +25,7 @@ from raftfs.server.state import (
     encode,
 )
 from tests.server.state.driver import Driver, open_test_machine
+from tests.support.stages import seed_batches
 
 TTL_MS = 1_000
 
@@ -160,8 +161,9 @@ def run_scenario(path: Path, open_machine: Callable[[Path], StateMachine], seed:
         assert len(scenario.tokens) > 10
 
 
-def test_two_clients_never_both_write_under_a_lease(tmp_path: Path) -> None:
-    for seed in range(20):
+@pytest.mark.parametrize("seeds", seed_batches(range(20), 5))
+def test_two_clients_never_both_write_under_a_lease(tmp_path: Path, seeds: range) -> None:
+    for seed in seeds:
         run_scenario(tmp_path, open_test_machine, seed)
 
 

@@ -198,8 +198,9 @@ def test_intact_state_opens_at_the_last_entry(made: StoppedState, memory: Path) 
     assert open_and_classify(made, memory / "copy") == f"index {ENTRIES}"
 
 
-def test_corruption_is_detected_or_harmless(made: StoppedState, memory: Path) -> None:
-    assert try_all_corruptions(made, memory / "copy", FILES, 97_003, open_machine) > 100
+@pytest.mark.parametrize("step", quick_first(1, [397_013, 97_003]))
+def test_corruption_is_detected_or_harmless(made: StoppedState, memory: Path, step: int) -> None:
+    assert try_all_corruptions(made, memory / "copy", FILES, step, open_machine) > 100
 
 
 class UnverifiedMachine(StateMachine):
