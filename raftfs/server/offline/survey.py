@@ -242,6 +242,7 @@ _DESCRIPTIONS: Final[dict[type, str]] = {
     commands.UploadAbort: "abort an upload",
     commands.UploadExpire: "delete expired uploads",
     commands.SetClock: "set the cluster's time back",
+    commands.CompactAppends: "CompactAppends",
     commands.SwitchFormat: "switch to data format {0.version}",
 }
 
@@ -252,7 +253,8 @@ def _describe_command(command: commands.Command, result: Result) -> tuple[list[s
         path = result.upload.path
         return [path], f"{command.chunk.length} bytes at offset {command.offset} of the upload to {path}"
     found = (getattr(command, name, None) for name in ("path", "source", "target"))
-    return [path for path in found if path], _DESCRIPTIONS.get(type(command), type(command).__name__).format(command)
+    template = _DESCRIPTIONS.get(type(command), str(command.__struct_config__.tag))
+    return [path for path in found if path], template.format(command)
 
 
 def missing_chunks(reader: Reader, store: Path, read: bool, member: str | None = None) -> dict[bytes, int]:

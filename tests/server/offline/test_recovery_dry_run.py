@@ -26,7 +26,7 @@ from raftfs.server.state import (
     UploadChunk,
     UploadExpire,
 )
-from raftfs.server.state.commands import ChunkRef
+from raftfs.server.state.commands import ChunkRef, ReturnDelegation
 from tests.server.offline.stopped_nodes import (
     BIG_BYTES,
     MEMBERS,
@@ -86,6 +86,12 @@ def test_unapplied_entries_are_reported_with_their_results(tmp_path: Path) -> No
     ]
     assert (found.revision, found.revision_after) == (2, 4)
     assert found.last_entry_ms == found.open_changes[-1].time_ms == 1_012
+
+
+def test_command_without_a_description_is_shown_by_its_tag(tmp_path: Path) -> None:
+    with closing(build_node(tmp_path / "n3")) as log:
+        log.add(ReturnDelegation("/small", 1, 1, []), applied=False)
+    assert [(c.kind, c.text) for c in survey(tmp_path / "n3").open_changes] == [("GiveBack", "GiveBack")]
 
 
 def test_every_command_has_a_description(tmp_path: Path) -> None:
