@@ -33,8 +33,8 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     ),
     (
         "server/consensus/transport/peer_port.py",
-        "\n\n\nclass Welcome(",
-        '\n    colour: str = "red"\n\n\nclass Welcome(',
+        "\n\n\nclass PeerWelcome(",
+        '\n    colour: str = "red"\n\n\nclass PeerWelcome(',
     ),
     (
         "server/consensus/messages.py",
@@ -54,8 +54,8 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     ),
     (
         "server/state/formats.py",
-        "    SwitchVersion: UNDECIDED,\n",
-        f"    SwitchVersion: UNDECIDED,\n    commands.Stamp: {NEXT_FORMAT},\n",
+        "    SwitchFormat: UNDECIDED,\n",
+        f"    SwitchFormat: UNDECIDED,\n    commands.Stamp: {NEXT_FORMAT},\n",
     ),
     (
         "server/state/formats.py",
@@ -80,16 +80,16 @@ NEXT_EDITS: Sequence[SourceEdit] = (
     ),
     (
         "server/state/machine.py",
-        "    def _make_handlers(",
+        "    def _create_handlers(",
         "        from raftfs.server.state.commands import Stamp\n"
         "        self._handlers[Stamp] = self._stamp\n"
         "        self._handlers[MakeDirectory] = self._make_directory\n"
         "\n"
-        "    def _make_handlers(",
+        "    def _create_handlers(",
     ),
     (
         "server/state/machine.py",
-        "    def _refusal(self",
+        "    def _rejection_result(self",
         "    def _stamp(self, command):\n"
         "        self._db.execute('INSERT INTO stamp VALUES (?, ?)', (command.path, self._meta.clock_ms))\n"
         "        return Result(Code.OK, self._meta.revision)\n"
@@ -100,7 +100,7 @@ NEXT_EDITS: Sequence[SourceEdit] = (
         "            self._tree.set_metadata(SetMetadata(command.path, {'label': command.label}))\n"
         "        return made\n"
         "\n"
-        "    def _refusal(self",
+        "    def _rejection_result(self",
     ),
     ("server/state/files/tree.py", 'NOT_FOUND, f"{path} does not exist"', 'NOT_FOUND, f"there is nothing at {path}"'),
     (
