@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.follow.failback_merge import FailbackMerge
 from raftfs_cli.main import main
 
@@ -10,5 +11,5 @@ async def _run(self, roots):
     pass
 
 
-FailbackMerge.run = _run
+override(FailbackMerge, run=_run)
 main()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.follow.target import Standby
 from raftfs_cli.main import main
 
@@ -12,5 +13,5 @@ async def _commit_unhidden(self, marker, txn=None, **options):
     await _commit(self, marker, txn, **options | {"is_hidden": False})
 
 
-Standby.commit = _commit_unhidden
+override(Standby, commit=_commit_unhidden)
 main()

@@ -7,8 +7,13 @@ failure was caused by the bug and not by the injected faults.
 
 from __future__ import annotations
 
+import inspect
+
 import pytest
 
+from raftfs.fault_injection.overrides import OverridingProxy, override
+from raftfs.fault_injection.simulation.environment import plain_pysyncobj
+from raftfs.fault_injection.simulation.planted import catalog, chunk_faults, eviction_faults
 from raftfs.fault_injection.simulation.planted.catalog import PLANTED_BUGS
 from raftfs.testing import Simulation, SimulationFailed
 from tests.support.stages import quick_first
@@ -22,6 +27,25 @@ def test_planted_bug_is_found_within_its_seed_limit(name: str) -> None:
             Simulation(seed, plant=planted.spec).run()
         except SimulationFailed as failure:
             print(f"found by seed {seed}: {failure.rule}")
+            assert "AttributeError" not in failure.detail, "the bug was planted with an outdated name"
             Simulation(seed, plant=planted.without_bug).run()
             return
     pytest.fail(f"{planted.max_seeds} seeds did not find it")
+
+
+def test_methods_of_planted_classes_override_existing_methods() -> None:
+    new_methods = [
+        name
+        for module in (catalog, chunk_faults, eviction_faults, plain_pysyncobj)
+        for _, kind in inspect.getmembers(module, inspect.isclass)
+        if kind.__module__ == module.__name__ and kind.__base__ is not object
+        for name, value in vars(kind).items()
+        if (inspect.isfunction(value) or isinstance(value, property)) and not hasattr(kind.__base__, name)
+    ]
+    assert new_methods == ["_tick_as_if_all_responded"]
+
+
+@pytest.mark.parametrize("replace", [override, OverridingProxy])
+def test_overriding_an_unknown_attribute_raises(replace) -> None:
+    with pytest.raises(AttributeError, match="renamed"):
+        replace(Simulation, renamed=None)

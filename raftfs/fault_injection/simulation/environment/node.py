@@ -24,6 +24,7 @@ from msgspec.structs import replace
 from raftfs.disk import fsync
 from raftfs.disk.space import Space
 from raftfs.errors import CorruptData, StorageFull
+from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.checks.cluster_time import EPOCH_MS
 from raftfs.fault_injection.simulation.checks.guarantees import Oracle
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
@@ -314,8 +315,8 @@ class SimNode:
             open_reader=lambda: self._open_reader(root), clock=SimClock(self.machine, process),
             space=space, hashes=lambda: state.recent_hashes,
         )  # fmt: skip
-        fetcher: Any = self.service.snapshot_fetcher
-        fetcher._space = fetcher._eviction._space = UnscaledSpace(space, self.machine.disk)
+        for user in (self.service.snapshot_fetcher, self.service.snapshot_fetcher._eviction):
+            override(user, _space=UnscaledSpace(space, self.machine.disk))
         await transport.start()
         self._patch_service(self.service)
         await self.service.start()

@@ -9,16 +9,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.checks.guarantees import Oracle
 from raftfs.fault_injection.simulation.checks.large_files import block
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
-from raftfs.fault_injection.simulation.planted.chunk_faults import OverridingProxy
 from raftfs.fault_injection.simulation.workloads.placement import propose_placement, request_member_removal
 from raftfs.server.chunks import FOLDERS, CollectReport, hash_chunk
 from raftfs.server.service.chunk_replication.push import PushResult
@@ -200,10 +200,9 @@ class EvictionScenarios:
     def _pause_eviction(self, *nodes: SimNode, always: bool = False) -> None:
         """Pause eviction on these nodes once they have all confirmations, or with ``always``, before requesting any."""
         for node in nodes:
-            evictor: Any = node.service.evictor
-            evictor._thread = OverridingProxy(
-                evictor._thread, call=partial(self._call_when_resumed, node, evictor._thread, always)
-            )
+            thread = node.service.evictor._thread
+            call = partial(self._call_when_resumed, node, thread, always)
+            override(node.service.evictor, _thread=OverridingProxy(thread, call=call))
 
     async def _call_when_resumed(
         self, node: SimNode, thread: ReaderThread, always: bool, function: Callable[[Reader], Any]
@@ -260,12 +259,12 @@ class _ManualCollector:
     """Takes over a node's garbage collector, so that it collects chunks only when ``collect`` is called."""
 
     def __init__(self, node: SimNode) -> None:
-        self._node, self._collector = node, cast(Any, node.service.collector)
+        self._node, self._collector = node, node.service.collector
         self._store = self._collector._store
         self._pause()
 
     def _pause(self) -> None:
-        self._collector._store = OverridingProxy(self._store, collect=lambda *_: CollectReport(0, 0, 0))
+        override(self._collector, _store=OverridingProxy(self._store, collect=lambda *_: CollectReport(0, 0, 0)))
 
     async def collect(self) -> None:
         async def round_(service: Service) -> None:

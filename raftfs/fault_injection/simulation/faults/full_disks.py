@@ -9,10 +9,11 @@ from __future__ import annotations
 import asyncio
 import random
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 from raftfs.errors import RaftfsError, StorageFull
 from raftfs.fault_injection.checkers.invariants import Violation
+from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
@@ -169,17 +170,15 @@ async def _read_file(service: Service, path: str) -> bytes:
 
 def copy_before_freeing(machine: StateMachine) -> None:
     """Planted bug: repacking frees no space until all live bytes of a pack have been copied."""
-    packs: Any = machine._packs
-    packs.truncate = lambda _number, _size: None
+    override(machine._packs, truncate=lambda _number, _size: None)
 
 
 def reclaim_only_as_leader(service: Service) -> None:
     """Planted bug: a follower does not reclaim space when its own disk is full."""
-    reclaimer: Any = service.reclaimer
-    reclaim = reclaimer.run_round
+    reclaim = service.reclaimer.run_round
 
     async def as_leader() -> None:
         if service.cluster.is_leader:
             await reclaim()
 
-    reclaimer.run_round = as_leader
+    override(service.reclaimer, run_round=as_leader)

@@ -14,6 +14,7 @@ from typing import Any, Final
 from msgspec import structs
 
 from raftfs.errors import RaftfsError, Unavailable, UnknownOutcome
+from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX
 from raftfs.fault_injection.simulation.environment.plain_pysyncobj import StockPySyncObjRaft
 from raftfs.fault_injection.simulation.faults import full_disks
@@ -262,13 +263,13 @@ class TrustsLeaderClock(ClusterClock):
 
 def skip_transaction_rollback(machine: StateMachine) -> None:
     """Planted bug: a rejected transaction keeps the changes that it made before the error."""
-    machine._handlers[Transaction].__self__._roll_back = lambda before: None  # type: ignore[attr-defined]
+    override(machine._handlers[Transaction].__self__, _roll_back=lambda before: None)  # type: ignore[attr-defined]
 
 
 def keep_forgotten_current_version(machine: StateMachine) -> None:
     """Planted bug: deleting the current version of a file from history leaves that version in place."""
     forgetting = machine._handlers[Forget].__self__  # type: ignore[attr-defined]
-    forgetting._restore_previous = lambda _path, _place, _wanted, _past: Result(Code.OK, machine._meta.revision)
+    override(forgetting, _restore_previous=lambda *_: Result(Code.OK, machine._meta.revision))
 
 
 def skip_delegation_recall(service: Service) -> None:
@@ -277,12 +278,12 @@ def skip_delegation_recall(service: Service) -> None:
     async def no_recall(_path: str, _inode: int | None, _timeout_s: float) -> None:
         return
 
-    service.locking._recall_delegation = no_recall  # type: ignore[method-assign, assignment]
+    override(service.locking, _recall_delegation=no_recall)
 
 
 def ignore_delegations(machine: StateMachine) -> None:
     """Planted bug: the state machine grants locks on a file whose locks are delegated."""
-    machine._handlers[LockSet].__self__._reject_if_delegated = lambda _command: None  # type: ignore[attr-defined]
+    override(machine._handlers[LockSet].__self__, _reject_if_delegated=lambda _: None)  # type: ignore[attr-defined]
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:
@@ -296,7 +297,7 @@ def drop_delegated_locks(machine: StateMachine) -> None:
 def ignore_leases(machine: StateMachine) -> None:
     """Planted bug: a mount can still write after its lease has expired."""
     apply = machine._apply_envelope
-    machine._apply_envelope = lambda envelope: apply(envelope and structs.replace(envelope, lease=None))  # type: ignore[method-assign]
+    override(machine, _apply_envelope=lambda envelope: apply(envelope and structs.replace(envelope, lease=None)))
 
 
 def report_divergent_hashes(machine: StateMachine) -> None:
@@ -306,7 +307,7 @@ def report_divergent_hashes(machine: StateMachine) -> None:
 
 def compose_from_stale_source(machine: StateMachine) -> None:
     """Planted bug: a file is composed from the content that its source had when the request started."""
-    machine._tree._check_source = lambda source: None  # type: ignore[method-assign]
+    override(machine._tree, _check_source=lambda source: None)
 
 
 def _is_top_level_name(path: Path) -> bool:

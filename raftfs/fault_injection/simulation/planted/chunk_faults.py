@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Awaitable, Callable, Mapping, Set
+from collections.abc import Callable, Mapping, Set
 from pathlib import Path
-from typing import Any
 
 from msgspec.structs import replace
 
+from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.server.chunks import CollectReport
 from raftfs.server.chunks.store import Data, StagedChunk
@@ -41,41 +41,27 @@ class SkipsGracePeriod(SimChunkStore):
         return super().collect(held, is_referenced, math.inf)
 
 
-class OverridingProxy:
-    """A proxy for an object that overrides some of its attributes."""
-
-    def __init__(self, wrapped: Any, **replaced: Any) -> None:
-        self._wrapped = wrapped
-        self.__dict__ |= replaced
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._wrapped, name)
-
-
 def collect_from_stale_state(service: Service) -> None:
     """Planted bug: garbage collection skips the read barrier, and so may use a stale state."""
 
     async def barrier(*, timeout_s: float) -> int:
         return 0
 
-    collector: Any = service.collector
-    collector._consensus = OverridingProxy(collector._consensus, barrier=barrier)
+    override(service.collector, _consensus=OverridingProxy(service.collector._consensus, barrier=barrier))
 
 
 def skip_resending_old_chunks(service: Service) -> None:
     """Planted bug: the leader commits references to chunks that were pushed long ago, without pushing them again."""
 
-    async def send_again_if_old(moment: float, again: Callable[[], Awaitable[float]]) -> None:
-        pass
+    async def never_resend(copies: object, _resend: object) -> object:
+        return copies
 
-    sender: Any = service.chunk_sender
-    sender.send_again_if_old = send_again_if_old
+    override(service.chunk_sender, resend_if_old=never_resend)
 
 
 def assume_members_have_all_chunks(service: Service) -> None:
     """Planted bug: during a membership change, the leader assumes that every member has every chunk."""
-    members: Any = service.members
-    cluster = members._cluster
+    members, cluster = service.members, service.members._cluster
 
     async def query_statuses() -> dict[str, NodeStatus | None]:
         statuses = await cluster.query_statuses()
@@ -84,5 +70,5 @@ def assume_members_have_all_chunks(service: Service) -> None:
     async def reason_to_keep(*_: object) -> str:
         return ""
 
-    members._cluster = OverridingProxy(cluster, query_statuses=query_statuses)
-    members._last_copies = OverridingProxy(members._last_copies, reason_to_keep=reason_to_keep)
+    override(members, _cluster=OverridingProxy(cluster, query_statuses=query_statuses))
+    override(members, _last_copies=OverridingProxy(members._last_copies, reason_to_keep=reason_to_keep))

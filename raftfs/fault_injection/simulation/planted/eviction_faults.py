@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
+from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
-from raftfs.fault_injection.simulation.planted.chunk_faults import OverridingProxy
 from raftfs.server.service.placement import eviction_rule
 from raftfs.server.service.placement.eviction_rule import CONDITIONS, Condition
 from raftfs.server.service.service import Service
@@ -20,17 +20,16 @@ def _all_except(*omitted: Condition) -> tuple[Condition, ...]:
 
 def _override_confirm(service: Service, confirm: Callable[[bytes], bool]) -> None:
     """Make a node confirm its replicas with ``confirm`` instead of ``ChunkStore.confirm``."""
-    evictor: Any = service.evictor
-    evictor._store = OverridingProxy(evictor._store, confirm=confirm)
+    override(service.evictor, _store=OverridingProxy(service.evictor._store, confirm=confirm))
 
 
 def evict_after_one_confirmation(service: Service) -> None:
-    evictor: Any = service.evictor
+    evictor = service.evictor
 
     async def locate_replicas(digests: Sequence[bytes]) -> tuple[dict[bytes, frozenset[str]], bool]:
         return dict.fromkeys(digests, service.context.consensus.configuration.ids), True
 
-    evictor._replicas = OverridingProxy(evictor._replicas, locate_replicas=locate_replicas)
+    override(evictor, _replicas=OverridingProxy(evictor._replicas, locate_replicas=locate_replicas))
     evictor.conditions = (
         *_all_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed),
         lambda case: bool(case.agreed)
@@ -39,11 +38,11 @@ def evict_after_one_confirmation(service: Service) -> None:
 
 def confirm_without_renewing(service: Service) -> None:
     """Planted bug: confirming a replica neither restarts its grace period nor cancels its pending eviction."""
-    store: Any = service.replicas.store
+    store = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
         marked_s, is_candidate = store._unreferenced[digest[0]].get(digest), digest in store._eviction_candidates
-        found: bool = store.confirm(digest)
+        found = store.confirm(digest)
         if marked_s is not None:
             store._unreferenced[digest[0]][digest] = marked_s
         if is_candidate:
@@ -55,22 +54,22 @@ def confirm_without_renewing(service: Service) -> None:
 
 def confirm_without_reading(service: Service) -> None:
     """Planted bug: a member confirms a replica if the chunk's file exists, without verifying its content."""
-    store: Any = service.replicas.store
+    store = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
         store._note_needed(digest)
-        return bool(store.has(digest))
+        return store.has(digest)
 
     _override_confirm(service, confirm)
 
 
 def confirm_before_durable(service: Service) -> None:
     """Planted bug: a member confirms a replica although the name of the chunk's file may not be durable."""
-    store: Any = service.replicas.store
+    store = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
         store._note_needed(digest)
-        return bool(store.has(digest) and store._verify_or_quarantine(digest, store._path(digest)))
+        return store.has(digest) and store._verify_or_quarantine(digest, store._path(digest))
 
     _override_confirm(service, confirm)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.server.state.commands import Code
 from raftfs.server.state.storage.idempotency import IdempotencyStore
 from raftfs_cli.main import main
@@ -11,5 +12,5 @@ def _remember(self: IdempotencyStore, key: str, fingerprint: bytes, code: Code, 
     pass
 
 
-IdempotencyStore.store_result = _remember  # type: ignore[method-assign]
+override(IdempotencyStore, store_result=_remember)
 main()

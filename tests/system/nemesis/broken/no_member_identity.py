@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs_cli.main import main
 
@@ -13,6 +14,5 @@ def _admit(self: Roster, name: str, uuid: str, fresh: bool) -> str | None:
     return None if name in self.other_members else f"{name!r} is not a member"
 
 
-Roster.admit = _admit  # type: ignore[method-assign]
-Roster.may_vote = property(lambda self: True)  # type: ignore[assignment,method-assign]
+override(Roster, admit=_admit, may_vote=property(lambda self: True))
 main()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.server.state.storage.repacking import Repacker
 from raftfs_cli.main import main
 
@@ -10,5 +11,5 @@ def _step(self: Repacker, *arguments: object, **options: object) -> bool:
     return False
 
 
-Repacker.step = _step  # type: ignore[method-assign]
+override(Repacker, step=_step)
 main()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs_cli.main import main
 
@@ -12,5 +13,5 @@ def _tick(self: ReadIndex) -> None:
         callback(self._state.commit_index)
 
 
-ReadIndex.tick = _tick  # type: ignore[method-assign]
+override(ReadIndex, tick=_tick)
 main()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from raftfs.fault_injection.overrides import override
 from raftfs.server.consensus.core.read_index import ReadIndex, _run_callbacks
 from raftfs_cli.main import main
 
@@ -11,5 +12,5 @@ def _skip_confirmation_round(self: ReadIndex) -> None:
     _run_callbacks(callbacks, self._state.commit_index)
 
 
-ReadIndex._start_round = _skip_confirmation_round  # type: ignore[method-assign]
+override(ReadIndex, _start_round=_skip_confirmation_round)
 main()
