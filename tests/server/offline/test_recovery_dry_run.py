@@ -26,7 +26,7 @@ from raftfs.server.state import (
     UploadChunk,
     UploadExpire,
 )
-from raftfs.server.state.commands import ChunkRef, ReturnDelegation
+from raftfs.server.state.commands import ChunkRef, Claim, ReturnDelegation
 from tests.server.offline.stopped_nodes import (
     BIG_BYTES,
     MEMBERS,
@@ -90,7 +90,7 @@ def test_unapplied_entries_are_reported_with_their_results(tmp_path: Path) -> No
 
 def test_command_without_a_description_is_shown_by_its_tag(tmp_path: Path) -> None:
     with closing(build_node(tmp_path / "n3")) as log:
-        log.add(ReturnDelegation("/small", 1, 1, []), applied=False)
+        log.add(ReturnDelegation("/small", Claim("/lease", 1), 1), applied=False)
     assert [(c.kind, c.text) for c in survey(tmp_path / "n3").open_changes] == [("GiveBack", "GiveBack")]
 
 
