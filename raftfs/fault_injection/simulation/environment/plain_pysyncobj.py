@@ -86,3 +86,6 @@ class StockPySyncObjRaft(Raft):
             self._engine.deliver(peer, type="response_vote", term=message.term)
         elif isinstance(message, m.TimeoutNow):
             self._engine.deliver(peer, type="timeout_now", term=message.term)
+
+    def release_acks(self) -> None:
+        """Do nothing: stock PySyncObj never waits for the disk."""
