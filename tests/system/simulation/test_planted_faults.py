@@ -27,7 +27,8 @@ def test_planted_bug_is_found_within_its_seed_limit(name: str) -> None:
             Simulation(seed, plant=planted.spec).run()
         except SimulationFailed as failure:
             print(f"found by seed {seed}: {failure.rule}")
-            assert "AttributeError" not in failure.detail, "the bug was planted with an outdated name"
+            if "AttributeError" in failure.detail:
+                raise  # planting the bug failed
             Simulation(seed, plant=planted.without_bug).run()
             return
     pytest.fail(f"{planted.max_seeds} seeds did not find it")

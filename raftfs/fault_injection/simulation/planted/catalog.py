@@ -283,7 +283,8 @@ def skip_delegation_recall(service: Service) -> None:
 
 def ignore_delegations(machine: StateMachine) -> None:
     """Planted bug: the state machine grants locks on a file whose locks are delegated."""
-    override(machine._handlers[LockSet].__self__, _reject_if_delegated=lambda _: None)  # type: ignore[attr-defined]
+    guarded: Any = machine._handlers[LockSet]  # see OwnershipGuard.wrap_handlers
+    override(guarded.args[-1].__self__, _reject_if_delegated=lambda _: None)
 
 
 def drop_delegated_locks(machine: StateMachine) -> None:
