@@ -46,7 +46,8 @@ class FaultScheduler:
         self._fault_kinds = list(kinds)
         self._weights = [weight * rng.choice((0.0, 1.0, 1.0, 4.0)) for weight in kinds.values()]
         if only:
-            self._weights = [float(kind.__name__.strip("_") in only) for kind in kinds]
+            chosen = {getattr(self, f"_{name}") for name in only}
+            self._weights = [float(kind in chosen) for kind in kinds]
         elif not any(self._weights):
             self._weights = list(kinds.values())
         self._period_s = rng.choice((0.3, 0.8) if only else (0.1, 0.3, 0.8))
