@@ -128,12 +128,12 @@ def _holders(slot: int) -> list[str]:
 
 async def _run(config: Path) -> None:
     """Run a node. When it leads a cluster without a table, it sets one."""
+    from raftfs.config import NodeConfig
     from raftfs.errors import RaftfsError
     from raftfs.server.node import Node
     from raftfs.server.state import SetPlacement
-    from raftfs.settings import NodeSettings
 
-    async with Node(NodeSettings.load(config)) as node:
+    async with Node(NodeConfig.load(config)) as node:
         # on a busy machine, others would take the place of members that are only slow
         node.service.replicas.pusher.health.silence_timeout_s = _START_S_MAX
         while not (config.parent / "placed").exists():

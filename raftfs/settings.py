@@ -1,8 +1,6 @@
-"""The configuration of a node and of a frontend: the keys, each with its meaning, and the conditions between them.
+"""The configuration of a node and of a frontend, as frozen pydantic models: the keys, and the constraints between them.
 
-Times are in seconds unless a key's name has another unit. Servers read their configuration with msgspec: importing
-pydantic and building its models would take a quarter of their start. ``raftfs.config`` makes pydantic models from the
-same tables; they say what is wrong, and accept other spellings.
+Times are in seconds unless a key's name has another unit. The docstrings of the keys are the configuration reference.
 """
 
 from __future__ import annotations
@@ -10,78 +8,86 @@ from __future__ import annotations
 import ipaddress
 import re
 import tomllib
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Annotated, Any, Final, Self
+from typing import TYPE_CHECKING, Annotated, Any, Final, Self, TypeAlias
 from urllib.parse import urlsplit
 
-from msgspec import Meta, MsgspecError, Struct, convert
-from msgspec.structs import asdict
+from pydantic import BaseModel, BeforeValidator, ConfigDict, Field, ValidationError, model_validator
 
 from raftfs import limits
 from raftfs.disk import text_files
-from raftfs.errors import ConfigError
-from raftfs.net.addresses import (
-    NEEDS_BRACKETS,
-    in_the_clear,
-    is_loopback,
-    lacks_brackets,
-    names_this_machine,
-    split_address,
-)
+from raftfs.errors import ConfigError as ConfigError
+from raftfs.models.validation import wrong_fields
+from raftfs.net.addresses import NEEDS_BRACKETS, lacks_brackets, names_this_machine
+from raftfs.net.addresses import in_the_clear as in_the_clear
+from raftfs.net.addresses import is_loopback as is_loopback
+from raftfs.net.addresses import split_address as split_address
 
-_Name = Annotated[str, Meta(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,62}\Z")]
-LogLevel = Annotated[str, Meta(pattern=r"^(DEBUG|INFO|WARNING|ERROR)\Z")]
-
-_Deadline = Annotated[float, Meta(gt=0, le=limits.REQUEST_DEADLINE_S_MAX)]
+LogLevel = Annotated[
+    str,
+    BeforeValidator(lambda value: value.upper() if isinstance(value, str) else value),
+    Field(pattern=r"^(DEBUG|INFO|WARNING|ERROR)$"),
+]
+_Name = Annotated[str, Field(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$")]
+_Deadline = Annotated[float, Field(gt=0, le=limits.REQUEST_DEADLINE_S_MAX)]
 
 _PUBLIC_URL: Final = r"https?://[^/?#@\s]+((?:/[A-Za-z0-9._~-]+)*)/?"
 _HOST_NAME: Final = r"[^\s/:@?#\[\]]+"
 _ROUTES: Final = ("v1", "ui", "s", "livez", "readyz", "metrics", "openapi.json")
 
 
-def _dump(value: Any) -> Any:
-    if isinstance(value, list):
-        return [_dump(each) for each in value]
-    return value.model_dump() if isinstance(value, Table) else value
+class ConfigModel(BaseModel):
+    """The base class of a configuration file's model and of the models of its TOML tables."""
 
+    # A misplaced access token must not appear in an error's text.
+    model_config = ConfigDict(extra="forbid", frozen=True, defer_build=True, hide_input_in_errors=True)
 
-class Table(Struct, frozen=True, forbid_unknown_fields=True):
-    """A table of a configuration file. Its values cannot be changed."""
+    def __init__(self, /, *values: Any, **keys: Any) -> None:
+        """Assign ``values`` to the fields in order. Raises ValidationError, a ValueError, for invalid keys."""
+        model = type(self)
+        if len(values) > len(model.model_fields):
+            raise TypeError(f"too many positional arguments for {model.__name__}")
+        try:
+            super().__init__(**dict(zip(model.model_fields, values, strict=False)), **keys)
+        except ValidationError as error:
+            error.add_note(wrong_fields(error, model))
+            raise
 
-    def __post_init__(self) -> None:
+    @model_validator(mode="after")
+    def _validate(self) -> Self:
         self._check()
+        return self
 
     def _check(self) -> None:
-        """Raise ValueError if keys do not fit each other."""
+        """Raise ValueError if the keys are inconsistent."""
 
     def model_copy(self, *, update: Mapping[str, Any] | None = None, deep: bool = False) -> Self:
-        """Return a copy with some other values. Named as in pydantic, whose models the tables of the first releases
-        were."""
-        return type(self)(**{**asdict(self), **(update or {})})  # the `replace` of older msgspec skips __post_init__
-
-    def model_dump(self) -> dict[str, Any]:
-        """Return all keys with their values, tables as dicts."""
-        return {name: _dump(value) for name, value in asdict(self).items()}
+        """Return a copy. Unlike pydantic, validate ``update``, so that a copy cannot bypass the security checks."""
+        copy = super().model_copy(update=dict(update or {}), deep=deep)
+        return type(self)(**{name: getattr(copy, name) for name in copy.model_fields_set})
 
     @classmethod
     def load(cls, path: Path) -> Self:
-        """Return the table in a TOML file. Raises ConfigError that names the file, the key and the mistake."""
+        """Read a TOML file. Raises ConfigError, which names the file, the key and the problem."""
         try:
             values = tomllib.loads(text_files.read(path))
         except OSError as error:
             raise ConfigError(f"cannot read configuration {path}: {error.strerror}") from error
         except ValueError as error:
             raise ConfigError(f"configuration {path} is not valid TOML: {error}") from error
+        return cls.from_keys(values, lambda problem: ConfigError(f"configuration {path}: {problem}"))
+
+    @classmethod
+    def from_keys(cls, keys: Mapping[str, Any], make_error: Callable[[str], Exception]) -> Self:
+        """Validate a user's input. Raises ``make_error(message)``, with a message that names the invalid keys."""
         try:
-            return convert(values, cls, dec_hook=lambda kind, value: kind(value))
-        except MsgspecError:
-            from raftfs.config import checked
-
-            return checked(cls, values, lambda wrong: ConfigError(f"configuration {path}: {wrong}"))
+            return cls(**keys)
+        except ValidationError as error:
+            raise make_error(_describe_misplaced_key(error, cls) or wrong_fields(error, cls)) from None
 
 
-class MemberConfig(Table, frozen=True):
+class MemberConfig(ConfigModel):
     """A member of the cluster. Once the cluster has formed, the list only needs to contain this node and some of the
     other members."""
 
@@ -98,7 +104,13 @@ class MemberConfig(Table, frozen=True):
             raise ValueError(f"url {self.url!r} must start with http:// or https://")
 
 
-class PeerTLS(Table, frozen=True):
+if TYPE_CHECKING:
+    _Members: TypeAlias = list[MemberConfig] | Any  # lets callers pass dicts, which pydantic converts
+else:
+    _Members = list[MemberConfig]
+
+
+class PeerTLS(ConfigModel):
     """PEM files for mutual TLS on the peer port."""
 
     cert: Path
@@ -109,7 +121,7 @@ class PeerTLS(Table, frozen=True):
     """CA certificate used to verify the other members."""
 
 
-class ClientTLS(PeerTLS, frozen=True):
+class ClientTLS(PeerTLS):
     """PEM files for TLS on the client port."""
 
     cert: Path
@@ -120,7 +132,7 @@ class ClientTLS(PeerTLS, frozen=True):
     """Reject clients that do not present a certificate issued by `ca`."""
 
 
-class FrontendTLS(Table, frozen=True):
+class FrontendTLS(ConfigModel):
     """PEM files for TLS on a frontend's port."""
 
     cert: Path
@@ -137,7 +149,7 @@ class FrontendTLS(Table, frozen=True):
             raise ValueError("require_client_cert requires ca, the CA that client certificates are verified against")
 
 
-class NodesTLS(Table, frozen=True):
+class NodesTLS(ConfigModel):
     """PEM files for a frontend's TLS connections to the nodes."""
 
     ca: Path
@@ -152,30 +164,30 @@ class NodesTLS(Table, frozen=True):
             raise ValueError("cert and key must be set together")
 
 
-class AuthConfig(Table, frozen=True):
+class AuthConfig(ConfigModel):
     """Access control. If this table is present, even if it is empty, clients must authenticate with an access token or
     a client certificate."""
 
-    root_tokens: list[Annotated[str, Meta(pattern=r"^[0-9a-f]{64}\Z")]] = []
+    root_tokens: list[Annotated[str, Field(pattern=r"^[0-9a-f]{64}$")]] = []
     """SHA-256 hashes of the root tokens, which have all permissions. Use the same list on all nodes."""
     frontends: list[str] = []
     """Certificate names of trusted frontends. Nodes trust these frontends to report a client's certificate and IP
     address."""
-    requests_per_s: Annotated[int, Meta(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
+    requests_per_s: Annotated[int, Field(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
     """Rate limit per client IP address, in requests per second; 0 means unlimited."""
 
 
-class RaftTimes(Table, frozen=True):
+class RaftTimes(ConfigModel):
     """Raft heartbeat and election timing. The minimum election timeout must be at least three heartbeat intervals.
     Raise all three values if the network latency between nodes is high. While machines are overloaded, the timeouts
     increase automatically, by up to a factor of five."""
 
-    heartbeat_ms: Annotated[int, Meta(ge=5, le=5_000)] = 50
+    heartbeat_ms: Annotated[int, Field(ge=5, le=5_000)] = 50
     """Interval between the leader's heartbeats."""
-    election_timeout_ms_min: Annotated[int, Meta(ge=20, le=60_000)] = 400
+    election_timeout_ms_min: Annotated[int, Field(ge=20, le=60_000)] = 400
     """Minimum election timeout. A follower starts an election if it receives no heartbeat for a random time between the
     minimum and the maximum."""
-    election_timeout_ms_max: Annotated[int, Meta(ge=30, le=120_000)] = 800
+    election_timeout_ms_max: Annotated[int, Field(ge=30, le=120_000)] = 800
     """Maximum election timeout. A leader that has no quorum for this long steps down."""
 
     def _check(self) -> None:
@@ -185,7 +197,7 @@ class RaftTimes(Table, frozen=True):
             )
 
 
-class PublicSettings(Table, frozen=True, kw_only=True):
+class PublicConfig(ConfigModel):
     """Keys for a server behind reverse proxies."""
 
     host_names: list[str] = []
@@ -204,22 +216,21 @@ class PublicSettings(Table, frozen=True, kw_only=True):
                 raise ValueError(
                     f"host_names: {name!r} must be a host name such as files.example.org, without a scheme or port"
                 )
-        for each in self.trusted_proxies:
+        for proxy in self.trusted_proxies:
             try:
-                ipaddress.ip_network(each)
+                ipaddress.ip_network(proxy)
             except ValueError as error:
                 raise ValueError(
                     f"trusted_proxies: {error}; use an IP address, or a network such as 10.0.0.0/8"
                 ) from None
 
-    def _shown_at(self) -> str | None:
-        """Return ``public_url``, for a message, if a proxy makes this server reachable for other machines there; else
-        None."""
+    def _exposed_public_url(self) -> str | None:
+        """Describe ``public_url`` for an error message, or return None if other machines cannot reach it."""
         host = urlsplit(self.public_url or "http://localhost").hostname or ""
         return None if names_this_machine(host) else f"public_url {self.public_url}"
 
 
-class NodeSettings(PublicSettings, frozen=True, kw_only=True):
+class NodeConfig(PublicConfig):
     """Configuration of a node."""
 
     id: str
@@ -228,7 +239,7 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
     """Name of the cluster. Connections from nodes of other clusters are rejected."""
     data_dir: Path
     """Directory for the node's data, created if missing."""
-    members: Annotated[list[MemberConfig], Meta(min_length=1, max_length=limits.MEMBERS_MAX)]
+    members: Annotated[_Members, Field(min_length=1, max_length=limits.MEMBERS_MAX)]
     """The members of the cluster, including this node."""
     client_listen: str | None = None
     """host:port on which the HTTP API listens, if it differs from the address that clients use. Default: the address in
@@ -248,32 +259,32 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
     """Raft heartbeat and election timing."""
     request_deadline_s: _Deadline = limits.REQUEST_DEADLINE_S_DEFAULT
     """Timeout for requests that do not set their own deadline."""
-    chunk_grace_s: Annotated[float, Meta(gt=0)] = limits.CHUNK_GRACE_S_DEFAULT
+    chunk_grace_s: Annotated[float, Field(gt=0)] = limits.CHUNK_GRACE_S_DEFAULT
     """Grace period before an unreferenced chunk is deleted. The longest value among the members applies to the whole
     cluster."""
-    upload_expiry_s: Annotated[float, Meta(gt=0)] = limits.UPLOAD_EXPIRY_S_DEFAULT
+    upload_expiry_s: Annotated[float, Field(gt=0)] = limits.UPLOAD_EXPIRY_S_DEFAULT
     """An unfinished upload is deleted after it has received no data for this long."""
-    collect_period_s: Annotated[float, Meta(gt=0)] = limits.COLLECT_PERIOD_S_DEFAULT
+    collect_period_s: Annotated[float, Field(gt=0)] = limits.COLLECT_PERIOD_S_DEFAULT
     """Interval between garbage collection runs, which delete unreferenced chunks."""
-    backfill_period_s: Annotated[float, Meta(gt=0)] = limits.BACKFILL_PERIOD_S_DEFAULT
+    backfill_period_s: Annotated[float, Field(gt=0)] = limits.BACKFILL_PERIOD_S_DEFAULT
     """Interval between checks for chunks that are missing on this node."""
-    backfill_mb_per_s: Annotated[float, Meta(gt=0)] = limits.BACKFILL_MB_PER_S_DEFAULT
+    backfill_mb_per_s: Annotated[float, Field(gt=0)] = limits.BACKFILL_MB_PER_S_DEFAULT
     """Throughput limit for fetching missing chunks in the background, in MB/s."""
-    chunk_memory_bytes: Annotated[int, Meta(ge=0)] = limits.CHUNK_MEMORY_BYTES_DEFAULT
+    chunk_memory_bytes: Annotated[int, Field(ge=0)] = limits.CHUNK_MEMORY_BYTES_DEFAULT
     """Size of the memory cache for chunks that were read from other members and are not stored on this node."""
-    scrub_mb_per_s: Annotated[float, Meta(gt=0)] = limits.SCRUB_MB_PER_S_DEFAULT
+    scrub_mb_per_s: Annotated[float, Field(gt=0)] = limits.SCRUB_MB_PER_S_DEFAULT
     """Throughput limit for scrubbing (reading all data to detect corruption), in MB/s."""
-    scrub_period_days: Annotated[float, Meta(gt=0)] = limits.SCRUB_PERIOD_DAYS_DEFAULT
+    scrub_period_days: Annotated[float, Field(gt=0)] = limits.SCRUB_PERIOD_DAYS_DEFAULT
     """Interval between scrubs, which read all data to detect corruption."""
-    journal_segment_bytes: Annotated[int, Meta(ge=4096, le=2**30)] = limits.JOURNAL_SEGMENT_BYTES
+    journal_segment_bytes: Annotated[int, Field(ge=4096, le=2**30)] = limits.JOURNAL_SEGMENT_BYTES
     """Size of one Raft log segment file. On a disk smaller than 3 GiB, it is capped at 2% of the disk."""
-    verify: Annotated[str, Meta(pattern=r"^(always|once)\Z")] = "always"
+    verify: Annotated[str, Field(pattern=r"^(always|once)$")] = "always"
     """When to verify a chunk's checksum: on every read (`always`), or only on the first (`once`), which is faster but
     can miss later corruption."""
-    reserve_bytes: Annotated[int, Meta(ge=0)] | None = None
+    reserve_bytes: Annotated[int, Field(ge=0)] | None = None
     """Disk space held in reserve so that the node keeps working when the disk is full. Default: 5% of the disk, at most
     1 GiB."""
-    journal_segments_kept: Annotated[int, Meta(ge=2, le=1000)] = limits.JOURNAL_SEGMENTS_KEPT
+    journal_segments_kept: Annotated[int, Field(ge=2, le=1000)] = limits.JOURNAL_SEGMENTS_KEPT
     """Number of old Raft log segments to retain. A member that falls further behind receives a state snapshot
     instead."""
     auto_switch: bool = True
@@ -286,14 +297,14 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
         ids = [member.id for member in self.members]
         peers = [member.peer for member in self.members]
         urls = [member.url for member in self.members]
-        for what, values in (("id", ids), ("peer", peers), ("url", urls)):
+        for key, values in (("id", ids), ("peer", peers), ("url", urls)):
             if len(set(values)) != len(values):
-                raise ValueError(f"two members have the same {what}: {sorted(values)}")
+                raise ValueError(f"two members have the same {key}: {sorted(values)}")
         if self.id not in ids:
             raise ValueError(f"id {self.id!r} is not among the members {ids}")
-        self._check_tls()
+        self._check_security()
 
-    def _check_tls(self) -> None:
+    def _check_security(self) -> None:
         if self.auth is not None and not self.auth.root_tokens and self.client_tls is None:
             raise ValueError(
                 "[auth] without [client_tls] requires root_tokens; otherwise no client could create the first token"
@@ -321,21 +332,21 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
                 f"client address {self.client_address} is not loopback: set [client_tls], or insecure = true if the "
                 "network is private and trusted"
             )
-        if self.auth is None and (away := self._reached_at()) is not None:
+        if self.auth is None and (exposed := self._exposed_address()) is not None:
             raise ValueError(
-                f"{away} is not loopback, so any client that can reach it would have full access: add the line [auth] "
-                "to require a token or a certificate, or set insecure = true if the network is private and trusted"
+                f"{exposed} is not loopback, so any client that can reach it would have full access: add the line "
+                "[auth] to require a token or a certificate, or set insecure = true if the network is private and "
+                "trusted"
             )
         for member in self.members:
-            _check_target(member.url)
+            _check_forwarding_url(member.url)
 
-    def _reached_at(self) -> str | None:
-        """Return where other machines reach the HTTP API, directly or through a proxy, for a message; None if only this
-        machine reaches it."""
+    def _exposed_address(self) -> str | None:
+        """Describe the address at which other machines reach the HTTP API or its proxy; None if they cannot."""
         if not is_loopback(self.client_address):
             return f"client address {self.client_address}"
         host = urlsplit(self.me.url).hostname or ""
-        return self._shown_at() if names_this_machine(host) else f"url {self.me.url}"
+        return self._exposed_public_url() if names_this_machine(host) else f"url {self.me.url}"
 
     @property
     def me(self) -> MemberConfig:
@@ -345,7 +356,7 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
     @property
     def client_address(self) -> str:
         """The ``host:port`` on which the HTTP API listens."""
-        return self.client_listen or _address(self.me.url)
+        return self.client_listen or _host_and_port(self.me.url)
 
     @property
     def peer_address(self) -> str:
@@ -353,18 +364,18 @@ class NodeSettings(PublicSettings, frozen=True, kw_only=True):
         return self.peer_listen or self.me.peer
 
 
-class FrontendSettings(PublicSettings, frozen=True, kw_only=True):
+class FrontendConfig(PublicConfig):
     """Configuration of a frontend."""
 
     listen: str
     """host:port on which the frontend listens."""
-    nodes: Annotated[list[str], Meta(min_length=1)]
+    nodes: Annotated[list[str], Field(min_length=1)]
     """URLs of one or more nodes. The frontend discovers the leader through them."""
     tls: FrontendTLS | None = None
     """TLS for the `listen` address."""
     nodes_tls: NodesTLS | None = None
     """TLS for connections to the nodes."""
-    requests_per_s: Annotated[int, Meta(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
+    requests_per_s: Annotated[int, Field(ge=0, le=limits.REQUESTS_PER_S_MAX)] = 0
     """Rate limit per client IP address, in requests per second; 0 means unlimited."""
     insecure: bool = False
     """Allow listening on and forwarding to non-loopback addresses without TLS, and forwarding to nodes without
@@ -387,37 +398,55 @@ class FrontendSettings(PublicSettings, frozen=True, kw_only=True):
                 "private and trusted"
             )
         for url in self.nodes:
-            _check_target(url)
+            _check_forwarding_url(url)
 
     @property
     def guarded(self) -> bool:
         """True if other machines can reach this frontend. Then it forwards requests only to nodes with access control,
         which decide what each client may do."""
-        return not self.insecure and (not is_loopback(self.listen) or self._shown_at() is not None)
+        return not self.insecure and (not is_loopback(self.listen) or self._exposed_public_url() is not None)
 
 
 def _check_public_url(url: str) -> None:
-    """Raise ValueError if ``public_url`` is not valid, or if its folder could be taken for a route of the API."""
+    """Raise ValueError if ``public_url`` is invalid, or if its path prefix could be mistaken for a route."""
     match = re.fullmatch(_PUBLIC_URL, url)
     if match is None or lacks_brackets(url) or urlsplit(url).port == 0:
         raise ValueError(f"public_url {url!r} is not a URL like https://files.example.org/store")
-    folders = match[1].split("/")[1:]
-    if folders[:1] and folders[0] in _ROUTES:
+    segments = match[1].split("/")[1:]
+    if segments[:1] and segments[0] in _ROUTES:
         raise ValueError(
-            f"the path of public_url {url!r} cannot begin with /{folders[0]}: raftfs has a route of that name"
+            f"the path of public_url {url!r} cannot begin with /{segments[0]}: raftfs has a route of that name"
         )
-    if {".", ".."} & set(folders):
+    if {".", ".."} & set(segments):
         raise ValueError(f"the path of public_url {url!r} cannot contain '.' or '..'")
 
 
-def _address(url: str) -> str:
-    """Return the ``host:port`` in a URL."""
+def _host_and_port(url: str) -> str:
     return url.split("://", 1)[1].split("/", 1)[0]
 
 
-def _check_target(url: str) -> None:
+def _check_forwarding_url(url: str) -> None:
     """Raise ValueError if requests that are forwarded to ``url`` would cross a network without TLS."""
     if in_the_clear(url):
         raise ValueError(
             f"url {url} is not loopback: use https://, or insecure = true if the network is private and trusted"
         )
+
+
+def _describe_misplaced_key(error: ValidationError, model: type[BaseModel]) -> str | None:
+    """Return a message if a top-level key of ``model`` is inside a table, as is every line after a table header."""
+    for detail in error.errors():
+        table, *rest = detail["loc"] or [""]
+        if detail["type"] == "extra_forbidden" and rest and rest[-1] in model.model_fields:
+            header = f"[[{table}]]" if isinstance(rest[0], int) else f"[{table}]"
+            return (
+                f"{rest[-1]} comes after {header}, so TOML treats it as part of that table: move it above the first "
+                "table header"
+            )
+    return None
+
+
+# The names in raftfs.settings, an import alias of this module.
+NodeSettings = NodeConfig
+FrontendSettings = FrontendConfig
+PublicSettings = PublicConfig

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 if TYPE_CHECKING:
-    from raftfs.settings import FrontendSettings, NodeSettings
+    from raftfs.config import FrontendConfig, NodeConfig
 
 _SHELL_EXPANSION: Final = re.compile(r"^~|\$\{?[A-Za-z_]")
 
 
-def for_node(config: NodeSettings) -> list[str]:
+def for_node(config: NodeConfig) -> list[str]:
     found = [*_path_warnings(config)]
     for member in config.members:
         found += _address_warnings(f"peer of {member.id}", member.peer)
@@ -34,13 +34,13 @@ def for_node(config: NodeSettings) -> list[str]:
     )
 
 
-def for_frontend(config: FrontendSettings) -> list[str]:
+def for_frontend(config: FrontendConfig) -> list[str]:
     urls = [problem for url in config.nodes for problem in _url_warnings("nodes", url)]
     return [*_path_warnings(config), *_address_warnings("listen", config.listen), *urls]
 
 
 def _path_warnings(config: object, table: str = "") -> Iterator[str]:
-    for name in getattr(type(config), "__struct_fields__", ()):
+    for name in getattr(type(config), "model_fields", ()):
         value = getattr(config, name)
         if isinstance(value, Path):
             if _SHELL_EXPANSION.search(str(value)) and not os.path.exists(value):

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from raftfs.errors import InvalidRequest
 from raftfs_cli.process import config_warnings
 from raftfs_cli.process.startup import block_cryptography_import, fast_server_imports
 
@@ -18,20 +19,16 @@ if TYPE_CHECKING:
 def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = False) -> None:
     """Run a node until a signal arrives. Raises ConfigError, or the error that stopped the node."""
     with fast_server_imports():
-        from raftfs.settings import NodeSettings
+        from raftfs.config import NodeConfig
 
-        values = NodeSettings.load(config)
+        values = NodeConfig.load(config)
         with block_cryptography_import():
-            from raftfs.server.node import Node, import_rest
-        from raftfs_cli.process.serving import deferred_imports, serve, set_up_logging
-
-    async def wait_for_exit(node: Node) -> None:
-        async with deferred_imports(import_rest):
-            await node.wait()
+            from raftfs.server.node import Node
+        from raftfs_cli.process.serving import serve, set_up_logging
 
     set_up_logging(values.log_level, log_format, values.id)
     _log_config_warnings(config_warnings.for_node(values))
-    serve(Node(values), wait_for_exit, exit_with_stdin)
+    serve(Node(values), Node.wait, exit_with_stdin)
 
 
 def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", exit_with_stdin: bool = False) -> None:
@@ -39,17 +36,14 @@ def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", ex
     with fast_server_imports():
         import asyncio
 
+        from raftfs.config import FrontendConfig
         from raftfs.server.frontend import Frontend
-        from raftfs.settings import FrontendSettings
         from raftfs_cli.process.serving import serve, set_up_logging
 
     if isinstance(config, Path):
-        values = FrontendSettings.load(config)
+        values = FrontendConfig.load(config)
     else:
-        from raftfs.config import checked
-        from raftfs.errors import InvalidRequest
-
-        values = checked(FrontendSettings, config, InvalidRequest)
+        values = FrontendConfig.from_keys(config, InvalidRequest)
     set_up_logging(values.log_level, log_format, "frontend")
     _log_config_warnings(config_warnings.for_frontend(values))
 

@@ -14,18 +14,17 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import Awaitable, Callable
 from types import TracebackType
 from typing import Any, Final, Protocol, Self, TypeVar
 
 from raftfs import limits
 from raftfs.errors import RaftfsError
-from raftfs_cli.process.startup import gc_paused
 from raftfs_cli.process.systemd import SystemdNotifier
 
 log = logging.getLogger("raftfs")
 
-_IMPORT_DELAY_S: Final = 10.0  # other servers on this machine may be starting at the same time
+
 _SHUTDOWN_S_MAX: Final = 10.0
 _GC_THRESHOLD_OBJECTS: Final = 10_000
 _GC_PERIOD_S: Final = 15.0
@@ -148,22 +147,6 @@ async def _serve_and_notify(
         reporting.cancel()
         collecting.cancel()
         manager.notify_stopping()
-
-
-@contextlib.asynccontextmanager
-async def deferred_imports(work: Callable[[], None]) -> AsyncIterator[None]:
-    """Run ``work``, which imports more modules, in a thread a few seconds after start-up."""
-
-    async def work_later() -> None:
-        await asyncio.sleep(_IMPORT_DELAY_S)
-        with gc_paused():
-            await asyncio.to_thread(work)
-
-    working = asyncio.create_task(work_later(), name="import")
-    try:
-        yield
-    finally:
-        working.cancel()
 
 
 def _reload_certificates(manager: SystemdNotifier, running: ManagedServer) -> None:

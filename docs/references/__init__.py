@@ -14,14 +14,14 @@ from pathlib import Path
 import raftfs.backup
 from bench import report
 from docs.references import alerts, commands, http, limits, python, settings
-from raftfs.settings import FrontendSettings, NodeSettings
+from raftfs.config import FrontendConfig, NodeConfig
 
 DOCS = Path(__file__).parents[1]
 PARTS: dict[str, Callable[[], str]] = {
     "alerts": alerts.render_alerts,
     "commands": commands.render_commands,
-    "node keys": partial(settings.render_settings, NodeSettings),
-    "frontend keys": partial(settings.render_settings, FrontendSettings),
+    "node keys": partial(settings.render_settings, NodeConfig),
+    "frontend keys": partial(settings.render_settings, FrontendConfig),
     "limits": limits.render_limits,
     "routes": http.render_routes,
     "headers": http.render_headers,

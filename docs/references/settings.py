@@ -1,4 +1,4 @@
-"""The keys of a configuration file, from the fields of raftfs/settings.py."""
+"""The keys of a configuration file, from the fields of raftfs/config.py."""
 
 from __future__ import annotations
 
@@ -8,17 +8,16 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-import raftfs.settings
+import raftfs.config
 from docs.references.http import schema_text
 from docs.references.markdown import escape, join, table
 from docs.references.python import attributes
-from raftfs.config import model
-from raftfs.settings import Table
+from raftfs.config import ConfigModel
 
 
-def render_settings(kind: type[Table]) -> str:
+def render_settings(kind: type[ConfigModel]) -> str:
     """Return a table of the keys, followed by a section for each nested TOML table."""
-    schema = model(kind).model_json_schema()
+    schema = kind.model_json_schema()
     sections = (
         join(f"### `{head}`", escape(inspect.getdoc(inner) or ""), _render_keys(schema["$defs"][inner.__name__], inner))
         for head, inner in _nested_tables(schema)
@@ -26,7 +25,7 @@ def render_settings(kind: type[Table]) -> str:
     return join(_render_keys(schema, kind), *sections)
 
 
-def _render_keys(schema: dict[str, Any], kind: type[Table]) -> str:
+def _render_keys(schema: dict[str, Any], kind: type[ConfigModel]) -> str:
     """Return the table of the keys, the required ones first."""
     meanings = {name: words for name, _, words in reversed([*attributes(kind)])}
     rows = [
@@ -37,11 +36,11 @@ def _render_keys(schema: dict[str, Any], kind: type[Table]) -> str:
     return table(("key", "description", "type", "default"), rows)
 
 
-def _nested_tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[Table]]]:
+def _nested_tables(schema: dict[str, Any]) -> Iterator[tuple[str, type[ConfigModel]]]:
     """Yield (TOML header, class) for each key whose value is a table."""
     for name, field in schema["properties"].items():
         if made_of := _model_name(field):
-            yield f"[[{name}]]" if field.get("type") == "array" else f"[{name}]", getattr(raftfs.settings, made_of)
+            yield f"[[{name}]]" if field.get("type") == "array" else f"[{name}]", getattr(raftfs.config, made_of)
 
 
 def _model_name(field: dict[str, Any]) -> str | None:

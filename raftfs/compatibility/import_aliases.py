@@ -43,6 +43,7 @@ ALIASES: Final = {
     "service.node": "server.node",
     "service.recovery": "server.offline.recovery",
     "service.survey": "server.offline.survey",
+    "config": "settings",
     "sockets": "net.sockets",
     "space": "disk.space",
     "state": "server.state",

@@ -4,11 +4,10 @@ it leaves an even older one installed."""
 from __future__ import annotations
 
 import re
-from importlib.util import find_spec
-from pathlib import Path
 from typing import Final
 
 import aiohttp
+import pydantic
 
 from raftfs.errors import ConfigError
 
@@ -19,21 +18,12 @@ for what older pydantic versions lack."""
 
 def check_library_versions() -> None:
     """Raise ConfigError if a library is too old."""
-    for name, version in (("aiohttp", aiohttp.__version__), ("pydantic", _pydantic_version())):
+    for name, version in (("aiohttp", aiohttp.__version__), ("pydantic", pydantic.VERSION)):
         if parse_version(version) < parse_version(MINIMUM_VERSIONS[name]):
             raise ConfigError(
                 f"{name} {version} is installed, and a server needs {MINIMUM_VERSIONS[name]} or newer; "
                 f"run: pip install '{name}>={MINIMUM_VERSIONS[name]}'"
             )
-
-
-def _pydantic_version() -> str:
-    """Return pydantic's version without importing it, which would add 0.1 s to a server's startup."""
-    spec = find_spec("pydantic")
-    assert spec is not None, "raftfs depends on it"
-    assert spec.origin is not None, "it is a package with files"
-    found = re.search(r"^VERSION = ['\"](.+)['\"]", Path(spec.origin).with_name("version.py").read_text(), re.MULTILINE)
-    return MINIMUM_VERSIONS["pydantic"] if found is None else found[1]
 
 
 def parse_version(version: str) -> list[int]:

@@ -10,11 +10,11 @@ import math
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from email.utils import formatdate
 from functools import lru_cache, partial
-from types import SimpleNamespace
 from typing import Any, Final
 
 import msgspec
 from multidict import CIMultiDict
+from pydantic import BaseModel
 
 from raftfs.errors import RaftfsError
 from raftfs.http import header_names
@@ -26,14 +26,13 @@ http_date: Final = lru_cache(1024)(partial(formatdate, usegmt=True))
 """Format seconds since the epoch as an HTTP date."""
 
 
-def _encode_namespace(value: object) -> dict[str, Any]:
-    """Convert a SimpleNamespace to a dict, because msgspec cannot encode it directly."""
-    if isinstance(value, SimpleNamespace):
-        return vars(value)
+def _dump_model(value: object) -> dict[str, Any]:
+    if isinstance(value, BaseModel):
+        return value.model_dump(by_alias=True)
     raise NotImplementedError(f"{type(value).__name__} cannot be encoded as JSON")
 
 
-_encode_json: Final = msgspec.json.Encoder(enc_hook=_encode_namespace).encode
+_encode_json: Final = msgspec.json.Encoder(enc_hook=_dump_model).encode
 
 
 class Response:
@@ -57,7 +56,7 @@ class Response:
 
 
 def json_response(value: Any, *, status: int = 200, headers: dict[str, str] | None = None) -> Response:
-    """Return a JSON response that caches must not store. Accepts SimpleNamespace and anything that msgspec encodes."""
+    """Return a JSON response that caches must not store. Accepts pydantic models and whatever msgspec encodes."""
     headers = {"Cache-Control": "no-store", **(headers or {})}
     return Response(_encode_json(value), status=status, headers=headers, content_type="application/json")
 

@@ -25,7 +25,7 @@ from raftfs.errors import ConfigError
 from raftfs.limits import CERTIFICATE_WARNING_S, PEM_BYTES_MAX, TLS_LOOK_S, TLS_WARN_S
 
 if TYPE_CHECKING:
-    from raftfs.settings import ClientTLS, FrontendTLS, NodesTLS, PeerTLS
+    from raftfs.config import ClientTLS, FrontendTLS, NodesTLS, PeerTLS
 
 log = logging.getLogger(__name__)
 

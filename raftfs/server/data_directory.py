@@ -18,7 +18,7 @@ from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import TermFile
 
 if TYPE_CHECKING:
-    from raftfs.settings import NodeSettings
+    from raftfs.config import NodeConfig
 
 _IDENTITY_FILE: Final = "node.json"
 
@@ -31,7 +31,7 @@ class Identity(msgspec.Struct, frozen=True):
     id: str
     cluster_id: str
 
-    def check_matches(self, config: NodeSettings) -> None:
+    def check_matches(self, config: NodeConfig) -> None:
         if (self.id, self.cluster_id) != (config.id, config.cluster_id):
             raise ConfigError(
                 f"data_dir {config.data_dir.absolute()} belongs to member {self.id!r} of cluster {self.cluster_id!r}, "
@@ -98,7 +98,7 @@ def write_identity(data_dir: Path, identity: Identity) -> None:
     fsync.write_durably(data_dir / _IDENTITY_FILE, msgspec.json.encode(_StoredIdentity.of(identity)))
 
 
-def check_identity(config: NodeSettings, new_uuid: Callable[[], uuid.UUID] = uuid.uuid4) -> str:
+def check_identity(config: NodeConfig, new_uuid: Callable[[], uuid.UUID] = uuid.uuid4) -> str:
     """Return the UUID of the node's data directory, creating an identity first if the directory is new. Raises
     ConfigError if the directory belongs to another member, or CorruptData if its record of votes is lost."""
     identity, term = read_identity(config.data_dir), config.data_dir / "journal" / "term"

@@ -26,7 +26,6 @@ import tomli_w
 from raftfs.client.procfs import command_of, directory_of, holder_of
 from raftfs.errors import ConfigError, NotFound
 from raftfs.net.tokens import digest_of, read_or_create_token
-from raftfs.settings import FrontendSettings, NodeSettings
 from raftfs.testing.ports import HOST, PORTS_PER_BLOCK, free_block
 from raftfs.wording import plural
 
@@ -148,6 +147,8 @@ class ClusterLayout:
 
     def write(self) -> None:
         """Write cluster.json and all configuration files. Raise ConfigError for options that NodeConfig rejects."""
+        from raftfs.config import FrontendConfig, NodeConfig  # slow; ``raftfs dev status`` and ``down`` do not need it
+
         self.dir.mkdir(mode=0o700, parents=True, exist_ok=True)
         if self.tls:
             self._write_certificates()
@@ -156,14 +157,14 @@ class ClusterLayout:
             values: dict[str, Any] = {"id": node, "cluster_id": self.cluster_id, "data_dir": str(self.data_dir(node))}
             values |= {"reserve_bytes": _RESERVE_BYTES, **self.options}
             self._write_config(node, {**values, **self._node_tls(node), **self._auth_config(), "members": members})
-            NodeSettings.load(self.config_file(node))
+            NodeConfig.load(self.config_file(node))
         if self.s3:
             self.server_dir(S3).mkdir(mode=0o700, exist_ok=True)
-        common = {key: value for key, value in self.options.items() if key in FrontendSettings.__struct_fields__}
+        common = {key: value for key, value in self.options.items() if key in FrontendConfig.model_fields}
         nodes = [member["url"] for member in members]
         values = {**common, "listen": f"{HOST}:{self.port}", "nodes": nodes, **self._frontend_tls()}
         self._write_config(FRONTEND, values)
-        FrontendSettings.load(self.config_file(FRONTEND))
+        FrontendConfig.load(self.config_file(FRONTEND))
         values = asdict(self) | {"version": 1}
         del values["dir"]  # the directory may be moved
         _manifest_path(self.dir).write_text(json.dumps(values, indent=2) + "\n", encoding="utf-8")

@@ -6,6 +6,7 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
 import tomli_w
 
 from raftfs.testing.ports import free_ports
@@ -48,6 +49,11 @@ def test_importing_the_package_imports_no_slow_modules() -> None:
     assert slow_imports_of("import raftfs, raftfs.client") == set()
 
 
+@pytest.mark.parametrize("module", ["raftfs.server.state", "raftfs.testing"])
+def test_module_does_not_import_pydantic(module: str) -> None:
+    assert "pydantic" not in slow_imports_of(f"import {module}")
+
+
 def test_client_imports_only_its_own_dependencies() -> None:
     assert slow_imports_of("import raftfs; raftfs.connect(); raftfs.AsyncClient()") == CLIENT_IMPORTS
 
@@ -68,15 +74,13 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
     member = {"id": "n1", "peer": f"127.0.0.1:{peer}", "url": f"http://127.0.0.1:{http}"}
     config = {"id": "n1", "cluster_id": "c", "data_dir": str(tmp_path / "data"), "members": [member]}
     assert SLOW_IMPORTS - slow_imports_of_server(tmp_path, "node", config) == {
-        "cryptography", "pydantic", "raftfs.backup", "raftfs.client.doctor", "raftfs.config", "raftfs.models",
-        "raftfs.testing", "rich", "tomli_w", "typer",
+        "cryptography", "raftfs.backup", "raftfs.client.doctor", "raftfs.testing", "rich", "tomli_w", "typer",
     }  # fmt: skip
 
 
 def test_frontend_imports_only_what_it_needs(tmp_path: Path) -> None:
     config = {"listen": f"127.0.0.1:{free_ports(1)[0]}", "nodes": ["http://127.0.0.1:1"]}
-    by_asyncio = {"dataclasses"} if sys.version_info >= (3, 14) else set()
-    assert slow_imports_of_server(tmp_path, "frontend", config) - by_asyncio == {
-        "aiohttp", "asyncio", "inspect", "msgspec", "multidict", "prometheus_client", "raftfs.server.frontend",
-        "raftfs.http", "ssl", "uvloop", "yarl",
+    assert slow_imports_of_server(tmp_path, "frontend", config) == {
+        *CLIENT_IMPORTS, "msgspec", "prometheus_client", "raftfs.config", "raftfs.http", "raftfs.server.frontend",
+        "uvloop",
     }  # fmt: skip

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
+from raftfs.config import FrontendConfig
 from raftfs.disk import text_files
 from raftfs.errors import ConfigError
 from raftfs.net.tokens import digest_of, make_token, read_or_create_token, read_token
-from raftfs.settings import FrontendSettings
 
 ENCODINGS = ["utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-be"]
 CONFIG = 'listen = "127.0.0.1:1"\nnodes = ["http://127.0.0.1:1"] # größer\n'
@@ -24,7 +24,7 @@ def test_every_reader_accepts_every_encoding_and_line_ending(tmp_path: Path, enc
     file.write_bytes(f"{token} {end}{end}".encode(encoding))
     assert read_token(f"@{file}") == read_or_create_token(file) == token
     file.write_bytes(CONFIG.replace("\n", end).encode(encoding))
-    assert FrontendSettings.load(file).nodes == ["http://127.0.0.1:1"]
+    assert FrontendConfig.load(file).nodes == ["http://127.0.0.1:1"]
 
 
 @pytest.mark.parametrize(
@@ -39,7 +39,7 @@ def test_invalid_text_is_rejected_with_its_cause(tmp_path: Path, data: bytes, ca
     file = tmp_path / "file"
     file.write_bytes(data)
     with pytest.raises(ConfigError, match=f"{file}.*{cause}"):
-        FrontendSettings.load(file)
+        FrontendConfig.load(file)
     for read in (read_or_create_token, lambda path: read_token(f"@{path}")):
         with pytest.raises(ConfigError, match=f"{file}.*{cause}"):
             read(file)

@@ -12,13 +12,13 @@ import raftfs
 from docs import references
 from docs.references.limits import format_limit
 from docs.references.python import attributes
-from raftfs import limits, settings
+from raftfs import config, limits
 from raftfs.client.api.leases import AsyncLease
 from raftfs.client.api.open_files import BinaryMode, Opening, TextMode
 from raftfs.client.http.body import Body, SeekableBody
 from raftfs.client.options import Configured
+from raftfs.config import ConfigModel, FrontendConfig, NodeConfig, RaftTimes
 from raftfs.http.request import ConnectionPeer
-from raftfs.settings import FrontendSettings, NodeSettings, RaftTimes, Table
 from tests.support.repository import ROOT
 
 
@@ -28,8 +28,8 @@ def undocumented_keys(kind: type[object]) -> set[str]:
 
 
 def test_every_configuration_key_is_documented() -> None:
-    kinds = [kind for kind in vars(settings).values() if isinstance(kind, type) and issubclass(kind, Table)]
-    assert {NodeSettings, FrontendSettings, RaftTimes} < set(kinds)
+    kinds = [kind for kind in vars(config).values() if isinstance(kind, type) and issubclass(kind, ConfigModel)]
+    assert {NodeConfig, FrontendConfig, RaftTimes} < set(kinds)
     assert {kind.__name__: keys for kind in kinds if (keys := undocumented_keys(kind))} == {}
     assert "address" in undocumented_keys(ConnectionPeer)  # it has comments instead of docstrings
 

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import sys
 import tomllib
-from pathlib import Path
 
-import aiohttp
 import pytest
 
 from raftfs.config import FrontendConfig
@@ -19,20 +16,15 @@ from tests.support.repository import ROOT
 PROJECT = ROOT / "pyproject.toml"
 
 
-@pytest.mark.parametrize(("library", "version"), [("pydantic", "2.8.2"), ("aiohttp", "3.13.3")])
+@pytest.mark.parametrize(
+    ("library", "attribute", "version"), [("pydantic", "VERSION", "2.8.2"), ("aiohttp", "__version__", "3.13.3")]
+)
 async def test_outdated_library_fails_startup_with_an_upgrade_hint(
-    monkeypatch: pytest.MonkeyPatch, tmp_path: Path, library: str, version: str
+    monkeypatch: pytest.MonkeyPatch, library: str, attribute: str, version: str
 ) -> None:
     here, node = free_ports(2)
     frontend = Frontend(FrontendConfig(listen=f"127.0.0.1:{here}", nodes=[f"http://127.0.0.1:{node}"]))
-    if library == "aiohttp":
-        monkeypatch.setattr(aiohttp, "__version__", version)
-    else:  # servers read pydantic's version without importing it
-        (tmp_path / library).mkdir()
-        (tmp_path / library / "__init__.py").touch()
-        (tmp_path / library / "version.py").write_text(f"VERSION = '{version}'\n")
-        monkeypatch.delitem(sys.modules, library)
-        monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(f"{library}.{attribute}", version)
     with pytest.raises(ConfigError, match=rf"{version} is installed.*pip install '{library}>="):
         async with frontend:
             pass

@@ -1,27 +1,19 @@
-"""Server configuration: msgspec parses it at startup, and pydantic explains validation errors."""
+"""Configuration files: the accepted spellings, and the messages for invalid keys."""
 
 from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 import tomli_w
 
-from raftfs.config import NodeConfig, checked
+from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.errors import ConfigError
-from raftfs.settings import FrontendSettings, MemberConfig, NodeSettings, Table
 
 MEMBER = {"id": "n1", "peer": "127.0.0.1:7501", "url": "http://127.0.0.1:7401"}
 MINIMAL: dict[str, Any] = {"id": "n1", "cluster_id": "c", "data_dir": "d", "members": [MEMBER]}
 FRONTEND: dict[str, Any] = {"listen": "127.0.0.1:7400", "nodes": ["http://127.0.0.1:7401"]}
-FILES = {"cert": "c", "key": "k", "ca": "a"}
-FULL = MINIMAL | {
-    "members": [MEMBER | {"url": "https://127.0.0.1:7401"}], "peer_tls": FILES, "client_tls": FILES,
-    "auth": {"root_tokens": [64 * "a"]}, "times": {"heartbeat_ms": 60}, "scrub_mb_per_s": 3, "verify": "once",
-    "log_level": "ERROR",
-}  # fmt: skip
 
 
 def write_config(tmp_path: Path, values: dict[str, Any]) -> Path:
@@ -31,23 +23,12 @@ def write_config(tmp_path: Path, values: dict[str, Any]) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("kind", "values"),
-    [
-        (NodeSettings, MINIMAL), (NodeSettings, FULL), (FrontendSettings, FRONTEND),
-        (FrontendSettings, FRONTEND | {"listen": "0.0.0.0:7400", "tls": FILES, "nodes_tls": FILES}),
-    ],
-)  # fmt: skip
-def test_msgspec_and_pydantic_read_the_same(kind: type[Table], values: dict[str, Any]) -> None:
-    quick = msgspec.convert(values, kind, dec_hook=lambda kind, value: kind(value))
-    assert quick == checked(kind, values, ValueError)
-
-
-@pytest.mark.parametrize(
     ("wrong", "says"),
     [
         ({"id": "n2"}, "id 'n2' is not among the members"),
         ({"cluster_id": "c\n"}, "cluster_id: must be 1 to 63 letters, digits"),
         ({"member": 1}, "member: unknown field; did you mean members?"),
+        ({"self": 1}, "self: unknown field"),
         ({"members": []}, "members: must have at least 1 item"),
         ({"public_url": "ftp://x"}, "public_url 'ftp://x' is not a URL"),
         ({"times": {"heartbeat_ms": 400}}, "times: the timeouts must satisfy 3 * heartbeat_ms"),
@@ -66,7 +47,7 @@ def test_msgspec_and_pydantic_read_the_same(kind: type[Table], values: dict[str,
 def test_invalid_node_configuration_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
     file = write_config(tmp_path, MINIMAL | wrong)
     with pytest.raises(ConfigError) as found:
-        NodeSettings.load(file)
+        NodeConfig.load(file)
     assert found.value.detail.startswith(f"configuration {file}: {says}")
 
 
@@ -84,29 +65,11 @@ def test_invalid_node_configuration_is_explained(wrong: dict[str, Any], says: st
 def test_invalid_frontend_configuration_is_explained(wrong: dict[str, Any], says: str, tmp_path: Path) -> None:
     file = write_config(tmp_path, FRONTEND | wrong)
     with pytest.raises(ConfigError) as found:
-        FrontendSettings.load(file)
+        FrontendConfig.load(file)
     assert found.value.detail.startswith(f"configuration {file}: {says}")
 
 
 def test_lowercase_levels_and_numeric_strings_are_accepted(tmp_path: Path) -> None:
     values = MINIMAL | {"log_level": "debug", "scrub_mb_per_s": "7"}
-    found = NodeSettings.load(write_config(tmp_path, values))
+    found = NodeConfig.load(write_config(tmp_path, values))
     assert (found.log_level, found.scrub_mb_per_s) == ("DEBUG", 7.0)
-
-
-def test_node_config_converts_strings_and_dicts() -> None:
-    config = NodeConfig(**MINIMAL, times={"heartbeat_ms": 60})
-    assert (config.data_dir, config.members, config.times.heartbeat_ms) == (Path("d"), [MemberConfig(**MEMBER)], 60)
-    assert config.client_address == "127.0.0.1:7401"
-    with pytest.raises(ValueError, match="request_deadline_s: must be greater than 0"):
-        NodeConfig(**MINIMAL, request_deadline_s=0)
-
-
-def test_node_config_supports_model_dump_and_model_copy() -> None:
-    config = NodeConfig(**FULL)
-    assert NodeConfig(**config.model_dump()) == config
-    assert config.model_dump()["members"] == FULL["members"]
-    other = config.model_copy(update={"data_dir": "e"})
-    assert (other.data_dir, other.members, config.data_dir) == (Path("e"), config.members, Path("d"))
-    with pytest.raises(ValueError, match="is not among the members"):
-        config.model_copy(update={"id": "n9"})

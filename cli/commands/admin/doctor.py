@@ -50,11 +50,11 @@ async def _diagnose(client: AsyncClient, local: list[Finding]) -> Diagnosis:
 
 def _check_local_node_config(config: Path) -> list[Finding]:
     from raftfs.client.doctor import Finding
+    from raftfs.config import NodeConfig
     from raftfs.server.offline.check import check_files
-    from raftfs.settings import NodeSettings
 
     try:
-        notes = check_files(NodeSettings.load(config))
+        notes = check_files(NodeConfig.load(config))
     except RaftfsError as error:
         do = (
             "fix this before restarting the node, or it will fail to start; `raftfs node check --files` repeats only "

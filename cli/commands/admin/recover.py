@@ -21,8 +21,8 @@ from raftfs_cli.terminal import output
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
+    from raftfs.config import NodeConfig
     from raftfs.server.offline.recovery import Lost, Recovery, Survey, Survivor
-    from raftfs.settings import NodeSettings
 
 
 def recover(
@@ -103,16 +103,16 @@ def _log_errors_only() -> Iterator[None]:
         logger.setLevel(before)
 
 
-def resolve_data_dir(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeSettings | None]:
+def resolve_data_dir(config: Path | None, data_dir: Path | None) -> tuple[Path, NodeConfig | None]:
     """Return a node's data directory, and its settings if --config is given."""
-    from raftfs.settings import NodeSettings
+    from raftfs.config import NodeConfig
 
     if (config is None) == (data_dir is None):
         raise typer.BadParameter("specify either --config FILE or --data-dir DIRECTORY")
     if config is None:
         assert data_dir is not None
         return data_dir, None
-    values = NodeSettings.load(config)
+    values = NodeConfig.load(config)
     return values.data_dir, values
 
 

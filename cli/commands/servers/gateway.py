@@ -24,9 +24,9 @@ Insecure = Annotated[bool, typer.Option("--insecure", help="Allow connections fr
 
 def load_tls_credentials(listen: str, cert: Path | None, key: Path | None, *, insecure: bool) -> Credentials | None:
     """Return the listener's TLS credentials, or None without TLS. Raises BadParameter and ConfigError."""
+    from raftfs.config import FrontendTLS
     from raftfs.net.addresses import is_loopback
     from raftfs.net.tls import frontend_credentials
-    from raftfs.settings import FrontendTLS
 
     if cert is not None and key is not None:
         return frontend_credentials(FrontendTLS(cert=cert, key=key))

@@ -85,11 +85,10 @@ def check_node(
     The check also rejects values that are probably mistakes, such as ~ in a path; a server would only log a warning for
     them. Without --files, the files that the configuration refers to do not have to exist yet.
     """
-    from msgspec.structs import asdict
 
-    from raftfs.settings import NodeSettings
+    from raftfs.config import NodeConfig
 
-    values = NodeSettings.load(config)
+    values = NodeConfig.load(config)
     _fail_on_warnings(config, config_warnings.for_node(values))
     notes: list[str] = []
     if files:
@@ -105,7 +104,7 @@ def check_node(
         "peer_address": values.peer_address,
         "insecure": values.insecure,
         "auth": values.auth is not None,
-        "members": [asdict(member) for member in values.members],
+        "members": [member.model_dump() for member in values.members],
     }
     _report_valid(
         config,
@@ -126,9 +125,9 @@ def check_frontend(
 
     Without --files, the files that the configuration refers to do not have to exist yet.
     """
-    from raftfs.settings import FrontendSettings
+    from raftfs.config import FrontendConfig
 
-    values = FrontendSettings.load(config)
+    values = FrontendConfig.load(config)
     _fail_on_warnings(config, config_warnings.for_frontend(values))
     if files:
         from raftfs.server.frontend.app import load_certificates

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import Self
 
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
+from raftfs.config import AuthConfig, MemberConfig, NodeConfig
 from raftfs.disk.space import Space
 from raftfs.fault_injection.in_memory.fakes import FakeConsensus, FakeLog, FakeNetwork, FakeTransport, FakeVolume
 from raftfs.http import HttpServer
@@ -20,14 +21,13 @@ from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.context import SystemClock
 from raftfs.server.service.service import Service
 from raftfs.server.state import Reader, StateMachine
-from raftfs.settings import AuthConfig, MemberConfig, NodeSettings
 from raftfs.testing.ports import free_ports
 
 
 class InProcessNode:
     """A node whose ``service`` is served over HTTP at ``url``. ``stop`` makes it unreachable immediately."""
 
-    def __init__(self, config: NodeSettings, log: FakeLog, machine: StateMachine) -> None:
+    def __init__(self, config: NodeConfig, log: FakeLog, machine: StateMachine) -> None:
         self.id, self.url = config.id, config.me.url
         self.consensus = FakeConsensus(log, config.id, SystemClock())
         self._config, self._log, self._machine = config, log, machine
@@ -49,7 +49,7 @@ class InProcessNode:
         upstream = Upstream()
         stack.push_async_callback(upstream.close)
         directory = NodeDirectory(
-            upstream, [m.url for m in config.members], me=self.url, local=lambda: self.service.cluster.leader
+            upstream, [m.url for m in config.members], me=self.url, local=lambda: self.service.cluster.leader_url
         )
         stack.push_async_callback(directory.close)
         forwarder = Forwarder(directory, upstream)
@@ -81,7 +81,7 @@ class InProcessCluster:
         self.log = FakeLog(self.network, self._machines, ids[0], initial_configuration(members))
         self.nodes: dict[str, InProcessNode] = {}
         self._configs = [
-            NodeSettings(
+            NodeConfig(
                 id=name,
                 cluster_id=cluster_id,
                 data_dir=path / name,

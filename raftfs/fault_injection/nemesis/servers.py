@@ -19,10 +19,10 @@ from typing import Any, Final
 
 import tomli_w
 
+from raftfs.config import FrontendConfig, NodeConfig
 from raftfs.fault_injection.nemesis import clock
 from raftfs.fault_injection.nemesis.machine import TmpfsDisk, find_libfaketime
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
-from raftfs.settings import FrontendSettings, NodeSettings
 from raftfs.testing.processes import ParentExitPipe, Process, raftfs_command, spawn, stop_all
 
 FRONTENDS: Final = ("f1", "f2")
@@ -248,4 +248,4 @@ class ServerProcesses:
             data_dir = str(self._roots[name] / "data")
             values = {"id": name, "cluster_id": "nemesis", "data_dir": data_dir, **self._options, "members": members}
         self._config_file(name).write_text(tomli_w.dumps(values), encoding="utf-8")
-        (FrontendSettings if name in FRONTENDS else NodeSettings).load(self._config_file(name))
+        (FrontendConfig if name in FRONTENDS else NodeConfig).load(self._config_file(name))

@@ -18,6 +18,7 @@ from typing import Any, Final, TextIO
 
 import msgspec
 
+from raftfs.config import MemberConfig, NodeConfig, RaftTimes
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.checkers.invariants import Violation
@@ -50,7 +51,6 @@ from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.transport.roster import Roster
 from raftfs.server.service.service import Service
 from raftfs.server.state import StateMachine
-from raftfs.settings import MemberConfig, NodeSettings, RaftTimes
 
 _FAULT_PHASE_S: Final = (1.5, 3.5)
 _LONG_RUN_FACTOR: Final = 2.0  # lengthens the fault phase of seeds with membership changes or large files
@@ -294,8 +294,8 @@ class Simulation:
                 allow_direct=not self._has_large_files,
             )  # fmt: skip
 
-    def _settings(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeSettings:
-        settings = NodeSettings(
+    def _settings(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeConfig:
+        settings = NodeConfig(
             id=name,
             cluster_id="simulated",
             data_dir=directory,
@@ -305,11 +305,11 @@ class Simulation:
             collect_period_s=_PRUNING_PERIOD_S if self._prunes_history else COLLECT_PERIOD_S_DEFAULT,
         )
         if not self._has_large_files:
-            return msgspec.structs.replace(settings, chunk_grace_s=_WIPING_GRACE_S) if self._erases_data else settings
+            return settings.model_copy(update={"chunk_grace_s": _WIPING_GRACE_S}) if self._erases_data else settings
         grace_s = self._plant.grace_s or random.Random(f"raftfs grace {self.seed}").choice(_CHUNK_GRACE_CHOICES_S)
         collect_s = min(_CHUNK_GC_PERIOD_S, grace_s / 2)
-        return msgspec.structs.replace(
-            settings, collect_period_s=collect_s, chunk_grace_s=grace_s, upload_expiry_s=_UPLOAD_EXPIRY_S
+        return settings.model_copy(
+            update={"collect_period_s": collect_s, "chunk_grace_s": grace_s, "upload_expiry_s": _UPLOAD_EXPIRY_S}
         )
 
     def _create_workload_clients(self, paths: list[str]) -> list[SimClient]:

@@ -10,13 +10,13 @@ import random
 from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
+from raftfs.config import RaftTimes
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import encode_batch
-from raftfs.settings import RaftTimes
 
 _SETTLE_S: Final = 3.0
 _OBSERVATION_S: Final = 3.0

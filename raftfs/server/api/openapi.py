@@ -13,7 +13,6 @@ from pydantic import BaseModel
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaMode, models_json_schema
 
 import raftfs
-from raftfs import models
 from raftfs.http import Request, Response, header_names
 from raftfs.http.response import PROBLEM_CONTENT_TYPE
 from raftfs.http.routes import RequiredAccess
@@ -125,7 +124,7 @@ def _parameter_json(parameter: Parameter, location: str) -> dict[str, Any]:
 def _response_json(spec: ResponseSpec, schemas: _ComponentSchemas) -> dict[str, Any]:
     fields: dict[str, Any] = {"description": spec.text}
     if spec.content is not None:
-        types = (PROBLEM_CONTENT_TYPE if _resolve_model(spec.content) is Problem else _JSON_TYPE,)
+        types = (PROBLEM_CONTENT_TYPE if spec.content is Problem else _JSON_TYPE,)
         fields["content"] = schemas.content_map((spec.content,), types, "serialization")
     if spec.headers:
         fields["headers"] = {
@@ -133,13 +132,6 @@ def _response_json(spec: ResponseSpec, schemas: _ComponentSchemas) -> dict[str, 
             for header in spec.headers
         }
     return fields
-
-
-def _resolve_model(content: BodyFormat | None) -> type[BaseModel] | None:
-    """Return the pydantic model that ``content`` refers to, or None for a media type."""
-    if not isinstance(content, str):
-        return content
-    return None if "/" in content else getattr(models, content)
 
 
 class _UntitledFieldsSchema(GenerateJsonSchema):
@@ -156,9 +148,9 @@ class _ComponentSchemas:
         # A dict preserves the order of the routes, which makes the document deterministic.
         used: dict[tuple[type[BaseModel], JsonSchemaMode], None] = {(Problem, "serialization"): None}
         for one in declared:
-            used |= {(model, "validation"): None for body in one.body if (model := _resolve_model(body))}
+            used |= {(body, "validation"): None for body in one.body if isinstance(body, type)}
             contents = (spec.content for spec in one.responses.values())
-            used |= {(model, "serialization"): None for content in contents if (model := _resolve_model(content))}
+            used |= {(content, "serialization"): None for content in contents if isinstance(content, type)}
         self._references, schema = models_json_schema(
             list(used), ref_template="#/components/schemas/{model}", schema_generator=_UntitledFieldsSchema
         )
@@ -168,8 +160,8 @@ class _ComponentSchemas:
         """Return the OpenAPI ``content`` object: a schema per media type. ``types``: the media types for models."""
         found: dict[str, Any] = {}
         for content in contents:
-            if model := _resolve_model(content):
-                found |= {type: {"schema": self._references[model, mode]} for type in types}
-            elif isinstance(content, str):
+            if isinstance(content, str):
                 found[content] = {}
+            else:
+                found |= {type: {"schema": self._references[content, mode]} for type in types}
         return found

@@ -8,9 +8,9 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from raftfs.config import RaftTimes
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.server.consensus.messages import Message
-from raftfs.settings import RaftTimes
 
 _RETRY_AFTER_HEARTBEATS: Final = 4
 

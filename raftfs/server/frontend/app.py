@@ -24,7 +24,7 @@ from raftfs.server.frontend.node_directory import NodeDirectory
 from raftfs.server.frontend.upstream import Upstream
 
 if TYPE_CHECKING:
-    from raftfs.settings import FrontendSettings
+    from raftfs.config import FrontendConfig
 
 _AUTH_CHECK_S_MAX: Final = 2.0
 _CACHED_CALLERS_MAX: Final = 100
@@ -111,13 +111,13 @@ class FrontendApp:
         return None
 
 
-def load_certificates(config: FrontendSettings) -> tuple[Credentials | None, Credentials | None]:
+def load_certificates(config: FrontendConfig) -> tuple[Credentials | None, Credentials | None]:
     """Return the TLS credentials for the listening port and for connections to nodes. Raises ConfigError."""
     tls = None if config.tls is None else frontend_credentials(config.tls)
     return tls, None if config.nodes_tls is None else dialing_credentials(config.nodes_tls)
 
 
-def _allowed_host_names(config: FrontendSettings) -> AllowedHosts:
+def _allowed_host_names(config: FrontendConfig) -> AllowedHosts:
     given = [config.public_url, config.listen, *config.host_names, *config.nodes]
     return AllowedHosts(given, "host_names in the configuration of this frontend, or its --host-name")
 
@@ -128,7 +128,7 @@ class Frontend:
     loading = False
     """Always False: a frontend has no data to load before it can serve."""
 
-    def __init__(self, config: FrontendSettings) -> None:
+    def __init__(self, config: FrontendConfig) -> None:
         self._config = config
         self._credentials: list[Credentials] = []
         self._stack = AsyncExitStack()

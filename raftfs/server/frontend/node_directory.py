@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 from yarl import URL
@@ -25,9 +25,6 @@ from raftfs.net.resolver import RESOLVER
 from raftfs.outgoing.backoff import Backoff
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.server.frontend.upstream import Upstream
-
-if TYPE_CHECKING:
-    from raftfs.models import LeaderRef
 
 log = logging.getLogger(__name__)
 
@@ -72,7 +69,7 @@ class NodeDirectory:
 
     def __init__(
         self, upstream: Upstream, nodes: Iterable[str], *, me: str | None = None,
-        local: Callable[[], LeaderRef | None] | None = None, term: Callable[[], int] = lambda: 0, secure: bool = False,
+        local: Callable[[], str | None] | None = None, term: Callable[[], int] = lambda: 0, secure: bool = False,
     ) -> None:  # fmt: skip
         self._upstream, self._local_leader, self._own_term, self._requires_tls = upstream, local, term, secure
         self._own_url = me.rstrip("/") if me else None
@@ -106,7 +103,7 @@ class NodeDirectory:
     def known_leader(self) -> str | None:
         """Return the URL of the last known leader, or None if there is none or it is this node."""
         if self._local_leader is not None and (known := self._local_leader()) is not None:
-            url = known.url.rstrip("/")
+            url = known.rstrip("/")
             if url != self._own_url and self._is_allowed_url(url) and not self._is_in_backoff(url):
                 return self._add_node(url)
         return self._leader

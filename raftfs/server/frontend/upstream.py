@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import ssl
-from collections import deque
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
 from functools import partial
@@ -22,6 +21,7 @@ from raftfs.http import Request, Response, header_names
 from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.http.request import ClientInfo
 from raftfs.net.overload import LoadShedder
+from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.tls import Contexts, explain
 from raftfs.outgoing.liveness import PROBE_TARGET, LivenessProber
 from raftfs.outgoing.multiplexing import MultiplexedConnection, MultiplexedPool, ResponseCallback
@@ -34,45 +34,13 @@ _NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", 
                                      "forwarded", "x-forwarded-for", "x-forwarded-host"}  # fmt: skip
 
 
-class FifoSemaphore:
-    """A semaphore that grants permits in arrival order. ``available``: the number of free permits."""
-
-    def __init__(self, count: int) -> None:
-        self.available = count
-        self._waiters: deque[asyncio.Future[None]] = deque()
-
-    async def acquire(self) -> None:
-        """Wait for a permit. If one is available, a caller may decrement ``available`` instead."""
-        if self.available:
-            self.available -= 1
-            return
-        waiter = asyncio.get_running_loop().create_future()
-        self._waiters.append(waiter)
-        try:
-            await waiter
-        except asyncio.CancelledError:
-            if not waiter.cancelled():
-                self.release()  # the permit was granted just as the task was cancelled
-            raise
-
-    def release(self) -> None:
-        while self._waiters:
-            if not (waiter := self._waiters.popleft()).done():
-                waiter.set_result(None)
-                return
-        self.available += 1
-
-
 class Upstream:
     """A frontend's connections to nodes. ``tls``: the current credentials for new HTTPS connections; None uses the
     system trust store. ``in_flight_max``: the limit on concurrent exchanges that await a response."""
 
     def __init__(self, tls: Contexts | None = None, in_flight_max: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
-        self._in_flight_max, self._permits, self._load_shedder = (
-            in_flight_max,
-            FifoSemaphore(in_flight_max),
-            LoadShedder(),
-        )
+        self._in_flight_max, self._permits = in_flight_max, WeightedSemaphore(in_flight_max)
+        self._load_shedder = LoadShedder()
         self._session: aiohttp.ClientSession | None = None
         self._pool, self.liveness = MultiplexedPool(), LivenessProber(self._probe)
         self._tls = tls
@@ -113,14 +81,12 @@ class Upstream:
     async def permit(self, timeout_s: float) -> AsyncIterator[None]:
         """Hold a permit for an ``exchange`` until the response starts. Raises Overloaded if none is, or would be, free
         in time. The wait for a permit must not count as silence of the node."""
-        if self._permits.available:
-            await self._permits.acquire()
-        else:
+        if not self._permits.try_acquire(1):
             await self._acquire_or_shed(timeout_s)
         try:
             yield
         finally:
-            self._permits.release()
+            self._permits.release(1)
 
     async def _acquire_or_shed(self, timeout_s: float) -> None:
         loop = asyncio.get_running_loop()
@@ -129,7 +95,7 @@ class Upstream:
             with suppress(TimeoutError):
                 try:
                     async with asyncio.timeout(timeout_s):
-                        await self._permits.acquire()
+                        await self._permits.acquire(1)
                         return
                 finally:
                     self._load_shedder.record_wait(since_s, loop.time())
@@ -143,7 +109,7 @@ class Upstream:
     def fast_path_connection(self, node: str) -> MultiplexedConnection | None:
         """Return the node's multiplexed connection if it supports whole responses and a permit is free, else None."""
         connection = self._pool.get(node, self._tls_context(node))
-        return connection if connection is not None and connection.supports_raw and self._permits.available else None
+        return connection if connection is not None and connection.supports_raw and not self._permits.is_full else None
 
     def start_fast_request(
         self,
@@ -158,11 +124,12 @@ class Upstream:
         """Send a request on a connection just returned by ``fast_path_connection``, and take a permit for it."""
         number = connection.start_request(method, target, headers, body, on_response, key=key)
         assert number is not None, "plain requests are small and in ASCII"
-        self._permits.available -= 1
+        has_permit = self._permits.try_acquire(1)
+        assert has_permit, "fast_path_connection has found a free permit"
         return number
 
     def release_fast_permit(self) -> None:
-        self._permits.release()
+        self._permits.release(1)
 
     async def exchange(
         self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 from urllib.parse import urlsplit
 
+from raftfs.config import NodeConfig
 from raftfs.disk.space import Space
 from raftfs.errors import ConfigError, CorruptData
 from raftfs.net.certificates import read
@@ -17,7 +18,6 @@ from raftfs.net.tls import node_credentials, peer_credentials
 from raftfs.server.consensus import RejoinFile
 from raftfs.server.data_directory import read_identity
 from raftfs.server.state import reject_newer_format
-from raftfs.settings import NodeSettings
 
 _SQLITE_MAGIC: Final = b"SQLite format 3\0"
 _USER_VERSION: Final = slice(60, 64)
@@ -25,13 +25,13 @@ _USER_VERSION: Final = slice(60, 64)
 1.3.16)."""
 
 
-def check_files(config: NodeSettings) -> list[str]:
+def check_files(config: NodeConfig) -> list[str]:
     """Check the data directory and the certificates, and return notes for the operator. Raises ConfigError (an unusable
     file, another member's data), CorruptData (only obvious corruption; see fsck) or DataTooNew."""
     return [*_check_certificates(config), *_check_data_dir(config)]
 
 
-def _check_certificates(config: NodeSettings) -> list[str]:
+def _check_certificates(config: NodeConfig) -> list[str]:
     """Check that the certificates can be loaded and are issued for this node."""
     notes = []
     if config.peer_tls is not None:
@@ -52,7 +52,7 @@ def _name_mismatches(section: str, cert: Path, name: str, *, exact: bool = False
     return [f"{section}: the certificate {cert} is not issued for {name}, but for {', '.join(names)}"]
 
 
-def _check_data_dir(config: NodeSettings) -> list[str]:
+def _check_data_dir(config: NodeConfig) -> list[str]:
     directory = config.data_dir.absolute()
     try:
         if not directory.exists():
@@ -70,7 +70,7 @@ def _check_data_dir(config: NodeSettings) -> list[str]:
         ) from error
 
 
-def _check_existing_data(config: NodeSettings, directory: Path) -> list[str]:
+def _check_existing_data(config: NodeConfig, directory: Path) -> list[str]:
     if (identity := read_identity(directory)) is not None:
         identity.check_matches(config)
     notes = [] if identity is not None else [f"{directory} contains no data yet"]

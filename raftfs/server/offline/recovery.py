@@ -29,7 +29,7 @@ from raftfs.server.offline.survey import Lost, Survey, SurveyMember, UnappliedCh
 from raftfs.server.service.repair.state_transfer import install_state_snapshot
 
 if TYPE_CHECKING:
-    from raftfs.settings import NodeSettings
+    from raftfs.config import NodeConfig
 
 __all__ = ["Lost", "Recovery", "Survey", "SurveyMember", "Survivor", "UnappliedChange", "choose", "finish", "survivor"]
 
@@ -77,7 +77,7 @@ def encode_recovery(recovery: Recovery) -> bytes:
 class Survivor:
     """The locked data directory of a stopped node from which a cluster may be recovered."""
 
-    def __init__(self, data_dir: Path, identity: Identity, config: NodeSettings | None) -> None:
+    def __init__(self, data_dir: Path, identity: Identity, config: NodeConfig | None) -> None:
         self._data_dir, self.identity, self._config = data_dir, identity, config
         self.pending = _read_recovery(
             data_dir / _PENDING_FILE
@@ -121,7 +121,7 @@ class Survivor:
 
 
 @contextmanager
-def survivor(data_dir: Path, config: NodeSettings | None = None) -> Iterator[Survivor]:
+def survivor(data_dir: Path, config: NodeConfig | None = None) -> Iterator[Survivor]:
     """Lock a stopped node's data directory and yield it. Makes only the changes that starting the node would make: a
     fetched state snapshot is installed, and a torn last write is truncated.
 
@@ -142,7 +142,7 @@ def survivor(data_dir: Path, config: NodeSettings | None = None) -> Iterator[Sur
         os.close(fd)
 
 
-def _open_survivor(data_dir: Path, config: NodeSettings | None) -> Survivor:
+def _open_survivor(data_dir: Path, config: NodeConfig | None) -> Survivor:
     if config is not None:
         check_identity(config)
     identity = read_identity(data_dir)

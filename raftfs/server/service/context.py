@@ -21,7 +21,7 @@ from raftfs.server.service.workers import BackgroundTasks, ReaderThread, WorkerP
 from raftfs.server.state import Reader, StateMachine
 
 if TYPE_CHECKING:
-    from raftfs.settings import NodeSettings
+    from raftfs.config import NodeConfig
 
 _BOOTTIME: Final[int] = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # macOS has none
 T = TypeVar("T")
@@ -134,7 +134,7 @@ class SystemClock:
 class ServiceContext(msgspec.Struct, frozen=True, eq=False):
     """The dependencies that all components of a node's service share."""
 
-    config: NodeSettings
+    config: NodeConfig
     consensus: ConsensusPort
     transport: TransportPort
     clock: Clock

@@ -7,7 +7,8 @@ import random
 
 import pytest
 
-from raftfs.server.service.workers import Throttle, WeightedSemaphore
+from raftfs.net.semaphore import WeightedSemaphore
+from raftfs.server.service.workers import Throttle
 
 
 async def run_loop_iterations(number: int = 5) -> None:

@@ -242,7 +242,7 @@ async def test_lagging_member_uses_its_reserve_for_a_state_snapshot(
             space.measure()
             fill_disk(disk)
             background, context = BackgroundTasks(), three.services["n2"].context
-            config = replace(context.config, data_dir=disk)
+            config = context.config.model_copy(update={"data_dir": disk})
             fetcher = StateSnapshotFetcher(replace(context, config=config, space=space, background=background))
             fetcher.start_catch_up("n1")
             await asyncio.wait_for(fetcher.restart_needed.wait(), 60)

@@ -8,7 +8,6 @@ from pathlib import Path
 
 import aiohttp
 import pytest
-from msgspec.structs import replace
 
 from raftfs import AsyncClient, errors
 from raftfs.net.tls import client_context
@@ -19,7 +18,7 @@ from tests.system.tls.invalid_certificates import issue_with_validity, valid_cer
 
 @pytest.fixture
 async def cluster(tmp_path: Path) -> AsyncIterator[TlsCluster]:
-    auth = replace(AUTH, frontends=["frontend"])
+    auth = AUTH.model_copy(update={"frontends": ["frontend"]})
     async with (
         tls_cluster(tmp_path, auth=auth) as cluster,
         AsyncClient(cluster.frontend, ca=cluster.ca / "ca.crt", token=ROOT) as root,

@@ -6,7 +6,6 @@ from pathlib import Path
 
 import aiohttp
 import pytest
-from msgspec.structs import replace
 
 from raftfs.config import FrontendConfig, FrontendTLS
 from raftfs.errors import TooManyRequests
@@ -44,7 +43,7 @@ async def test_frontend_rejects_remote_clients_if_nodes_lack_access_control(tmp_
 @pytest.mark.parametrize("door", ["node", "frontend"])
 async def test_address_is_rate_limited_despite_forged_headers(tmp_path: Path, door: str) -> None:
     """The limit applies whatever identity is claimed, because each unknown token costs a node a quorum round."""
-    auth = replace(AUTH, requests_per_s=int(door == "node"))
+    auth = AUTH.model_copy(update={"requests_per_s": int(door == "node")})
     async with InProcessCluster(tmp_path, nodes=1, auth=auth) as cluster:
         config = FrontendConfig(listen=f"127.0.0.1:{free_ports(1)[0]}", nodes=cluster.urls, requests_per_s=1)
         async with Frontend(config) as frontend:

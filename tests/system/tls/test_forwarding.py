@@ -11,7 +11,6 @@ import pytest
 from multidict import CIMultiDict
 
 from raftfs.config import NodesTLS, PeerTLS
-from raftfs.models import LeaderRef
 from raftfs.net.tls import Credentials, dialing_credentials
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS, CONNECT_ERRORS
 from raftfs.server.frontend import NodeDirectory
@@ -78,7 +77,7 @@ async def test_secure_node_directory_ignores_plain_text_urls() -> None:
     clear, tls, here = "http://10.0.0.2:7401", "https://10.0.0.3:7401", "http://127.0.0.1:7401"
     upstream = Upstream()
     for secure, expected in ((True, [here, tls]), (False, [here, clear, tls])):
-        directory = NodeDirectory(upstream, [here], secure=secure, local=lambda: LeaderRef(id="n2", url=clear))
+        directory = NodeDirectory(upstream, [here], secure=secure, local=lambda: clear)
         for url in (clear, tls):
             directory.note_leader_hint(url)
         found = set[str]()

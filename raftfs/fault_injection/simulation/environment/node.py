@@ -19,8 +19,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Literal
 
-from msgspec.structs import replace
-
+from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.disk.space import Space
 from raftfs.errors import CorruptData, StorageFull
@@ -52,7 +51,6 @@ from raftfs.server.service.service import Service
 from raftfs.server.state import Reader, ReclaimResult, StateMachine
 from raftfs.server.state.storage.pack_writer import PackSizes, PackWriter
 from raftfs.server.state.storage.repacking import DiskPressure
-from raftfs.settings import MemberConfig, NodeSettings
 
 _INSTALL_CRASH_PROBABILITY = 0.5
 _SYNCS_PER_INSTALL = 8
@@ -179,7 +177,7 @@ class SimNode:
     """A simulated node. ``up`` is True while its process is running and has completed startup."""
 
     def __init__(
-        self, config: NodeSettings, machine: SimMachine, network: SimNetwork, oracle: Oracle, parts: MemberComponents,
+        self, config: NodeConfig, machine: SimMachine, network: SimNetwork, oracle: Oracle, parts: MemberComponents,
         sizes: LogSizes, flows: FlowLimits, trace: Callable[..., None], *, roster: type[Roster], checks_uuids: bool,
         patch_state: Callable[[StateMachine], None], store: type[SimChunkStore],
         patch_service: Callable[[Service], None],
@@ -230,7 +228,7 @@ class SimNode:
 
     def set_configured_members(self, members: list[MemberConfig]) -> None:
         """Change the member list in the node's configuration, effective from the next start."""
-        self._config = replace(self._config, members=members)
+        self._config = self._config.model_copy(update={"members": members})
 
     def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizes) -> None:
         """Limit the capacity of this running node's disk, leaving ``free_bytes`` in addition to the reserve."""
@@ -268,7 +266,7 @@ class SimNode:
     async def _run_startup(self, process: SimProcess) -> None:
         await asyncio.sleep(process.rng.uniform(0.01, 0.3))
         root = self.machine.disk.root
-        config = replace(self._config, data_dir=root)
+        config = self._config.model_copy(update={"data_dir": root})
         if self._checks_uuids:
             rng = self.machine.rng
             self.uuid = check_identity(config, lambda: uuid.UUID(int=rng.getrandbits(128)))
@@ -324,7 +322,7 @@ class SimNode:
         self.up = True
         process.on_step = self._check_guarantees
 
-    def _read_roster(self, config: NodeSettings, state: StateMachine) -> Roster:
+    def _read_roster(self, config: NodeConfig, state: StateMachine) -> Roster:
         if not self._checks_uuids:
             return self._roster_type(
                 me=self.name, uuid="", configuration=Configuration.from_ids(m.id for m in config.members)

@@ -15,6 +15,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
+from raftfs.config import MemberConfig
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.simulation.checks.guarantees import Oracle
@@ -23,7 +24,6 @@ from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.service import Service
-from raftfs.settings import MemberConfig
 
 _MEMBERS_MAX: Final = 6
 _NODES_MAX: Final = 9

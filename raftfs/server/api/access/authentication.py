@@ -21,7 +21,7 @@ from raftfs.paths import ROOT
 from raftfs.server.service.authorization import ALL_PERMISSIONS, AccessControl, Caller
 
 if TYPE_CHECKING:
-    from raftfs.settings import AuthConfig
+    from raftfs.config import AuthConfig
 
 _BEARER_PREFIX: Final = "bearer "
 _REQUIRED_ROLES: Final = ("reader", "writer")  # for a file, indexed by ``request.write``

@@ -9,8 +9,8 @@ from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Histo
 from prometheus_client.registry import Collector
 from prometheus_client.utils import floatToGoString
 
+from raftfs import models
 from raftfs.disk import fsync
-from raftfs.server.service.reports import models
 from raftfs.server.service.service import Service
 
 

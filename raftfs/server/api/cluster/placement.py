@@ -33,7 +33,7 @@ class PlacementRoutes(RouteGroup):
         text="With `plan`, `copies` or `without`, the response also shows how much data the change would move and the "
         "resulting capacity. Nothing is changed.",
         query=(_PLAN, _REPLICATION_FACTOR, _DRAIN_MEMBERS, _UNDRAIN_MEMBERS),
-        responses={200: ResponseSpec("The placement, as seen by the responding node.", "PlacementReport")},
+        responses={200: ResponseSpec("The placement, as seen by the responding node.", PlacementReport)},
         raises=(Conflict,),
     )
     async def get_placement(self, request: Request) -> Response:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from raftfs import models
 from raftfs.dashboard.routes import page_response
 from raftfs.http import HttpMetrics, Request, Response, header_names, json_response
 from raftfs.http.response import health_response
@@ -33,7 +34,7 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster", "Get the cluster status: members, leader, quorum and each member's replication progress.",
-        responses={200: ResponseSpec("The cluster status, as seen by the responding node.", "ClusterStatus",
+        responses={200: ResponseSpec("The cluster status, as seen by the responding node.", models.ClusterStatus,
             (REVISION,))},
     )  # fmt: skip
     async def status(self, request: Request) -> Response:
@@ -42,7 +43,7 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster/leader", "Get the leader known to this node, without contacting other members.",
-        responses={200: ResponseSpec("The leader and the members known to this node.", "LeaderStatus")},
+        responses={200: ResponseSpec("The leader and the members known to this node.", models.LeaderStatus)},
     )  # fmt: skip
     async def leader(self, request: Request) -> Response:
         cluster = self.service.cluster
@@ -58,7 +59,7 @@ class ClusterRoutes(RouteGroup):
 
     @operation(
         "GET /v1/cluster/members", "List the cluster members.",
-        responses={200: ResponseSpec("The list of members.", "MemberList", (REVISION,))},
+        responses={200: ResponseSpec("The list of members.", models.MemberList, (REVISION,))},
     )  # fmt: skip
     async def members(self, request: Request) -> Response:
         status = await self.service.cluster.status()
@@ -68,7 +69,7 @@ class ClusterRoutes(RouteGroup):
         "GET /v1/cluster/scrub",
         "Get the results of scrubbing (checking stored data for corruption) on each member.",
         query=(FORWARD,),
-        responses={200: ResponseSpec("The scrub report of each member.", "ScrubReports")},
+        responses={200: ResponseSpec("The scrub report of each member.", models.ScrubReports)},
     )
     @operation(
         "POST /v1/cluster/scrub",
@@ -76,7 +77,7 @@ class ClusterRoutes(RouteGroup):
         query=(FORWARD,),
         responses={
             200: ResponseSpec(
-                "Scrubbing has started. The body contains the scrub report of each member.", "ScrubReports"
+                "Scrubbing has started. The body contains the scrub report of each member.", models.ScrubReports
             )
         },
     )

@@ -8,7 +8,7 @@ from contextlib import aclosing
 from functools import partial
 from typing import Any, Final
 
-from raftfs import errors
+from raftfs import errors, models
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.request import QueryParameters
 from raftfs.limits import PAGE_ENTRIES_DEFAULT, PAGE_ENTRIES_MAX
@@ -142,7 +142,7 @@ class ReadRoutes(RouteGroup):
                 int_schema(),
             ),
         ),
-        responses={200: ResponseSpec("One page of entries.", "EntryList", READ_HEADERS)},
+        responses={200: ResponseSpec("One page of entries.", models.EntryList, READ_HEADERS)},
         raises=_LOOKUP_ERRORS,
     )
     async def get_directory(self, request: Request) -> Response:
@@ -163,7 +163,7 @@ class ReadRoutes(RouteGroup):
             Parameter("beginning", "List only uploads whose names start with this prefix."),
             Parameter("after", "The `next` value from the previous page."),
         ),
-        responses={200: ResponseSpec("One page of uploads.", "UploadList")},
+        responses={200: ResponseSpec("One page of uploads.", models.UploadList)},
     )  # fmt: skip
     async def get_uploads(self, request: Request) -> Response:
         query, path = request.query, normalize(request.query.get("path") or ROOT)
@@ -183,7 +183,7 @@ class ReadRoutes(RouteGroup):
             Parameter("data_since", "Include the content of small files that changed after this revision.",
                 int_schema()),
         ),
-        responses={200: ResponseSpec("One page of exported entries.", "ExportPage", READ_HEADERS)},
+        responses={200: ResponseSpec("One page of exported entries.", models.ExportPage, READ_HEADERS)},
         raises=_LOOKUP_ERRORS,
     )  # fmt: skip
     async def get_export(self, request: Request) -> Response:
@@ -205,7 +205,7 @@ class ReadRoutes(RouteGroup):
             Parameter("since", "Start after this revision.", {**int_schema(), "default": 0}),
             Parameter("until", "End at this revision. Defaults to the current revision.", int_schema()),
         ),
-        responses={200: ResponseSpec("One page of versions.", "ExportPage", READ_HEADERS)},
+        responses={200: ResponseSpec("One page of versions.", models.ExportPage, READ_HEADERS)},
         raises=(errors.Pruned,),
     )
     async def get_written_versions(self, request: Request) -> Response:

@@ -12,7 +12,7 @@ from io import BytesIO
 from typing import Final
 from urllib.parse import quote
 
-from raftfs import errors, limits
+from raftfs import errors, limits, models
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import Request, Response, header_names, problem_response
 from raftfs.http.request import is_digits
@@ -235,8 +235,10 @@ class UploadRoutes(RouteGroup):
         body=_PATCH_MEDIA_TYPE,
         responses={
             204: ResponseSpec("The data is stored durably.", headers=(_OFFSET, *_STATE_HEADERS)),
-            415: ResponseSpec("The request has an unsupported `Content-Type`.", "Problem"),
-            _BAD_CHECKSUM_STATUS: ResponseSpec("The body does not match its checksum and was discarded.", "Problem"),
+            415: ResponseSpec("The request has an unsupported `Content-Type`.", models.Problem),
+            _BAD_CHECKSUM_STATUS: ResponseSpec(
+                "The body does not match its checksum and was discarded.", models.Problem
+            ),
         },
         raises=(errors.UploadNotFound, *_COMMIT_ERRORS),
     )

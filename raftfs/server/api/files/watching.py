@@ -12,6 +12,7 @@ from raftfs import paths
 from raftfs.errors import Diverged, InvalidRequest, Overloaded, Pruned
 from raftfs.http import Request, Response, header_names, json_response
 from raftfs.limits import REVISIONS_MAX
+from raftfs.models import Bookmark
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, REVISION, int_schema
 from raftfs.server.service.files.watches import Watch
@@ -45,7 +46,7 @@ class WatchRoute(RouteGroup):
             _TIMELINE,
             Parameter("at", "Get the bookmark of this revision instead of the current one.", int_schema()),
         ),
-        responses={200: ResponseSpec("The current position.", "Bookmark")},
+        responses={200: ResponseSpec("The current position.", Bookmark)},
         raises=(Diverged,),
     )
     async def bookmark(self, request: Request) -> Response:

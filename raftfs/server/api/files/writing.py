@@ -5,15 +5,13 @@ A handler that receives file data validates what it can without the body, then r
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib import import_module
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from msgspec.structs import replace
 
-from raftfs import errors, limits
+from raftfs import errors, limits, models
 from raftfs.errors import InvalidRequest
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.proxies import Headers
@@ -50,12 +48,9 @@ from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
 
-if TYPE_CHECKING:
-    from raftfs import models
-
-ENTRY_CREATED: Final = ResponseSpec("The entry was created.", "Entry", WRITE_HEADERS)
-ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", "Entry", WRITE_HEADERS)
-ENTRY_UPDATED: Final = ResponseSpec("The updated entry.", "Entry", WRITE_HEADERS)
+ENTRY_CREATED: Final = ResponseSpec("The entry was created.", models.Entry, WRITE_HEADERS)
+ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", models.Entry, WRITE_HEADERS)
+ENTRY_UPDATED: Final = ResponseSpec("The updated entry.", models.Entry, WRITE_HEADERS)
 _ENTRY_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED))
 _CONDITION_HEADERS: Final = (IDEMPOTENCY_KEY, IF_MATCH)
 _UPLOAD_PARAMETERS: Final = (
@@ -120,7 +115,7 @@ class WriteRoutes(RouteGroup):
 
     @write_operation(
         "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(IDEMPOTENCY_KEY, IF_ABSENT),
-        responses={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", "Entry", WRITE_HEADERS)},
+        responses={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", models.Entry, WRITE_HEADERS)},
         raises=(*_WRITE_ERRORS, errors.AlreadyExists),
     )  # fmt: skip
     async def put_directory(self, request: Request, write: WriteOptions) -> Response:
@@ -178,7 +173,7 @@ class WriteRoutes(RouteGroup):
                 int_schema(0, limits.FILE_BYTES_MAX),
             ),
         ),
-        body=("MetadataPatch", "*/*"),
+        body=(models.MetadataPatch, "*/*"),
         responses={200: ENTRY_UPDATED, 201: ENTRY_CREATED},
         raises=(*_WRITE_ERRORS, errors.IsADirectory, errors.DigestMismatch),
     )
@@ -193,10 +188,7 @@ class WriteRoutes(RouteGroup):
         check_json_headers(request)
 
         async def run() -> Response:
-            # The first import takes several tenths of a second.
-            loaded = await asyncio.to_thread(import_module, "raftfs.models")
-            patch: models.MetadataPatch = await read_json(request, loaded.MetadataPatch)
-            command = metadata_command(request.path, patch, if_match)
+            command = metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
             with _translate_not_found(must_exist):
                 return entry_response(await self.service.proposer.write(command, write_options(request)))
 

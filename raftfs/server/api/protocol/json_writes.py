@@ -4,19 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import Any, TypeAlias
+
+from pydantic import BaseModel
 
 from raftfs.errors import InvalidRequest, TooLarge
 from raftfs.http import Request, Response
 from raftfs.limits import JSON_BODY_BYTES_MAX
+from raftfs.models.validation import Model, parse_json_body
 from raftfs.server.api.protocol.operations import Parameter, json_media_types, operation
 from raftfs.server.api.protocol.options import write_options
 from raftfs.server.api.protocol.parameters import FORWARD, IDEMPOTENCY_KEY
 
-if TYPE_CHECKING:
-    from pydantic import BaseModel
-
-Model = TypeVar("Model", bound="BaseModel")
 PreparedWrite: TypeAlias = Callable[[], Awaitable[Response]]
 """A validated write for the leader to execute. It is retried with the same body if leadership has changed."""
 
@@ -68,6 +67,4 @@ def check_json_headers(request: Request, bytes_max: int = JSON_BODY_BYTES_MAX) -
 
 async def read_json(request: Request, model: type[Model], bytes_max: int = JSON_BODY_BYTES_MAX) -> Model:
     """Read and parse the body. Raises TooLarge, and InvalidRequest naming the invalid field."""
-    from raftfs.models.validation import parse_json_body  # imports pydantic, which the model has already loaded
-
     return parse_json_body(model, await request.body.read_all(bytes_max))

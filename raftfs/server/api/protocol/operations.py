@@ -12,12 +12,12 @@ and the redirect for ``forward=never``.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from importlib import import_module
 from inspect import iscoroutinefunction
 from types import MethodType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, TypeVar
 
 import msgspec
+from pydantic import BaseModel
 
 from raftfs import errors
 from raftfs.errors import RaftfsError
@@ -26,14 +26,11 @@ from raftfs.http.request import Schema
 from raftfs.http.routes import ROUTES, RequiredAccess
 
 if TYPE_CHECKING:
-    from pydantic import BaseModel
-
     from raftfs.server.service.service import Service
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
-BodyFormat: TypeAlias = "type[BaseModel] | str"
-"""A pydantic model, for JSON; the name of a model in ``raftfs.models``, for routes that load before pydantic does; or a
-media type (any string with a slash), for opaque bytes."""
+BodyFormat: TypeAlias = type[BaseModel] | str
+"""A pydantic model, for JSON, or a media type, for opaque bytes."""
 
 
 class Parameter(msgspec.Struct, frozen=True):
@@ -118,11 +115,6 @@ def operation(
 
 def all_operations() -> Iterator[ApiOperation]:
     """Yield all declared operations in route order."""
-    import_module("raftfs.server.api.later")  # registers the lazily imported routes
-    return _imported_operations()
-
-
-def _imported_operations() -> Iterator[ApiOperation]:
     for name, route in ROUTES.items():
         for method in route.methods:
             if (found := _operations_by_route.get((name, method))) is not None:
@@ -152,9 +144,7 @@ class RouteGroup:
     def handlers(self) -> dict[tuple[str, str], BoundHandler]:
         """Return the methods that this class declares with ``operation``, by route and HTTP method."""
         own = {id(each) for each in vars(type(self)).values()}
-        return {
-            (one.route, one.method): self._bind_handler(one) for one in _imported_operations() if id(one.handler) in own
-        }
+        return {(one.route, one.method): self._bind_handler(one) for one in all_operations() if id(one.handler) in own}
 
     def _bind_handler(self, one: ApiOperation) -> BoundHandler:
         return BoundHandler(

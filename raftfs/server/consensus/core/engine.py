@@ -17,10 +17,10 @@ from pysyncobj import SyncObj, SyncObjConf, syncobj, version
 from pysyncobj.node import Node
 from pysyncobj.transport import Transport
 
+from raftfs.config import RaftTimes
 from raftfs.errors import ConfigError
 from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.raft_state import RaftContext
-from raftfs.settings import RaftTimes
 
 PYSYNCOBJ_VERSION: Final = "0.3.17"
 

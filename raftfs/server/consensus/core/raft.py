@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftfs.config import RaftTimes
 from raftfs.limits import APPEND_MESSAGE_BYTES_MAX, LATE_S_MIN, PEER_BYTES_IN_FLIGHT_MAX, PEER_ENTRIES_PART_MAX
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.server.consensus import messages as m
@@ -41,7 +42,6 @@ from raftfs.server.consensus.raft_state import RaftContext, RaftState
 from raftfs.server.consensus.recovery.positions import KnownPositions
 from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
 from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
-from raftfs.settings import RaftTimes
 
 log = logging.getLogger(__name__)
 

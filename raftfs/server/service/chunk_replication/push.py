@@ -12,6 +12,7 @@ import msgspec
 from raftfs import limits
 from raftfs.disk.space import FULL_DISK_ADVICE
 from raftfs.errors import InvalidRequest, RaftfsError, StorageFull, Unavailable
+from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.stall_timeout import stall_timeout
 from raftfs.server.service.chunk_replication.counters import ReplicationCounters
 from raftfs.server.service.chunk_replication.group_commit import GroupCommit
@@ -19,7 +20,6 @@ from raftfs.server.service.chunk_replication.peer_health import PeerHealth
 from raftfs.server.service.chunk_replication.peer_requests import parse_digests
 from raftfs.server.service.chunk_replication.write_quorum import QuorumGoal, WriteQuorum
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
 
 ChunksByDigest = Mapping[bytes, bytes | memoryview]

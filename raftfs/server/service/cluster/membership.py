@@ -15,11 +15,12 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from contextlib import suppress
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import msgspec
 
 from raftfs import limits
+from raftfs.config import MemberConfig
 from raftfs.errors import Conflict, InvalidRequest, NotFound, RaftfsError, Unavailable
 from raftfs.server.consensus import Configuration, MemberRecord
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
@@ -29,9 +30,6 @@ from raftfs.server.service.placement.slot_coverage import count_replicas_per_slo
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.state import Placement
 from raftfs.wording import plural
-
-if TYPE_CHECKING:
-    from raftfs.settings import MemberConfig
 
 log = logging.getLogger(__name__)
 
@@ -429,11 +427,8 @@ def _join_names(members: Set[str]) -> str:
 
 def _new_learner_record(name: str, peer: str, url: str) -> MemberRecord:
     """Return the record of a learner whose data directory is not known yet, or raise InvalidRequest."""
-    from raftfs.config import MemberConfig, checked  # a node starts without pydantic
-
-    found = checked(
-        MemberConfig,
+    found = MemberConfig.from_keys(
         {"id": name, "peer": peer, "url": url},
-        lambda wrong: InvalidRequest(f"invalid member: {wrong}", outcome="not_applied"),
+        lambda problem: InvalidRequest(f"invalid member: {problem}", outcome="not_applied"),
     )
     return MemberRecord(found.id, found.peer, found.url.rstrip("/"), voter=False)

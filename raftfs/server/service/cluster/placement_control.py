@@ -9,13 +9,12 @@ from typing import Final
 
 import msgspec
 
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.errors import Conflict, InvalidRequest, PreconditionFailed, Unavailable
 from raftfs.server.service.cluster.status import ClusterView, NodeStatus
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement import rebalance_plan
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.service.reports import models
 from raftfs.server.state import Placement, SetPlacement
 from raftfs.server.state.chunks.placement import PLACEMENT_SINCE
 

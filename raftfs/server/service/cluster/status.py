@@ -9,7 +9,7 @@ from typing import Any, Final, Literal
 import msgspec
 
 import raftfs
-from raftfs import limits
+from raftfs import limits, models
 from raftfs.compatibility.version_numbers import FORMAT_VERSION, FORMAT_VERSION_MIN, UNDECIDED
 from raftfs.disk import fsync
 from raftfs.errors import RaftfsError
@@ -22,7 +22,6 @@ from raftfs.server.service.cluster.erasure_status import ErasureReport, ErasureS
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.placement.rebalance_plan import cluster_capacity
 from raftfs.server.service.placement.slot_coverage import count_under_replicated_slots
-from raftfs.server.service.reports import models
 from raftfs.wording import plural
 
 
@@ -91,6 +90,12 @@ class ClusterView:
     def leader(self) -> models.LeaderRef | None:
         leader = self._consensus.leader_id
         return next((models.LeaderRef(id=m.id, url=m.url) for m in self._members if m.id == leader), None)
+
+    @property
+    def leader_url(self) -> str | None:
+        """Like ``leader.url``, but builds no model, because every forwarded write needs it."""
+        leader = self._consensus.leader_id
+        return next((m.url for m in self._members if m.id == leader), None)
 
     @property
     def members(self) -> list[models.LeaderRef]:

@@ -13,6 +13,7 @@ import msgspec
 
 from raftfs import errors, limits
 from raftfs.net.buffers import new_buffer
+from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.chunk_replication.push import ChunksByDigest, PushResult
 from raftfs.server.service.chunk_replication.replicas import Replicas
@@ -20,7 +21,6 @@ from raftfs.server.service.context import Buffer, ServiceContext
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer
-from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.commands import ChunkRef, Result, UploadChunk, UploadState
 
 if TYPE_CHECKING:

@@ -14,13 +14,13 @@ import msgspec
 from raftfs import limits
 from raftfs.errors import InvalidRequest, Overloaded, Pruned, RangeNotSatisfiable, Unavailable
 from raftfs.net.file_parts import LocalPart, MemoryPart
+from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.server.service.authorization import AccessControl, require_role
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions
 from raftfs.server.service.repair.content_repair import ContentRepair
-from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state import Reader
 from raftfs.server.state.commands import FileVersion, Stat
 from raftfs.server.state.storage.patches import apply_patches

@@ -17,6 +17,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from raftfs import errors, limits, paths
+from raftfs.net.semaphore import WeightedSemaphore
 from raftfs.net.stall_timeout import stall_timeout
 from raftfs.net.tokens import part_name
 from raftfs.server.service.authorization import require_role, require_upload_access
@@ -35,7 +36,6 @@ from raftfs.server.service.files.resumed_uploads import UploadVerifier
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.proposals import Proposer, fingerprint, raise_if_rejected, under_lease
-from raftfs.server.service.workers import WeightedSemaphore
 from raftfs.server.state.commands import (
     Append,
     Code,

@@ -17,10 +17,12 @@ from pathlib import Path
 from typing import Final, Literal
 
 import msgspec
+from pydantic import ValidationError
 
 from raftfs import limits
 from raftfs.disk import fsync
 from raftfs.errors import CorruptData, RaftfsError
+from raftfs.models import Damage, ScrubReport
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.chunks import FOLDERS, ChunkCorrupt, ChunkMissing
 from raftfs.server.consensus import verify_segment
@@ -31,7 +33,6 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.service.repair.state_transfer import StateSnapshotFetcher
-from raftfs.server.service.reports import CorruptionRecord, ScrubReport
 from raftfs.server.service.workers import Throttle
 from raftfs.server.state import PAGE_BYTES, StateMachine, UploadAbort
 from raftfs.server.state.storage.page_checksums import CorruptPage
@@ -41,7 +42,6 @@ _log = logging.getLogger(__name__)
 _START_PASS_REQUEST: Final = b"start"
 _APPEND_ENTRY_REQUEST: Final = b"entry"
 _PROGRESS_FILE: Final = "scrub.json"
-_report_decoder: Final = msgspec.json.Decoder(ScrubReport)
 
 
 class _ScrubPass(msgspec.Struct):
@@ -337,7 +337,7 @@ class Scrub:
             bytes=self._pass.bytes,
             began_ms=self._pass.began_ms,
             finished_ms=self._pass.last_ms,
-            damages=[CorruptionRecord(what=what, repaired_from=source) for what, source in self._list_corruptions()],
+            damages=[Damage(what=what, repaired_from=source) for what, source in self._list_corruptions()],
             lost_contents=self._repair.lost_count,
             lost_chunks=self._backfill.lost_chunk_count,
         )
@@ -361,8 +361,8 @@ class Scrub:
     async def _request_report(self, peer: str, payload: bytes) -> ScrubReport:
         try:
             response = await self._transport.request(peer, "scrub", payload, timeout_s=limits.STATUS_S_MAX)
-            return _report_decoder.decode(response)
-        except (RaftfsError, *UNDECODABLE):
+            return ScrubReport.model_validate_json(bytes(response), strict=True)
+        except (RaftfsError, ValidationError):
             return ScrubReport(id=peer, reachable=False)
 
     async def _on_scrub_request(self, peer: str, payload: memoryview) -> bytes:
@@ -370,4 +370,4 @@ class Scrub:
             self.start_unthrottled()
         elif bytes(payload) == _APPEND_ENTRY_REQUEST:
             await self._propose_no_op()
-        return msgspec.json.encode(self.report())
+        return self.report().model_dump_json().encode()

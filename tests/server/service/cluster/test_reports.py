@@ -28,5 +28,5 @@ async def test_reports_contain_exactly_the_fields_of_their_models(three: FakeClu
 
 
 def test_other_objects_cannot_be_encoded_as_json() -> None:
-    with pytest.raises(NotImplementedError, match="Trio cannot be encoded as JSON"):
+    with pytest.raises(NotImplementedError, match="FakeCluster cannot be encoded as JSON"):
         json_response({"a": FakeCluster.__new__(FakeCluster)})

@@ -11,9 +11,9 @@ from pathlib import Path
 import pytest
 
 from raftfs import limits
+from raftfs.models import Damage
 from raftfs.server.chunks import ChunkStore
 from raftfs.server.service.repair.scrub import Scrub
-from raftfs.server.service.reports import CorruptionRecord
 from tests.support.three_services import FakeCluster, RecordingStore, fake_cluster, until
 
 BIG = os.urandom(3 * limits.CHUNK_BYTES)
@@ -41,7 +41,7 @@ async def test_corrupt_and_deleted_chunks_are_repaired_from_a_peer(
     service = three.services["n2"]
     await _run_scrub_pass(service.scrub)
     assert service.scrub.report().damages == [
-        CorruptionRecord(what=f"chunk {digest.hex()}", repaired_from=None) for digest in (corrupt, deleted)
+        Damage(what=f"chunk {digest.hex()}", repaired_from=None) for digest in (corrupt, deleted)
     ]
     await service.backfill.run_round()
     assert three.digests("n2") == {corrupt, deleted, intact}
