@@ -43,7 +43,7 @@ ALIASES: Final = {
     "service.node": "server.node",
     "service.recovery": "server.offline.recovery",
     "service.survey": "server.offline.survey",
-    "config": "settings",
+    "settings": "config",
     "sockets": "net.sockets",
     "space": "disk.space",
     "state": "server.state",
