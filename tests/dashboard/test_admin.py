@@ -23,12 +23,12 @@ __all__ = ["browser", "client", "cluster"]  # fixtures
 
 
 REQUEST_BEFORE_LOGIN = """
-return import(new URL("ui/api/client.js", document.baseURI)).then(({read, token}) => {
+return import(new URL("ui/api/client.js", document.baseURI)).then(({getJson, token}) => {
   const known = token.get();
-  token.forget();
-  const asked = read("v1/whoami");
-  token.keep(known);
-  return asked;
+  token.clear();
+  const response = getJson("v1/whoami");
+  token.set(known);
+  return response;
 });
 """
 

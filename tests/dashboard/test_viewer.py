@@ -244,7 +244,8 @@ def test_pathological_text_does_not_hang_the_parsers(browser: Browser, cluster: 
             seconds = browser.run(
                 f"return import('./ui/viewer/{module}.js').then(module => {{"
                 f"const text = {text}.repeat(500000 / {text}.length), begun = performance.now();"
-                "(module.markdownOf ?? module.tableOf)(text, '/a/b.md'); return (performance.now() - begun) / 1000; })"
+                "(module.renderMarkdown ?? module.renderCsv)(text, '/a/b.md');"
+                "return (performance.now() - begun) / 1000; })"
             )
             assert seconds < 20, (text, seconds)
 

@@ -1,7 +1,7 @@
-// Light or dark colours, or those of the system. It is no module, so that it runs before the page is painted.
+// Applies the light, dark or system theme. This is a classic script, so that it runs before the first paint.
 {
   const NAMES = {auto: "Auto", light: "Light", dark: "Dark"};
-  const ITEM = "raftfs-theme";
+  const STORAGE_KEY = "raftfs-theme";
   const root = document.documentElement;
 
   function show(theme) {
@@ -10,15 +10,15 @@
     if (name) name.textContent = NAMES[theme];
   }
 
-  const kept = localStorage.getItem(ITEM);
-  show(kept in NAMES ? kept : "auto");
+  const stored = localStorage.getItem(STORAGE_KEY);
+  show(stored in NAMES ? stored : "auto");
 
   document.addEventListener("DOMContentLoaded", () => {
     show(root.dataset.theme);
     document.getElementById("theme").addEventListener("click", () => {
       const names = Object.keys(NAMES);
       const next = names[(names.indexOf(root.dataset.theme) + 1) % names.length];
-      localStorage.setItem(ITEM, next);
+      localStorage.setItem(STORAGE_KEY, next);
       show(next);
     });
   });

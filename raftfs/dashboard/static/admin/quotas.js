@@ -1,73 +1,73 @@
-// The directories with a limit, and how much of it each uses.
+// The view of all quotas and their usage.
 
-import {read, request} from "../api/client.js";
-import {make, nameOf} from "../common/dom.js";
-import {bytes, count} from "../common/format.js";
-import {invite} from "../common/empty_state.js";
-import {askForm} from "../common/form_dialog.js";
-import {attempt, notify} from "../common/notifications.js";
+import {getJson, request} from "../api/client.js";
+import {make, nameElement} from "../common/dom.js";
+import {formatBytes, formatCount} from "../common/format.js";
+import {emptyState} from "../common/empty_state.js";
+import {showForm} from "../common/form_dialog.js";
+import {tryOrNotify, notify} from "../common/notifications.js";
 import {join, parent} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
-import {askQuota, quotaOf} from "./directory_quota.js";
-import {home, may, mayAnywhere} from "../api/permissions.js";
+import {askQuota, quotaUrl} from "./directory_quota.js";
+import {homeDirectory, hasRole, hasRoleAnywhere} from "../api/permissions.js";
 import {fillTable, loadTable, tableView} from "../common/tables.js";
-import {pathAddress} from "../common/views.js";
+import {pathUrl} from "../common/views.js";
 
-const body = make("tbody"), more = make("button", {hidden: true}, "Show more");
+const body = make("tbody"), moreButton = make("button", {hidden: true}, "Show more");
 
-/** Make a cell with the used and the allowed amount, with a bar if there is a limit. */
-function fullness(what, path, there, most, format) {
-  if (most === null) return make("td", {}, format(there));
-  const value = most ? there / most : 1;
+/** Create a cell with the usage, and with the limit and a meter if there is a limit. */
+function usageCell(what, path, used, limit, format) {
+  if (limit === null) return make("td", {}, format(used));
+  const value = limit ? used / limit : 1;
   return make("td", {}, make("span", {class: "full"},
     make("meter", {min: 0, max: 1, high: 0.85, optimum: 0, value, "aria-label": `${what} in ${path}`}),
-    make("span", {}, `${format(there)} of ${format(most)}`)));
+    make("span", {}, `${format(used)} of ${format(limit)}`)));
 }
 
-function row(quota) {
+function makeRow(quota) {
   const {path} = quota;
-  return make("tr", {}, make("th", {scope: "row"}, make("a", {href: pathAddress(path)}, nameOf(path))),
-    fullness("Files", path, quota.files, quota.files_max, count), fullness("Bytes", path, quota.bytes, quota.bytes_max, bytes),
-    make("td", {}, may("admin", parent(path)) ? make("div", {class: "buttons"},
-      make("button", {"aria-label": `Edit the quota for ${path}`, onclick: () => askQuota(path, quota, show)}, "Edit"),
+  return make("tr", {}, make("th", {scope: "row"}, make("a", {href: pathUrl(path)}, nameElement(path))),
+    usageCell("Files", path, quota.files, quota.files_max, formatCount), usageCell("Bytes", path, quota.bytes, quota.bytes_max, formatBytes),
+    make("td", {}, hasRole("admin", parent(path)) ? make("div", {class: "buttons"},
+      make("button", {"aria-label": `Edit the quota for ${path}`, onclick: () => askQuota(path, quota, reload)}, "Edit"),
       make("button", {"aria-label": `Remove the quota for ${path}`, onclick: () => askToRemove(path)}, "Remove")) : null));
 }
 
-async function load(after = "") {
+async function loadPage(after = "") {
   let page = {next: after, quotas: []};
-  do page = await read(`v1/quotas?after=${encodeURIComponent(page.next)}`); while (page.next && !page.quotas.length);
-  fillTable(body, [...(after ? body.children : []), ...page.quotas.map(row)]);
-  more.hidden = page.next === null;
-  more.onclick = () => attempt("Could not load more quotas", () => load(page.next));
+  do page = await getJson(`v1/quotas?after=${encodeURIComponent(page.next)}`); while (page.next && !page.quotas.length);
+  fillTable(body, [...(after ? body.children : []), ...page.quotas.map(makeRow)]);
+  moreButton.hidden = page.next === null;
+  moreButton.onclick = () => tryOrNotify("Could not load more quotas", () => loadPage(page.next));
 }
 
-const show = () => loadTable(body, "Could not load the quotas", () => load());
+const reload = () => loadTable(body, "Could not load the quotas", () => loadPage());
 
 function askToRemove(path) {
-  askForm(`Remove the quota for ${path}?`, "Remove", async () => {
-    await request("PUT", quotaOf(path), {json: {}});
+  showForm(`Remove the quota for ${path}?`, "Remove", async () => {
+    await request("PUT", quotaUrl(path), {json: {}});
     notify(`Removed the quota for ${path}`);
-    await show();
+    await reload();
   }, make("p", {}, "The folder will no longer have a size or file limit. Its contents are not affected."));
 }
 
-/** Ask first for the directory, then for its limits, beginning with the present ones. */
-const askNew = () => askDirectory("Choose a folder for the quota", "Next", home(), async typed => {
+/** Prompt for a directory, and then for its limits, prefilled with the current ones. */
+const askNewQuota = () => askDirectory("Choose a folder for the quota", "Next", homeDirectory(), async typed => {
   const path = join("/", typed);
-  const quota = await read(quotaOf(path));
-  if (!may("admin", parent(path))) throw new Error(`Only an administrator of ${parent(path)} can set the quota for ${path}.`);
-  askQuota(path, quota, show);
+  const quota = await getJson(quotaUrl(path));
+  if (!hasRole("admin", parent(path))) throw new Error(`Only an administrator of ${parent(path)} can set the quota for ${path}.`);
+  askQuota(path, quota, reload);
 });
 
-const button = make("button", {class: "main", onclick: askNew}, "New");
+const newButton = make("button", {class: "main", onclick: askNewQuota}, "New");
 
 export const quotasView =
-  tableView("quotas", "Quotas", button, ["Folder", "Files", "Size", ""], body,
-    invite("quota", "No quotas yet", "A quota limits the number of files and the total size of a folder, including its subfolders.",
-      make("button", {onclick: askNew}, "Set a quota")),
-    make("footer", {}, more));
+  tableView("quotas", "Quotas", newButton, ["Folder", "Files", "Size", ""], body,
+    emptyState("quota", "No quotas yet", "A quota limits the number of files and the total size of a folder, including its subfolders.",
+      make("button", {onclick: askNewQuota}, "Set a quota")),
+    make("footer", {}, moreButton));
 
 export function openQuotas() {
-  button.hidden = !mayAnywhere("admin");
-  return show();
+  newButton.hidden = !hasRoleAnywhere("admin");
+  return reload();
 }

@@ -1,95 +1,91 @@
-// The HTTP API: all requests are sent from here, except for the bytes of uploads and downloads (tus.js, download.js). Their
-// targets are relative to the page, which a proxy may show in a folder.
+// The HTTP client. It sends all requests except the bodies of uploads and downloads (tus.js, download.js). URLs are
+// relative to the page, which a reverse proxy may serve below a path prefix.
 
-const FOLDER = new URL(".", document.baseURI).pathname;
+const BASE_PATH = new URL(".", document.baseURI).pathname;
 
-/** Return the name under which the browser keeps a value: stores in several folders of one host share its storage. */
-export const itemName = name => FOLDER === "/" ? name : `${name} ${FOLDER}`;
+/** Return a browser storage key that is unique to this path prefix, because clusters on one host share the storage. */
+export const storageKey = name => BASE_PATH === "/" ? name : `${name} ${BASE_PATH}`;
 
-const TOKEN_ITEM = itemName("raftfs-token");
-const PATIENCE_MS = 15000; // for a new leader, or a server that is restarting
+const TOKEN_KEY = storageKey("raftfs-token");
+const RETRY_MS = 15000; // long enough for a leader election or a server restart
 
-/** An error, in the server's own words. `status` 0: it did not answer. */
-export class Problem extends Error {
+/** An error with the server's message. `status` is 0 if there was no response. */
+export class ApiError extends Error {
   constructor(detail, status = 0, code = "") {
     super(detail);
     this.status = status;
     this.code = code;
   }
 
-  /** True if the same request may succeed in a moment. */
-  get passes() { return this.status === 0 || [429, 502, 503, 504].includes(this.status); }
+  /** True if a retry may succeed. */
+  get isTransient() { return this.status === 0 || [429, 502, 503, 504].includes(this.status); }
 }
 
-/** Sends the event "unauthorized" when a request was refused for want of a token, and "login" when there is a new one. */
+/** Emits "unauthorized" when a request is rejected with status 401, and "login" when a new token is stored. */
 export const session = new EventTarget();
 
 export const token = {
-  get: () => sessionStorage.getItem(TOKEN_ITEM),
-  keep(value) {
-    sessionStorage.setItem(TOKEN_ITEM, value);
+  get: () => sessionStorage.getItem(TOKEN_KEY),
+  set(value) {
+    sessionStorage.setItem(TOKEN_KEY, value);
     session.dispatchEvent(new Event("login"));
   },
-  forget: () => sessionStorage.removeItem(TOKEN_ITEM),
+  clear: () => sessionStorage.removeItem(TOKEN_KEY),
 };
 
-/** Return the headers that identify the caller. */
-export const identity = () => token.get() ? {Authorization: `Bearer ${token.get()}`} : {};
+export const authHeaders = () => token.get() ? {Authorization: `Bearer ${token.get()}`} : {};
 
-/** Return a path as it stands in a URL. */
 export const encodePath = path => path.split("/").map(encodeURIComponent).join("/");
 
-/** Return the Problem in an answer. Answers to HEAD have no body, but the code is in a header, too. */
-export function problemOf(status, code, text) {
+/** Convert an error response to an ApiError. HEAD responses have no body, so `code` comes from a header. */
+export function toApiError(status, code, text) {
   let detail = code ? code.replaceAll("_", " ") : `the server returned HTTP ${status}`;
-  try { detail = JSON.parse(text).detail || detail; } catch { /* no JSON: a proxy's own page, or no body */ }
+  try { detail = JSON.parse(text).detail || detail; } catch { /* not JSON: a proxy's error page, or no body */ }
   if (status === 401) session.dispatchEvent(new Event("unauthorized"));
-  return new Problem(detail, status, code || "");
+  return new ApiError(detail, status, code || "");
 }
 
-export const pause = ms => new Promise(resolve => setTimeout(resolve, ms));
+export const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
 
-/** Return a random id. Browsers have crypto.randomUUID only on pages that came over TLS or from this machine. */
+/** Return a random ID. crypto.randomUUID is available only over TLS or on localhost. */
 const randomKey = () => Array.from(crypto.getRandomValues(new Uint8Array(16)), byte => byte.toString(16)).join("-");
 
-async function attempt(target, options) {
-  const asked = token.get();
-  let answer;
+async function fetchOnce(target, options) {
+  const sentToken = token.get();
+  let response;
   try {
-    answer = await fetch(target, {...options, headers: {...identity(), ...options.headers}});
+    response = await fetch(target, {...options, headers: {...authHeaders(), ...options.headers}});
   } catch (error) {
     if (options.signal?.aborted) throw error;
-    throw new Problem("the server is not responding");
+    throw new ApiError("the server is not responding");
   }
-  if (answer.ok) return answer;
-  const text = await answer.text().catch(() => "");
-  if (answer.status === 401 && token.get() !== asked) return attempt(target, options); // the user has logged in meanwhile
-  throw problemOf(answer.status, answer.headers.get("Raftfs-Error"), text);
+  if (response.ok) return response;
+  const text = await response.text().catch(() => "");
+  if (response.status === 401 && token.get() !== sentToken) return fetchOnce(target, options); // the user has signed in meanwhile
+  throw toApiError(response.status, response.headers.get("Raftfs-Error"), text);
 }
 
-/** Send a request and return its answer. It is repeated for `patience` milliseconds; a write has an idempotency key, so it is
- *  done at most once. `waits` is called with each Problem after which the request is repeated. Throws Problem. */
-export async function request(method, target, {json, body, headers, signal, waits, cache = "no-store", patience = PATIENCE_MS} = {}) {
+/** Send a request and return the response, or throw ApiError. Transient errors are retried for `retryMs`, and passed to
+ *  `onRetry`. Writes carry an idempotency key, so they are applied at most once. */
+export async function request(method, target, {json, body, headers, signal, onRetry, cache = "no-store", retryMs = RETRY_MS} = {}) {
   const options = {method, body, signal, cache, headers: {...headers}};
   if (json !== undefined) {
     options.body = JSON.stringify(json);
     options.headers["Content-Type"] = "application/json";
   }
   if (method !== "GET" && method !== "HEAD") options.headers["Idempotency-Key"] = randomKey();
-  const end = Date.now() + patience;
-  for (let wait = 100; ; wait = Math.min(wait * 2, 2000)) {
+  const deadline = Date.now() + retryMs;
+  for (let backoffMs = 100; ; backoffMs = Math.min(backoffMs * 2, 2000)) {
     try {
-      return await attempt(target, options);
+      return await fetchOnce(target, options);
     } catch (error) {
-      if (!error.passes || Date.now() + wait > end) throw error;
-      waits?.(error);
-      await pause(wait);
+      if (!error.isTransient || Date.now() + backoffMs > deadline) throw error;
+      onRetry?.(error);
+      await sleep(backoffMs);
     }
   }
 }
 
-/** GET JSON. */
-export const read = async (target, options) => (await request("GET", target, options)).json();
+export const getJson = async (target, options) => (await request("GET", target, options)).json();
 
-/** POST JSON, and return the JSON of the answer. */
-export const post = async (target, json) => (await request("POST", target, {json})).json();
+export const postJson = async (target, json) => (await request("POST", target, {json})).json();

@@ -1,28 +1,27 @@
-// The caller's rights, from /v1/whoami. The server decides in any case; the page only hides actions that it would refuse.
+// The caller's permissions, from /v1/whoami. The server enforces them; the page only hides actions that would fail.
 
 import {isInside} from "./paths.js";
 
 const ROLES = ["reader", "writer", "admin"];
 
 let grants = [];
-let guarded = true;
+let accessControlEnabled = true;
 
-const covers = (grant, role) => ROLES.indexOf(grant.role) >= ROLES.indexOf(role);
+const includesRole = (grant, role) => ROLES.indexOf(grant.role) >= ROLES.indexOf(role);
 
-/** Use the answer of /v1/whoami. */
-export function setRights(who) {
+/** Store the response from /v1/whoami. */
+export function setPermissions(who) {
   grants = who.grants;
-  guarded = who.name !== null;
+  accessControlEnabled = who.name !== null;
 }
 
-/** Return true if the cluster identifies its clients. Without access control, every client may do everything. */
-export const isGuarded = () => guarded;
+/** Return true if the cluster authenticates its clients. Otherwise every client has full access. */
+export const hasAccessControl = () => accessControlEnabled;
 
-/** Return true if the caller has a role at a path and below it. */
-export const may = (role, path) => grants.some(grant => covers(grant, role) && isInside(path, grant.prefix));
+/** Return true if the caller has the role at a path and below it. */
+export const hasRole = (role, path) => grants.some(grant => includesRole(grant, role) && isInside(path, grant.prefix));
 
-/** Return true if the caller has the role at any path. */
-export const mayAnywhere = role => grants.some(grant => covers(grant, role));
+export const hasRoleAnywhere = role => grants.some(grant => includesRole(grant, role));
 
-/** Return the first directory to show: the top, or the first one that the caller may read. */
-export const home = () => may("reader", "/") ? "/" : grants[0]?.prefix ?? "/";
+/** Return the root if the caller can read it, or else the first path that they have access to. */
+export const homeDirectory = () => hasRole("reader", "/") ? "/" : grants[0]?.prefix ?? "/";

@@ -1,44 +1,44 @@
-// Makes tokens, S3 keys and links. The server gets only the SHA-256 of a token or link: see raftfs/net/tokens.py.
+// Generates tokens, S3 keys and share links. The server gets only the SHA-256 of a token or link
+// (raftfs/net/tokens.py).
 
-const PREFIX = "raftfs_";
-const LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-const SECRET_LETTERS = 40;
+const TOKEN_PREFIX = "raftfs_";
+const S3_SECRET_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
+const S3_SECRET_LENGTH = 40;
 
-/** Return true if the browser computes digests. It does not on pages that came without TLS from another machine, where a secret
- *  would not be safe, either. */
-export const canMakeSecrets = () => crypto.subtle !== undefined;
+/** Return true if the browser can compute digests. That requires TLS or localhost, as does keeping a secret safe. */
+export const canGenerateSecrets = () => crypto.subtle !== undefined;
 
 const sha256 = async text => new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(text)));
 
-const asHex = bytes => Array.from(bytes, byte => byte.toString(16).padStart(2, "0")).join("");
+const toHex = bytes => Array.from(bytes, byte => byte.toString(16).padStart(2, "0")).join("");
 
-const asText = bytes => btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
+const toBase64Url = bytes => btoa(String.fromCharCode(...bytes)).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
 
-const asToken = bytes => PREFIX + asText(bytes);
+const toToken = bytes => TOKEN_PREFIX + toBase64Url(bytes);
 
-function randomLetters() {
+function randomS3Secret() {
   let text = "";
-  while (text.length < SECRET_LETTERS) {
+  while (text.length < S3_SECRET_LENGTH) {
     const number = crypto.getRandomValues(new Uint8Array(1))[0] & 63;
-    text += LETTERS[number] ?? ""; // 62 and 63 are drawn again, so that all letters are equally likely
+    text += S3_SECRET_ALPHABET[number] ?? ""; // 62 and 63 are redrawn, so that all characters are equally likely
   }
   return text;
 }
 
-/** Return {secret, fields}: the secret for its owner, and the fields for the server. */
-export async function makeToken() {
-  const secret = asToken(crypto.getRandomValues(new Uint8Array(32)));
-  return {secret, fields: {sha256: asHex(await sha256(secret))}};
+/** Return {secret, fields}: the secret for the user, and the request fields for the server. */
+export async function generateToken() {
+  const secret = toToken(crypto.getRandomValues(new Uint8Array(32)));
+  return {secret, fields: {sha256: toHex(await sha256(secret))}};
 }
 
-/** Return the same for a program that uses S3. */
-export async function makeS3Key() {
-  const secret = randomLetters(), token = asToken(await sha256(`raftfs S3 key\0${secret}`));
-  return {secret, fields: {sha256: asHex(await sha256(token)), s3_secret: secret}};
+/** Return {secret, fields} for an S3 key. */
+export async function generateS3Key() {
+  const secret = randomS3Secret(), token = toToken(await sha256(`raftfs S3 key\0${secret}`));
+  return {secret, fields: {sha256: toHex(await sha256(token)), s3_secret: secret}};
 }
 
-/** Return {link, sha256}: a link that shares something, and what the server has to know of it. */
-export async function makeLink() {
-  const secret = asText(crypto.getRandomValues(new Uint8Array(32)));
-  return {link: new URL(`s/${secret}`, document.baseURI).href, sha256: asHex(await sha256(secret))};
+/** Return {link, sha256}: a share link, and the digest of its secret for the server. */
+export async function generateShareLink() {
+  const secret = toBase64Url(crypto.getRandomValues(new Uint8Array(32)));
+  return {link: new URL(`s/${secret}`, document.baseURI).href, sha256: toHex(await sha256(secret))};
 }

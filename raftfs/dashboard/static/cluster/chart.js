@@ -1,6 +1,6 @@
-// A small chart: up to two lines over the last minutes, with their present values in words.
+// A small line chart of up to two series over the last few minutes, with their current values as text.
 
-import {draw, make} from "../common/dom.js";
+import {makeSvg, make} from "../common/dom.js";
 
 const POINTS = 90;
 const WIDTH = 180;
@@ -10,25 +10,25 @@ export class Chart {
   #lines;
   #format;
   #title;
-  #top = make("span", {class: "soft"});
-  #picture;
+  #maxLabel = make("span", {class: "soft"});
+  #svg;
 
-  /** `names` of the lines; `format` returns a value as text. */
+  /** `names` labels the series, and `format` converts a value to text. */
   constructor(parent, title, names, format) {
     this.#title = title;
     this.#format = format;
     this.#lines = names.map((name, i) => ({
       name, values: [], text: make("b", {}, "–"),
-      path: draw("path", {class: `line line-${i}`, "vector-effect": "non-scaling-stroke"}),
+      path: makeSvg("path", {class: `line line-${i}`, "vector-effect": "non-scaling-stroke"}),
     }));
-    this.#picture = draw("svg", {viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img"},
+    this.#svg = makeSvg("svg", {viewBox: `0 0 ${WIDTH} ${HEIGHT}`, preserveAspectRatio: "none", role: "img"},
       ...this.#lines.map(line => line.path));
     const legend = this.#lines.map((line, i) => make("span", {class: `legend legend-${i}`}, `${line.name} `, line.text));
     parent.append(make("figure", {class: "chart"},
-      make("figcaption", {}, title, this.#top), this.#picture, make("div", {class: "values"}, ...legend)));
+      make("figcaption", {}, title, this.#maxLabel), this.#svg, make("div", {class: "values"}, ...legend)));
   }
 
-  /** Add one value for each line; null for a gap. */
+  /** Append one value to each series. Null leaves a gap. */
   push(...values) {
     for (const [i, line] of this.#lines.entries()) {
       line.values.push(values[i]);
@@ -39,20 +39,20 @@ export class Chart {
   }
 
   #paint() {
-    const most = Math.max(0, ...this.#lines.flatMap(line => line.values));
-    this.#top.textContent = most ? `max ${this.#format(most)}` : "";
-    for (const line of this.#lines) line.path.setAttribute("d", trace(line.values, most || 1));
-    const said = this.#lines.map(line => `${line.name} ${line.text.textContent}`).join(", ");
-    this.#picture.setAttribute("aria-label", `${this.#title}: ${said}`);
+    const max = Math.max(0, ...this.#lines.flatMap(line => line.values));
+    this.#maxLabel.textContent = max ? `max ${this.#format(max)}` : "";
+    for (const line of this.#lines) line.path.setAttribute("d", svgPath(line.values, max || 1));
+    const summary = this.#lines.map(line => `${line.name} ${line.text.textContent}`).join(", ");
+    this.#svg.setAttribute("aria-label", `${this.#title}: ${summary}`);
   }
 }
 
-/** Return a line as an SVG path. The newest value is at the right edge; null values are gaps. */
-function trace(values, most) {
+/** Return a series as an SVG path, with the newest value at the right edge. */
+function svgPath(values, max) {
   let path = "", pen = "M";
   for (const [i, value] of values.entries()) {
     if (value === null) { pen = "M"; continue; }
-    const x = WIDTH * (POINTS - values.length + i) / (POINTS - 1), y = HEIGHT - 2 - (HEIGHT - 6) * value / most;
+    const x = WIDTH * (POINTS - values.length + i) / (POINTS - 1), y = HEIGHT - 2 - (HEIGHT - 6) * value / max;
     path += `${pen}${x.toFixed(1)} ${y.toFixed(1)}`;
     if (pen === "M") path += "h0.5"; // a single value between gaps is a dot
     pen = "L";

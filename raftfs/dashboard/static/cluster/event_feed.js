@@ -1,37 +1,36 @@
-// The list of the latest changes, in the view of the cluster.
+// The list of recent changes in the cluster view.
 
-import {at, make, nameOf} from "../common/dom.js";
+import {byId, make, nameElement} from "../common/dom.js";
 import {isLive, onEvent} from "../api/events.js";
-import {bytes, exactly, since} from "../common/format.js";
+import {formatBytes, formatFullTime, formatTimeAgo} from "../common/format.js";
 import {restore} from "../history/restore.js";
-import {pathAddress} from "../common/views.js";
+import {pathUrl} from "../common/views.js";
 
 const SHOWN_MAX = 100;
-const PAINT_MS = 250;
+const PAINT_DELAY_MS = 250;
 
-let changes = []; // the newest first
-let painting = 0;
+let changes = []; // newest first
+let paintTimer = 0;
 
-function line({change, path, from, type, size, time_ms}) {
-  const what = change === "removed" ? nameOf(path) : make("a", {href: pathAddress(path)}, nameOf(path));
+function makeRow({change, path, from, type, size, time_ms}) {
+  const what = change === "removed" ? nameElement(path) : make("a", {href: pathUrl(path)}, nameElement(path));
   return make("li", {},
-    make("time", {class: "soft", datetime: new Date(time_ms).toISOString(), title: exactly(time_ms)}, since(time_ms)),
+    make("time", {class: "soft", datetime: new Date(time_ms).toISOString(), title: formatFullTime(time_ms)}, formatTimeAgo(time_ms)),
     make("span", {class: `change ${change}`}, change),
-    make("div", {}, what, from ? make("span", {class: "soft"}, " from ", nameOf(from)) : null,
-      type === "file" && change !== "removed" ? make("span", {class: "soft"}, ` ${bytes(size)}`) : null),
+    make("div", {}, what, from ? make("span", {class: "soft"}, " from ", nameElement(from)) : null,
+      type === "file" && change !== "removed" ? make("span", {class: "soft"}, ` ${formatBytes(size)}`) : null),
     change === "removed" ? make("button", {"aria-label": `Restore ${path}`, onclick: () => restore({path, type})}, "Restore") : null);
 }
 
-/** Draw the list if it is visible. */
 export function showFeed() {
-  painting = 0;
-  if (!at("events").checkVisibility()) return;
-  at("events-state").textContent = isLive() ? "live" : "connecting…";
-  at("events").replaceChildren(...changes.map(line));
+  paintTimer = 0;
+  if (!byId("events").checkVisibility()) return;
+  byId("events-state").textContent = isLive() ? "live" : "connecting…";
+  byId("events").replaceChildren(...changes.map(makeRow));
 }
 
 export const startFeed = () => onEvent(event => {
   if (!event.changes?.length) return;
   changes = [...event.changes.map(change => ({...change, time_ms: event.time_ms})).reverse(), ...changes].slice(0, SHOWN_MAX);
-  painting ||= setTimeout(showFeed, PAINT_MS);
+  paintTimer ||= setTimeout(showFeed, PAINT_DELAY_MS);
 });

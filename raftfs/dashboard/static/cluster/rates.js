@@ -1,14 +1,14 @@
-// Computes the load of the whole cluster from the members' counters: requests and bytes per second, and the latencies.
+// Computes cluster-wide request rates, throughput and latencies from the members' counters.
 
 const sum = numbers => numbers.reduce((total, number) => total + number, 0);
 
-/** Return the milliseconds that the share `part` of the requests did not exceed; null if there were none. Slot i counts those
- *  under 2**i / 4 ms. Within a slot, the times are taken as evenly spread. */
+/** Return the quantile `part` of a latency histogram in milliseconds, or null if it is empty. Bucket i counts requests
+ *  under 2**i / 4 ms. Values are interpolated linearly within a bucket. */
 export function quantile(times, part) {
   let left = sum(times) * part;
   if (!left) return null;
-  for (const [slot, number] of times.entries()) {
-    const from = slot ? 2 ** (slot - 1) / 4 : 0, to = 2 ** slot / 4;
+  for (const [bucket, number] of times.entries()) {
+    const from = bucket ? 2 ** (bucket - 1) / 4 : 0, to = 2 ** bucket / 4;
     if (left <= number) return from + (to - from) * left / number;
     left -= number;
   }
@@ -18,7 +18,7 @@ export function quantile(times, part) {
 export class Rates {
   #before = new Map(); // by member: {at, traffic}
 
-  /** Return the load since the last call, from the members of a status; `now` in milliseconds. Null at the first call. */
+  /** Return the rates since the previous call, or null on the first call. `now` is in milliseconds. */
   since(members, now) {
     const total = {reads: 0, writes: 0, bytesIn: 0, bytesOut: 0};
     const readTimes = [], writeTimes = [];
@@ -27,7 +27,7 @@ export class Rates {
       if (!traffic) continue;
       const before = this.#before.get(id);
       this.#before.set(id, {at: now, traffic});
-      // Fewer than before: the member was restarted, so there is nothing to compare with.
+      // A counter that decreased means that the member restarted, so there is no baseline.
       if (!before || traffic.reads < before.traffic.reads || traffic.writes < before.traffic.writes) continue;
       compared = true;
       const seconds = (now - before.at) / 1000, rate = name => (traffic[name] - before.traffic[name]) / seconds;

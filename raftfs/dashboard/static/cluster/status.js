@@ -1,63 +1,62 @@
-// The state of the cluster: requested every two seconds while the page is visible, and passed to all listeners.
+// Polls the cluster status every two seconds while the page is visible, and passes it to the listeners.
 
-import {Problem, read, session} from "../api/client.js";
-import {at, make} from "../common/dom.js";
+import {ApiError, getJson, session} from "../api/client.js";
+import {byId, make} from "../common/dom.js";
 
-const PERIOD_MS = 2000;
-const PATIENCE_MS = 0; // no repetition, as the next question follows soon
+const POLL_INTERVAL_MS = 2000;
+const RETRY_MS = 0; // no retries, because the next poll follows soon
 
 const listeners = [], failureListeners = [];
 let members = [];
 let timer = 0;
 
-/** Call `listener` with each new answer of /v1/cluster. */
+/** Call `listener` with each response from /v1/cluster. */
 export const onStatus = listener => listeners.push(listener);
 
-/** Call `listener` whenever that request fails. */
 export const onStatusFailure = listener => failureListeners.push(listener);
 
-function verdict(status) {
+function classifyStatus(status) {
   const missing = status.members.filter(member => !member.reachable).length;
   if (!status.leader || !status.quorum) return ["bad", "No quorum: read-only, data may be stale"];
   if (missing) return ["warn", `Degraded: ${missing} of ${status.members.length} members unavailable`];
   return ["good", "Online"];
 }
 
-function say(look, ...text) {
-  const state = at("state");
-  state.className = `state ${look}`;
+function showState(severity, ...text) {
+  const state = byId("state");
+  state.className = `state ${severity}`;
   if (state.textContent !== text.map(part => part.textContent ?? part).join("")) state.replaceChildren(...text);
 }
 
-/** Offer the same page on the other nodes, as this server does not answer. */
-function sayGone() {
+/** Report that this server is not responding, and link to the other nodes. */
+function showUnreachable() {
   const others = members.filter(member => /^https?:/.test(member.url) && new URL(member.url).origin !== location.origin);
   const links = others.flatMap(member => [" ", make("a", {href: member.url}, member.id)]);
-  say("bad", "This server is not responding.", ...(links.length ? [" Try another:", ...links] : []));
+  showState("bad", "This server is not responding.", ...(links.length ? [" Try another:", ...links] : []));
 }
 
-async function ask() {
+async function poll() {
   clearTimeout(timer);
   try {
-    const status = await read("v1/cluster", {patience: PATIENCE_MS});
+    const status = await getJson("v1/cluster", {retryMs: RETRY_MS});
     members = status.members;
-    at("cluster").textContent = status.cluster_id;
-    say(...verdict(status));
+    byId("cluster").textContent = status.cluster_id;
+    showState(...classifyStatus(status));
     for (const listener of listeners) listener(status);
   } catch (error) {
-    if (!(error instanceof Problem)) throw error;
-    if (error.status === 401) say("warn", "Not signed in");
-    else if (error.status) say("bad", error.message);
-    else sayGone();
+    if (!(error instanceof ApiError)) throw error;
+    if (error.status === 401) showState("warn", "Not signed in");
+    else if (error.status) showState("bad", error.message);
+    else showUnreachable();
     for (const listener of failureListeners) listener();
   } finally {
     clearTimeout(timer);
-    if (!document.hidden) timer = setTimeout(ask, PERIOD_MS);
+    if (!document.hidden) timer = setTimeout(poll, POLL_INTERVAL_MS);
   }
 }
 
 export function watchCluster() {
-  document.addEventListener("visibilitychange", () => { if (!document.hidden) ask(); });
-  session.addEventListener("login", ask);
-  ask();
+  document.addEventListener("visibilitychange", () => { if (!document.hidden) poll(); });
+  session.addEventListener("login", poll);
+  poll();
 }

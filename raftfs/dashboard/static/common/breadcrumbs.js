@@ -1,30 +1,29 @@
-// The path of the open directory: "Files / … / parent / here", with as many parts between as there is room for.
+// Breadcrumbs for the open directory. If they do not fit, they collapse to "Files / … / parent / current".
 
-import {at, make, nameOf} from "./dom.js";
-import {pathAddress} from "./views.js";
+import {byId, make, nameElement} from "./dom.js";
+import {pathUrl} from "./views.js";
 
-const nav = at("crumbs");
+const nav = byId("crumbs");
 
-/** Show the path of a directory. */
-export function showCrumbs(path) {
+export function showBreadcrumbs(path) {
   const names = path.split("/").filter(Boolean), to = depth => `/${names.slice(0, depth).join("/")}`;
-  const link = (depth, label, attributes) => make("a", {href: pathAddress(to(depth)), "data-path": to(depth), ...attributes}, label);
-  const links = names.map((name, i) => link(i + 1, nameOf(name), {class: i < names.length - 2 ? "between" : null}));
+  const link = (depth, label, attributes) => make("a", {href: pathUrl(to(depth)), "data-path": to(depth), ...attributes}, label);
+  const links = names.map((name, i) => link(i + 1, nameElement(name), {class: i < names.length - 2 ? "between" : null}));
   const above = to(names.length - 2), folded = {class: "fold", title: above, "aria-label": `Parent folder: ${above}`};
   const fold = names.length > 2 ? [link(names.length - 2, "…", folded)] : [];
   const all = [link(0, "Files"), ...fold, ...links];
   all.at(-1).setAttribute("aria-current", "page");
   nav.replaceChildren(...all);
-  foldCrumbs();
+  collapseIfTooWide();
 }
 
-/** Return links for the parts of a path, for a view that shows something else of directories; `addressOf(path)` is theirs. */
+/** Return a link for each component of a path, for views other than the file list. `addressOf(path)` is its URL. */
 export const pathLinks = (path, addressOf) => [make("a", {href: addressOf("/")}, "Files"),
-  ...path.split("/").filter(Boolean).map((name, i, names) => make("a", {href: addressOf(`/${names.slice(0, i + 1).join("/")}`)}, nameOf(name)))];
+  ...path.split("/").filter(Boolean).map((name, i, names) => make("a", {href: addressOf(`/${names.slice(0, i + 1).join("/")}`)}, nameElement(name)))];
 
-function foldCrumbs() {
+function collapseIfTooWide() {
   nav.classList.remove("folded");
   nav.classList.toggle("folded", nav.scrollWidth > nav.clientWidth);
 }
 
-new ResizeObserver(foldCrumbs).observe(nav);
+new ResizeObserver(collapseIfTooWide).observe(nav);

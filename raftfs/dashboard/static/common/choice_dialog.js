@@ -1,13 +1,13 @@
-// A dialog with a question and a few answers.
+// A dialog with a question and a button for each choice.
 
-import {settled, showDialog} from "./dialogs.js";
+import {historySettled, showDialog} from "./dialogs.js";
 import {make} from "./dom.js";
 
-let asked = 0;
+let dialogCount = 0;
 
-/** Ask, and return the value of the chosen answer; "" if the dialog was closed. `choices`: [value, label], the main one first. */
-export function choose(title, text, choices) {
-  const id = `choice-${++asked}`;
+/** Return the chosen value, or "" if the dialog is dismissed. `choices` are [value, label] pairs, the default first. */
+export function askChoice(title, text, choices) {
+  const id = `choice-${++dialogCount}`;
   const dialog = make("dialog", {"aria-labelledby": id, "aria-describedby": `${id}-text`}, make("form", {method: "dialog"},
     make("h2", {id}, title), make("p", {id: `${id}-text`}, text),
     make("div", {class: "buttons"}, ...choices.map(([value, label], i) => make("button", {value, class: i ? null : "main"}, label)))));
@@ -15,7 +15,7 @@ export function choose(title, text, choices) {
   showDialog(dialog);
   return new Promise(resolve => dialog.addEventListener("close", async () => {
     dialog.remove();
-    await settled();
+    await historySettled();
     resolve(dialog.returnValue);
   }));
 }

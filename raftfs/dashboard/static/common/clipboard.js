@@ -1,8 +1,7 @@
-// Copying text. Browsers give pages navigator.clipboard only over TLS or on the same machine.
+// Copies text, with a fallback: navigator.clipboard is available only over TLS or on localhost.
 
 import {make} from "./dom.js";
 
-/** Copy a text. Throws if the browser denied access to the clipboard. */
 export async function copyText(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   const field = make("textarea", {class: "hidden", readonly: true}), before = document.activeElement;

@@ -1,12 +1,12 @@
-// A text to copy, such as a new token, with a button for it.
+// A read-only field with a Copy button, for example for a new token.
 
 import {copyText} from "./clipboard.js";
 import {make} from "./dom.js";
-import {attempt} from "./notifications.js";
+import {tryOrNotify} from "./notifications.js";
 
 export function copyField(label, text) {
   const field = make("input", {id: "secret", "aria-label": label, readonly: true, value: text, onfocus: () => field.select()});
-  const copy = make("button", {type: "button", onclick: () => attempt("Could not copy", async () => {
+  const copy = make("button", {type: "button", onclick: () => tryOrNotify("Could not copy", async () => {
     await copyText(text);
     copy.textContent = "Copied";
   })}, "Copy");

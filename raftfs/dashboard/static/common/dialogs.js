@@ -1,91 +1,91 @@
-// Dialogs, and what else covers the page. Back closes the open one and leaves the page as it is: while there is one, the browser's
-// history has one more entry, with the same address.
+// Dialogs and other overlays. The Back button closes the top one without leaving the page: while one is open, the
+// browser's history has an extra entry with the same URL.
 //
-// Going back is asynchronous, and the address can change meanwhile, for example through a rename. The page therefore
-// corrects the address afterwards, without reloading anything.
+// Going back is asynchronous, and the URL can change meanwhile, for example through a rename. The page therefore
+// corrects the URL afterwards, without reloading anything.
 
-import {at, make} from "./dom.js";
+import {byId, make} from "./dom.js";
 
-let address = location.href; // of what the page shows
-let below = 0; // marks the entry below the one for dialogs; 0: there is none
-let leaving = false; // the entry for dialogs is being removed
-let last = history.state; // of the entry before the present one was opened
-const covers = []; // functions that close what else covers the page
+let currentUrl = location.href;
+let baseEntryId = 0; // marks the history entry below the overlays' entry; 0 if there is none
+let isPopping = false; // the overlays' history entry is being removed
+let previousState = history.state; // the state of the previously active history entry
+const overlays = []; // the close function of each overlay that is not a dialog
 
 const openDialogs = () => [...document.querySelectorAll("dialog[open]:not(#login)")];
 
-function addEntry() {
-  below = Date.now();
-  history.replaceState({...history.state, below}, "");
-  history.pushState({above: below}, "");
+function pushHistoryEntry() {
+  baseEntryId = Date.now();
+  history.replaceState({...history.state, below: baseEntryId}, "");
+  history.pushState({above: baseEntryId}, "");
 }
 
-const isCovered = () => openDialogs().length + covers.length > 0;
+const hasOverlay = () => openDialogs().length + overlays.length > 0;
 
-function leave() {
-  if (!below || leaving || isCovered()) return;
-  leaving = true;
+function popHistoryEntry() {
+  if (!baseEntryId || isPopping || hasOverlay()) return;
+  isPopping = true;
   history.back();
 }
 
-/** Let Back call `close`, as something covers the page that is no dialog. */
-export function cover(close) {
-  covers.push(close);
-  if (!below) addEntry();
+/** Register an overlay that is not a dialog, so that Back calls `close`. */
+export function addOverlay(close) {
+  overlays.push(close);
+  if (!baseEntryId) pushHistoryEntry();
 }
 
-/** Call this when it was closed. */
-export function uncover(close) {
-  if (!covers.includes(close)) return;
-  covers.splice(covers.indexOf(close), 1);
-  leave();
+/** Unregister an overlay after it has closed. */
+export function removeOverlay(close) {
+  if (!overlays.includes(close)) return;
+  overlays.splice(overlays.indexOf(close), 1);
+  popHistoryEntry();
 }
 
-function closed(dialog, notices) {
-  at("notices").append(...notices.children);
+function onDialogClosed(dialog, notices) {
+  byId("notices").append(...notices.children);
   notices.remove();
-  leave();
+  popHistoryEntry();
 }
 
-/** Show a dialog. The rest of the page is out of reach while it is open, so notices appear in the dialog. */
+/** Show a modal dialog. The rest of the page is inert meanwhile, so notifications appear inside the dialog. */
 export function showDialog(dialog) {
   const notices = make("div", {class: "notices", role: "status"});
   dialog.append(notices);
-  dialog.addEventListener("close", () => closed(dialog, notices), {once: true});
+  dialog.addEventListener("close", () => onDialogClosed(dialog, notices), {once: true});
   dialog.showModal();
-  if (!below) addEntry();
+  if (!baseEntryId) pushHistoryEntry();
 }
 
-/** Wait until the browser's history is again as it was before the last dialog. Addresses can only change then. */
-export const settled = () => leaving ? new Promise(resolve => addEventListener("popstate", resolve, {once: true})) : Promise.resolve();
+/** Wait until the history entry of the last dialog has been removed. The URL must not change before that. */
+export const historySettled = () => isPopping ? new Promise(resolve => addEventListener("popstate", resolve, {once: true})) : Promise.resolve();
 
-/** Close everything, as another page is shown. The login stays. */
+/** Close all overlays except the sign-in dialog, before navigating. */
 export function closeDialogs() {
-  if (!leaving) below = 0;
+  if (!isPopping) baseEntryId = 0;
   for (const dialog of openDialogs()) dialog.close();
-  for (const close of [...covers]) close();
+  for (const close of [...overlays]) close();
 }
 
-/** Let the page have another address, without an entry in the browser's history. */
-export function replaceAddress(to) {
+/** Change the page's URL without adding a history entry. */
+export function replaceUrl(to) {
   history.replaceState(history.state, "", to);
-  address = location.href;
+  currentUrl = location.href;
 }
 
 addEventListener("popstate", ({state}) => {
-  const before = last;
-  last = state;
-  if (!below || state?.below !== below) {
-    address = location.href;
-    // A link in a dialog has left its entry behind. It shows nothing of its own, so go on in the same direction.
-    if (state?.above && !below) history.go(before?.below === state.above ? 1 : -1);
+  const before = previousState;
+  previousState = state;
+  if (!baseEntryId || state?.below !== baseEntryId) {
+    currentUrl = location.href;
+    // A link in a dialog left this history entry behind. It has no content, so skip it in the same direction.
+    if (state?.above && !baseEntryId) history.go(before?.below === state.above ? 1 : -1);
     return;
   }
-  below = 0;
-  if (location.href !== address) history.replaceState(null, "", address); // it was changed while the dialog was open
+  baseEntryId = 0;
+  if (location.href !== currentUrl) history.replaceState(null, "", currentUrl); // the URL changed while the dialog was open
   const dialog = openDialogs().at(-1);
-  if (!leaving && dialog) dialog.close();
-  else if (!leaving) covers.at(-1)?.();
-  leaving = false;
-  if (isCovered()) addEntry();
+  if (!isPopping && dialog) dialog.close();
+  else if (!isPopping) overlays.at(-1)?.();
+  isPopping = false;
+  if (hasOverlay()) pushHistoryEntry();
 });

@@ -1,16 +1,15 @@
-// A dialog that asks for a name. The typed text stays until it is accepted or cancelled: no click beside it and no error
-// loses it.
+// Form dialogs. Input is retained until it is accepted or cancelled, even after an error or a click outside the dialog.
 
 import {showDialog} from "./dialogs.js";
-import {make, readable} from "./dom.js";
+import {make, escapeInvisible} from "./dom.js";
 import {notify} from "./notifications.js";
 
-let asked = 0;
+let dialogCount = 0;
 
-/** Show a dialog with a form. `take` is called when it is submitted. If that throws, the dialog shows the error and stays open. Without
- *  `take`, the dialog only tells something. */
-export function askForm(title, button, take, ...fields) {
-  const id = `form-${++asked}`, problem = make("p", {class: "problem", role: "alert", hidden: true});
+/** Show a form in a dialog, and call `submit` when it is submitted. If `submit` throws, the dialog shows the error and
+ *  stays open. Without `submit`, the dialog is only informational. */
+export function showForm(title, button, submit, ...fields) {
+  const id = `form-${++dialogCount}`, problem = make("p", {class: "problem", role: "alert", hidden: true});
   const before = document.activeElement;
   let busy = false;
   async function onsubmit(event) {
@@ -19,11 +18,11 @@ export function askForm(title, button, take, ...fields) {
     busy = true;
     problem.hidden = true;
     try {
-      await take?.();
+      await submit?.();
       dialog.close();
     } catch (error) {
-      if (!dialog.open) notify(`${title}: ${error.message}`, {bad: true}); // it was cancelled meanwhile
-      problem.textContent = readable(error.message);
+      if (!dialog.open) notify(`${title}: ${error.message}`, {bad: true}); // the dialog was cancelled meanwhile
+      problem.textContent = escapeInvisible(error.message);
       problem.hidden = false;
     } finally {
       busy = false;
@@ -31,16 +30,16 @@ export function askForm(title, button, take, ...fields) {
   }
   const dialog = make("dialog", {"aria-labelledby": id, class: "form", onclose() { dialog.remove(); if (before?.isConnected) before.focus(); }},
     make("form", {onsubmit}, make("h2", {id}, title), ...fields, problem, make("div", {class: "buttons"},
-      take && make("button", {type: "button", onclick: () => dialog.close()}, "Cancel"), make("button", {class: "main"}, button))));
+      submit && make("button", {type: "button", onclick: () => dialog.close()}, "Cancel"), make("button", {class: "main"}, button))));
   document.body.append(dialog);
   showDialog(dialog);
 }
 
-/** Ask for a name; `take(name)` may throw an error, which is shown. */
-export function askName(title, button, value, take) {
+/** Prompt for a name. An error thrown by `submit(name)` is shown in the dialog. */
+export function askName(title, button, value, submit) {
   const field = make("input", {"aria-label": title, value, required: true, autocomplete: "off", spellcheck: "false", enterkeyhint: "done"});
-  askForm(title, button, () => take(field.value), field);
-  // Select the name without its ending, which is changed most often.
+  showForm(title, button, () => submit(field.value), field);
+  // Select the name without its extension, which rarely changes.
   const dot = value.lastIndexOf(".");
   field.focus();
   field.setSelectionRange(0, dot > 0 ? dot : value.length);

@@ -1,48 +1,48 @@
-// The login. The token stays in this tab. On a cluster without access control, there is no login.
+// Sign-in. The token is stored only in this tab. Clusters without access control need no sign-in.
 
-import {at} from "./dom.js";
-import {read, session, token} from "../api/client.js";
-import {home, setRights} from "../api/permissions.js";
+import {byId} from "./dom.js";
+import {getJson, session, token} from "../api/client.js";
+import {homeDirectory, setPermissions} from "../api/permissions.js";
 
-const dialog = at("login");
+const dialog = byId("login");
 
-/** Show the name of the caller; none without access control. Throws Problem. */
-async function greet() {
-  const who = await read("v1/whoami");
-  setRights(who);
-  at("account").textContent = who.name || "";
-  at("account").hidden = !who.name;
-  at("logout").hidden = !token.get();
+/** Load the caller's permissions, and show their name if access control is enabled. Throws ApiError. */
+async function loadAccount() {
+  const who = await getJson("v1/whoami");
+  setPermissions(who);
+  byId("account").textContent = who.name || "";
+  byId("account").hidden = !who.name;
+  byId("logout").hidden = !token.get();
 }
 
-async function enter(event) {
+async function submitLogin(event) {
   event.preventDefault();
-  const given = at("token").value.trim(), problem = at("login-problem");
+  const given = byId("token").value.trim(), problem = byId("login-problem");
   problem.hidden = true;
   try {
-    await read("v1/whoami", {headers: {Authorization: `Bearer ${given}`}, patience: 0});
+    await getJson("v1/whoami", {headers: {Authorization: `Bearer ${given}`}, retryMs: 0});
   } catch (error) {
     problem.textContent = error.status ? error.message : "The token is not valid, or the server is not responding.";
     problem.hidden = false;
     return;
   }
-  at("token").value = "";
+  byId("token").value = "";
   dialog.close();
-  token.keep(given);
+  token.set(given);
 }
 
-dialog.querySelector("form").addEventListener("submit", enter);
-dialog.addEventListener("cancel", event => event.preventDefault()); // nothing is behind the dialog
+dialog.querySelector("form").addEventListener("submit", submitLogin);
+dialog.addEventListener("cancel", event => event.preventDefault()); // the page is unusable without signing in
 session.addEventListener("unauthorized", () => { if (!dialog.open) dialog.showModal(); });
-session.addEventListener("login", () => greet().catch(() => {}));
-at("logout").addEventListener("click", () => { token.forget(); location.reload(); });
+session.addEventListener("login", () => loadAccount().catch(() => {}));
+byId("logout").addEventListener("click", () => { token.clear(); location.reload(); });
 
-/** Return the first directory to show. Waits for the login, if one is needed. */
-export async function firstDirectory() {
+/** Return the first directory to show, after waiting for the sign-in if one is required. */
+export async function initialDirectory() {
   for (;;) {
     try {
-      await greet();
-      return home();
+      await loadAccount();
+      return homeDirectory();
     } catch (error) {
       if (error.status !== 401) return "/"; // other parts of the page show the error
       await new Promise(resolve => session.addEventListener("login", resolve, {once: true}));

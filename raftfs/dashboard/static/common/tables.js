@@ -1,21 +1,21 @@
-// Common parts of the views for administrators.
+// Tables and form fields for the administration views.
 
 import {make} from "./dom.js";
-import {attempt} from "./notifications.js";
+import {tryOrNotify} from "./notifications.js";
 
 const DAY_S = 86400;
 
-/** Make a view with a table, a button for a new row, and further elements below. `inviting`: an element that stands there instead of
- *  an empty table. */
-export const tableView = (id, title, button, heads, body, inviting, ...below) => make("section", {class: "view"},
+/** Create a view with a table, a button that adds a row, and elements `below`. `emptyMessage` replaces an empty
+ *  table. */
+export const tableView = (id, title, button, headings, body, emptyMessage, ...below) => make("section", {class: "view"},
   make("section", {class: "panel", "aria-labelledby": `${id}-title`},
     make("header", {}, make("h2", {id: `${id}-title`}, title), make("span", {class: "space"}), button),
     make("div", {class: "wide"}, make("table", {class: "table"},
-      make("thead", {}, make("tr", {}, ...heads.map(head => head ? make("th", {scope: "col"}, head) : make("td")))), body)),
-    make("div", {class: "inviting", hidden: true}, inviting),
+      make("thead", {}, make("tr", {}, ...headings.map(head => head ? make("th", {scope: "col"}, head) : make("td")))), body)),
+    make("div", {class: "inviting", hidden: true}, emptyMessage),
     ...below));
 
-/** Show these rows in the table, or the invitation if there are none. On phones, each cell stands on a line with its label. */
+/** Show these rows, or the empty state if there are none. On phones, each cell is shown with its column label. */
 export function fillTable(body, rows) {
   const panel = body.closest(".panel"), labels = Array.from(panel.querySelectorAll("thead tr > *"), head => head.textContent);
   for (const row of rows) for (const [i, cell] of [...row.cells].entries()) cell.dataset.label = labels[i];
@@ -24,17 +24,17 @@ export function fillTable(body, rows) {
   panel.querySelector(".inviting").hidden = rows.length > 0;
 }
 
-/** Run `load`, which fills the table. If it fails, show the error `what`, and neither the old rows nor the invitation. */
+/** Call `load` to fill the table. If it fails, report the error `what`, and hide the old rows and the empty state. */
 export async function loadTable(body, what, load) {
-  if (await attempt(what, load)) return;
+  if (await tryOrNotify(what, load)) return;
   body.replaceChildren();
   for (const part of body.closest(".panel").querySelectorAll(".wide, .inviting, footer button")) part.hidden = true;
 }
 
 export const labelled = (label, field) => make("label", {class: "labelled"}, label, field);
 
-/** Make a field for a number of days; `seconds()` is null if it is empty, which means no end. */
-export function lasting() {
+/** Create a field for a lifetime in days. `seconds()` returns null, meaning no expiry, if it is empty. */
+export function expiryField() {
   const field = make("input", {type: "number", min: 1, max: 36500, placeholder: "never"});
   return {field, seconds: () => field.value ? Number(field.value) * DAY_S : null};
 }

@@ -1,15 +1,14 @@
-// The steps that can be undone on this page, the last one first.
+// The page's undo stack.
 
 const steps = [];
 
-export const addStep = step => steps.push(step);
+export const pushUndoStep = step => steps.push(step);
 
-/** Remove a step that was undone in another way. Returns true if it was still there. */
-export function dropStep(step) {
-  const place = steps.lastIndexOf(step);
-  if (place >= 0) steps.splice(place, 1);
-  return place >= 0;
+/** Remove a step that was undone by other means. Return true if it was still on the stack. */
+export function removeUndoStep(step) {
+  const index = steps.lastIndexOf(step);
+  if (index >= 0) steps.splice(index, 1);
+  return index >= 0;
 }
 
-/** Undo the last step. */
 export const undoLast = () => steps.pop()?.();

@@ -1,53 +1,53 @@
-// The views of the page, of which one is visible. The address selects it: "#/reports" is a path and belongs to the files,
-// "#cluster" is the view of that name, and "#tokens/ci" opens "ci" in the view "tokens".
+// Routes the URL fragment to one visible view: "#/reports" is a path in the file browser, "#cluster" is the view of
+// that name, and "#tokens/ci" opens "ci" in the view "tokens".
 
 import {encodePath} from "../api/client.js";
 import {closeDialogs} from "./dialogs.js";
-import {at, make} from "./dom.js";
+import {byId, make} from "./dom.js";
 
-const FILES = "files";
+const FILES_VIEW = "files";
 const views = new Map();
 
-/** Return the address of this page that shows a file or directory. */
-export const pathAddress = path => `#${encodePath(path)}`;
+/** Return the URL fragment that shows a file or directory. */
+export const pathUrl = path => `#${encodePath(path)}`;
 
-/** Add a view, which a link at the top of the page opens. `element` is its section. `open(rest)` is called whenever its address
- *  was opened, with the text after the name, or with the path for the files. */
+/** Add a view, with a link in the page header. `open(rest)` is called on each navigation to the view, with the text
+ *  after its name, or with the path for the file browser. */
 export function addView(name, label, element, open = () => {}) {
-  const link = make("a", {href: name === FILES ? "#/" : `#${name}`}, label);
+  const link = make("a", {href: name === FILES_VIEW ? "#/" : `#${name}`}, label);
   views.set(name, {element, link, open});
   element.hidden = true;
   if (!element.isConnected) document.querySelector("main").append(element);
-  at("views").append(link);
+  byId("views").append(link);
 }
 
-/** Return the name of the view in the address, and the rest of it. */
-function wanted() {
+/** Return the name of the view in the URL, and the rest of the fragment. */
+function parseFragment() {
   let address = "";
-  try { address = decodeURIComponent(location.hash.slice(1)); } catch { /* not an address of ours */ }
+  try { address = decodeURIComponent(location.hash.slice(1)); } catch { /* malformed: show the root */ }
   const [, name, rest] = /^([^/]*)\/?(.*)$/s.exec(address);
-  return name && views.has(name) ? [name, rest] : [FILES, address.startsWith("/") ? address : "/"];
+  return name && views.has(name) ? [name, rest] : [FILES_VIEW, address.startsWith("/") ? address : "/"];
 }
 
-/** Close dialogs and stop films before the view changes. */
-function leave() {
+/** Close dialogs and pause media before the view changes. */
+function leaveView() {
   closeDialogs();
   for (const media of document.querySelectorAll("audio, video")) media.pause();
 }
 
-function show() {
-  const [name, rest] = wanted();
-  leave();
+function showCurrentView() {
+  const [name, rest] = parseFragment();
+  leaveView();
   for (const [each, {element, link}] of views) {
     element.hidden = each !== name;
     if (each === name) link.setAttribute("aria-current", "page"); else link.removeAttribute("aria-current");
-    if (each === name) at("view-name").textContent = link.textContent;
+    if (each === name) byId("view-name").textContent = link.textContent;
   }
   views.get(name).open(rest);
 }
 
-/** Show the view in the address, from now on. Call this when all views are added. */
+/** Start routing. Call this after all views have been added. */
 export function startViews() {
-  addEventListener("hashchange", event => { if (location.href !== event.oldURL) show(); }); // see dialogs.js
-  show();
+  addEventListener("hashchange", event => { if (location.href !== event.oldURL) showCurrentView(); }); // see dialogs.js
+  showCurrentView();
 }

@@ -1,52 +1,52 @@
-// The panel beside the list: about the one selected entry, or else about the open directory. Other modules add its parts.
+// The details panel for the selected entry, or else for the open directory. Other modules add its sections.
 
 import {actionsFor} from "./actions.js";
-import {cover, uncover} from "../common/dialogs.js";
-import {at, icon, make, nameOf} from "../common/dom.js";
-import {bytes, exactly} from "../common/format.js";
-import {kindOf} from "./file_kinds.js";
+import {addOverlay, removeOverlay} from "../common/dialogs.js";
+import {byId, icon, make, nameElement} from "../common/dom.js";
+import {formatBytes, formatFullTime} from "../common/format.js";
+import {fileKind} from "./file_kinds.js";
 
-const SAME_MS = 1000; // times that differ by less are not both shown
+const TIME_DIFFERENCE_MIN_MS = 1000; // the upload time is shown only if it differs this much from the modification time
 
-const parts = [];
-const panel = at("panel");
-const hidesList = matchMedia("(max-width: 1000px)"); // as in files.css
-let turn = 0; // of several requests at the same time, the last one counts
+const sections = [];
+const panel = byId("panel");
+const hidesList = matchMedia("(max-width: 1000px)"); // must match files.css
+let generation = 0; // only the latest of several concurrent requests counts
 
-/** Add a part. `show(entry)` returns an element, a promise of one, or null if the part does not apply to the entry. Parts stand
- *  in the order in which they were added. An entry that has just changed has only path, name, type, size, revision and
- *  modified_ms, and the open directory only path, name and type. */
-export const addPart = show => parts.push(show);
+/** Append a section. `show(entry)` returns an element, a promise of one, or null if the section does not apply. An
+ *  entry that has just changed has only path, name, type, size, revision and modified_ms, and the open directory only
+ *  path, name and type. */
+export const addPanelSection = show => sections.push(show);
 
-export const panelIsOpen = () => !panel.hidden;
+export const isPanelOpen = () => !panel.hidden;
 
 export function closePanel() {
-  turn += 1;
+  generation += 1;
   panel.hidden = true;
-  uncover(closePanel);
+  removeOverlay(closePanel);
 }
 
-const fact = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
+const definition = (name, value) => make("div", {}, make("dt", {}, name), make("dd", {}, value));
 
-const facts = ({path, type, size, modified_ms, preserved_ms}) => make("dl", {class: "facts"},
-  fact("Path", nameOf(path)),
-  type === "file" ? fact("Size", `${bytes(size)} (${size.toLocaleString()} bytes)`) : null,
-  modified_ms ? fact("Modified", exactly(preserved_ms ?? modified_ms)) : null,
-  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= SAME_MS ? fact("Uploaded", exactly(modified_ms)) : null);
+const propertyList = ({path, type, size, modified_ms, preserved_ms}) => make("dl", {class: "facts"},
+  definition("Path", nameElement(path)),
+  type === "file" ? definition("Size", `${formatBytes(size)} (${size.toLocaleString()} bytes)`) : null,
+  modified_ms ? definition("Modified", formatFullTime(preserved_ms ?? modified_ms)) : null,
+  Math.abs((preserved_ms ?? modified_ms) - modified_ms) >= TIME_DIFFERENCE_MIN_MS ? definition("Uploaded", formatFullTime(modified_ms)) : null);
 
-/** Show the actions in the panel, too, where it hides the list. */
-const actions = entry => make("div", {class: "buttons panel-actions"}, ...actionsFor([entry]).map(action =>
+/** Repeat the actions in the panel, for narrow screens on which it covers the list. */
+const actionButtons = entry => make("div", {class: "buttons panel-actions"}, ...actionsFor([entry]).map(action =>
   make("button", {onclick: () => action.run([entry])}, icon(action.icon), action.label)));
 
-/** Open the panel for an entry, or update it after a change of the entry. */
+/** Open the panel for an entry, or update it after the entry has changed. */
 export async function showPanel(entry) {
-  const mine = ++turn;
-  if (panel.hidden && hidesList.matches) cover(closePanel);
+  const current = ++generation;
+  if (panel.hidden && hidesList.matches) addOverlay(closePanel);
   panel.hidden = false;
-  at("panel-title").replaceChildren(icon(kindOf(entry)), entry.name ? nameOf(entry.name) : "Files");
-  const shown = await Promise.all(parts.map(async show => {
+  byId("panel-title").replaceChildren(icon(fileKind(entry)), entry.name ? nameElement(entry.name) : "Files");
+  const shown = await Promise.all(sections.map(async show => {
     try { return await show(entry); } catch (error) { return make("p", {class: "problem"}, error.message); }
   }));
-  if (mine === turn) at("panel-parts").replaceChildren(
-    facts(entry), ...(entry.revision === undefined ? [] : [actions(entry)]), ...shown.filter(Boolean));
+  if (current === generation) byId("panel-parts").replaceChildren(
+    propertyList(entry), ...(entry.revision === undefined ? [] : [actionButtons(entry)]), ...shown.filter(Boolean));
 }

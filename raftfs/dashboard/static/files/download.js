@@ -1,74 +1,74 @@
-// Downloads. The browser itself writes them to the disk as they arrive, and shows their progress.
+// Downloads. The browser streams them to disk and shows their progress.
 //
-// A link can send no Authorization header. When a link is followed, the token is therefore put into a cookie for the path of
-// that one file, for a minute. The server accepts the cookie only for reading that file.
+// A link cannot send an Authorization header, so a click stores the token in a cookie that is scoped to the file's path
+// and expires after a minute. The server accepts the cookie only for reading that file.
 //
-// Reading the file in the page would keep it in memory, and a service worker is available only over TLS. The cookie is
-// SameSite=Strict and accepted only for GET and HEAD, so another site cannot use it to change anything.
+// Fetching the file in the page would hold it in memory, and service workers require TLS. The cookie is SameSite=Strict
+// and accepted only for GET and HEAD, so another site cannot use it to change anything.
 
-import {encodePath, pause, Problem, request, token} from "../api/client.js";
+import {encodePath, sleep, ApiError, request, token} from "../api/client.js";
 import {make} from "../common/dom.js";
-import {entriesText} from "../common/format.js";
-import {attempt} from "../common/notifications.js";
-import {isInside, join, nameIn, parent} from "../api/paths.js";
+import {formatItemCount} from "../common/format.js";
+import {tryOrNotify} from "../common/notifications.js";
+import {isInside, join, baseName, parent} from "../api/paths.js";
 
-const COOKIE = "raftfs_download";
-const COOKIE_S = 60;
-const LOOKS_MAX = 100; // requests until the server has the cookie
-const LOOK_MS = 50;
-const ADDRESS_MAX = 16_000; // characters that servers and proxies accept in a URL
+const COOKIE_NAME = "raftfs_download";
+const COOKIE_LIFETIME_S = 60;
+const COOKIE_POLLS_MAX = 100;
+const COOKIE_POLL_MS = 50;
+const URL_LENGTH_MAX = 16_000; // the longest URL that servers and proxies accept
 
-/** Let the browser read `target` for a while. Chromium sets a cookie some time after a script has asked for it, and a download
- *  that begins earlier is refused, so this waits until the server has seen the cookie. */
-export async function admit(target) {
+/** Let the browser read `target` for a minute. Chromium sets cookies asynchronously, and a download that starts too
+ *  early is rejected, so poll until the server receives the cookie. */
+export async function setDownloadCookie(target) {
   if (!token.get()) return;
   const secure = location.protocol === "https:" ? "; Secure" : "";
   const path = new URL(target, document.baseURI).pathname;
-  document.cookie = `${COOKIE}=${token.get()}; Path=${path}; Max-Age=${COOKIE_S}; SameSite=Strict${secure}`;
-  for (let looks = 0; looks < LOOKS_MAX; looks++) {
+  document.cookie = `${COOKIE_NAME}=${token.get()}; Path=${path}; Max-Age=${COOKIE_LIFETIME_S}; SameSite=Strict${secure}`;
+  for (let polls = 0; polls < COOKIE_POLLS_MAX; polls++) {
     if ((await fetch(target, {method: "HEAD", cache: "no-store"})).status !== 401) return;
-    await pause(LOOK_MS);
+    await sleep(COOKIE_POLL_MS);
   }
 }
 
-/** Start the download of a `link`, which has an address and the name of a file. */
-async function follow(link) {
+/** Download a `link`, which is {href, download}. */
+async function startDownload(link) {
   if (token.get()) {
-    await request("HEAD", link.href); // throws the reason, which a failed download would not show
-    await admit(link.href);
+    await request("HEAD", link.href); // throws the error, which a failed download would not show
+    await setDownloadCookie(link.href);
   }
   make("a", link).click();
 }
 
-/** Return the link to a ZIP file with a whole directory, or with some of its entries. */
+/** Return a link to a ZIP archive of a whole directory, or of some of its entries. */
 function archiveLink(entries) {
   const [{path}] = entries;
-  if (entries.length === 1) return {href: `v1/archive${encodePath(path)}`, download: `${nameIn(path) || "files"}.zip`};
+  if (entries.length === 1) return {href: `v1/archive${encodePath(path)}`, download: `${baseName(path) || "files"}.zip`};
   let directory = parent(path);
   while (!entries.every(entry => isInside(entry.path, directory))) directory = parent(directory);
   const names = entries.map(entry => entry.path.slice(join(directory, "").length));
   const href = `v1/archive${encodePath(directory)}?names=${encodePath(names.join("//"))}`;
-  if (href.length > ADDRESS_MAX) throw new Problem("too many items for one ZIP archive; select fewer items, or download the whole folder");
-  return {href, download: `${nameIn(directory) || "files"}.zip`};
+  if (href.length > URL_LENGTH_MAX) throw new ApiError("too many items for one ZIP archive; select fewer items, or download the whole folder");
+  return {href, download: `${baseName(directory) || "files"}.zip`};
 }
 
-const fileLink = (path, query = "") => ({href: `v1/files${encodePath(path)}${query}`, download: nameIn(path)});
+const fileLink = (path, query = "") => ({href: `v1/files${encodePath(path)}${query}`, download: baseName(path)});
 
-/** Return the attributes of a link that downloads the file as it was at `revision`, or a directory as a ZIP file. */
+/** Return the attributes of a link that downloads a file, or a directory as a ZIP archive, as of `revision`. */
 export function downloadLink(path, revision, type = "file") {
   const query = revision === undefined ? "" : `?revision=${revision}`;
-  const link = type === "file" ? fileLink(path, query) : {href: `v1/archive${encodePath(path)}${query}`, download: `${nameIn(path)}.zip`};
+  const link = type === "file" ? fileLink(path, query) : {href: `v1/archive${encodePath(path)}${query}`, download: `${baseName(path)}.zip`};
   function onclick(event) {
     if (!token.get()) return;
     event.preventDefault();
-    attempt(`Could not download ${link.download}`, () => follow(link));
+    tryOrNotify(`Could not download ${link.download}`, () => startDownload(link));
   }
   return {...link, onclick};
 }
 
-/** Download a single file as it is, and anything else as a ZIP file. */
+/** Download a single file directly, and anything else as a ZIP archive. */
 export function download(entries) {
   const [{path, type, name}] = entries, isFile = entries.length === 1 && type === "file";
-  return attempt(`Could not download ${entries.length === 1 ? name : entriesText(entries.length)}`,
-    async () => follow(isFile ? fileLink(path) : archiveLink(entries)));
+  return tryOrNotify(`Could not download ${entries.length === 1 ? name : formatItemCount(entries.length)}`,
+    async () => startDownload(isFile ? fileLink(path) : archiveLink(entries)));
 }

@@ -1,43 +1,42 @@
-// The usual actions on files and directories.
+// The standard actions on files and directories.
 
 import {addAction} from "./actions.js";
-import {moveInto, remove, rename} from "./operations.js";
+import {moveInto, deleteEntries, rename} from "./operations.js";
 import {copyText} from "../common/clipboard.js";
 import {download} from "./download.js";
-import {directoryEntry, isAll} from "./file_browser.js";
-import {showHistory} from "../history/versions.js";
+import {currentDirectoryEntry, isWholeDirectory} from "./file_browser.js";
+import {showHistoryDialog} from "../history/versions.js";
 import {askName} from "../common/form_dialog.js";
-import {attempt, notify} from "../common/notifications.js";
+import {tryOrNotify, notify} from "../common/notifications.js";
 import {parent} from "../api/paths.js";
 import {askDirectory} from "../common/directory_picker.js";
-import {may} from "../api/permissions.js";
-import {pathAddress} from "../common/views.js";
+import {hasRole} from "../api/permissions.js";
+import {pathUrl} from "../common/views.js";
 
-const any = () => true;
-const own = entries => entries.every(({path}) => may("writer", path));
-const one = entries => entries.length === 1;
+const always = () => true;
+const areWritable = entries => entries.every(({path}) => hasRole("writer", path));
+const isSingle = entries => entries.length === 1;
 
 async function copyLink([{path}]) {
-  const link = new URL(pathAddress(path), location.href).href;
-  if (await attempt("Could not copy the link", () => copyText(link))) notify("Link copied");
+  const link = new URL(pathUrl(path), location.href).href;
+  if (await tryOrNotify("Could not copy the link", () => copyText(link))) notify("Link copied");
 }
 
-/** Offer these actions. */
 export function addEntryActions() {
   addAction({
-    label: "Download", icon: "download", inRow: true, applies: any,
-    run: entries => download(isAll(entries) ? [directoryEntry()] : entries),
+    label: "Download", icon: "download", inRow: true, applies: always,
+    run: entries => download(isWholeDirectory(entries) ? [currentDirectoryEntry()] : entries),
   });
-  addAction({label: "Copy link", icon: "link", applies: one, run: copyLink});
+  addAction({label: "Copy link", icon: "link", applies: isSingle, run: copyLink});
   addAction({
-    label: "Rename", icon: "rename", inRow: true, key: "F2", applies: entries => one(entries) && own(entries),
+    label: "Rename", icon: "rename", inRow: true, key: "F2", applies: entries => isSingle(entries) && areWritable(entries),
     run: ([entry]) => askName(`Rename ${entry.name}`, "Rename", entry.name, name => rename(entry, name)),
   });
   addAction({
-    label: "Move", icon: "move", applies: own,
-    run: entries => askDirectory(`Move ${one(entries) ? entries[0].name : `${entries.length} items`} to`, "Move",
+    label: "Move", icon: "move", applies: areWritable,
+    run: entries => askDirectory(`Move ${isSingle(entries) ? entries[0].name : `${entries.length} items`} to`, "Move",
       parent(entries[0].path), directory => moveInto(entries, directory)),
   });
-  addAction({label: "History", icon: "history", inRow: true, applies: one, run: ([{path}]) => showHistory(path)});
-  addAction({label: "Delete", icon: "delete", inRow: true, key: "Delete", applies: own, run: remove});
+  addAction({label: "History", icon: "history", inRow: true, applies: isSingle, run: ([{path}]) => showHistoryDialog(path)});
+  addAction({label: "Delete", icon: "delete", inRow: true, key: "Delete", applies: areWritable, run: deleteEntries});
 }

@@ -1,254 +1,250 @@
-// The open directory: reads it, searches it, and shows the list and the selection.
+// The file browser: loads and searches the open directory, and shows the list and the selection.
 
 import {session} from "../api/client.js";
 import {actionsFor} from "./actions.js";
-import {makeDirectory} from "./operations.js";
+import {createDirectory} from "./operations.js";
 import {onStatus} from "../cluster/status.js";
-import {showCrumbs} from "../common/breadcrumbs.js";
-import {at, icon, make, readable} from "../common/dom.js";
-import {startDragging} from "./drag_and_drop.js";
-import {entryRow, updateTimes} from "./entry_row.js";
+import {showBreadcrumbs} from "../common/breadcrumbs.js";
+import {byId, icon, make, escapeInvisible} from "../common/dom.js";
+import {startDragAndDrop} from "./drag_and_drop.js";
+import {entryRow, updateRelativeTimes} from "./entry_row.js";
 import {isLive, onEvent, watchBelow} from "../api/events.js";
-import {count, entriesText} from "../common/format.js";
-import {inviteToFiles} from "../common/empty_state.js";
-import {Listing, look} from "./listing.js";
+import {formatCount, formatItemCount} from "../common/format.js";
+import {updateEmptyState} from "../common/empty_state.js";
+import {Listing, statEntry} from "./listing.js";
 import {askName} from "../common/form_dialog.js";
 import {orderBy} from "./sorting.js";
-import {closePanel, panelIsOpen, showPanel} from "./details_panel.js";
-import {nameIn, parent} from "../api/paths.js";
-import {may} from "../api/permissions.js";
-import {Rows} from "./virtual_list.js";
-import {globOf} from "./search.js";
+import {closePanel, isPanelOpen, showPanel} from "./details_panel.js";
+import {baseName, parent} from "../api/paths.js";
+import {hasRole} from "../api/permissions.js";
+import {VirtualList} from "./virtual_list.js";
+import {searchGlob} from "./search.js";
 import {Selection} from "./selection.js";
-import {thumbnailOf} from "./thumbnails.js";
-import {isTiled, startTiles, suitEntries} from "./grid_view.js";
-import {followList, startViewer, view} from "../viewer/viewer.js";
-import {startWalking} from "./list_navigation.js";
+import {thumbnailElement} from "./thumbnails.js";
+import {isGridView, addViewToggle, chooseDefaultView} from "./grid_view.js";
+import {updateViewer, startViewer, openViewer} from "../viewer/viewer.js";
+import {startListNavigation} from "./list_navigation.js";
 
-const SEARCH_PAGES = 10; // the server looks at 100,000 entries at most for each page
-const TYPING_MS = 250;
-const PAINT_MS = 50;
-const REREAD_MS = 1000;
-const TIMES_MS = 20_000;
-const NEAR_PX = 2000; // from the end of the list: then more is read
+const SEARCH_PAGES = 10; // the server scans at most 100,000 entries per page
+const SEARCH_DEBOUNCE_MS = 250;
+const PAINT_DELAY_MS = 50;
+const RELOAD_DELAY_MS = 1000;
+const TIMES_REFRESH_MS = 20_000;
+const LOAD_AHEAD_PX = 2000; // load more entries within this distance of the end of the list
 
-const body = at("rows");
-let here = "/";
-let glob = null; // pattern of the search
+const body = byId("rows");
+let currentPath = "/";
+let glob = null; // the search pattern
 let sort = ["name", false];
 let listing = null;
-let fresh = null; // a new copy of the list that is being read
-let sought = null; // a file to show as soon as it is in the list
-let viewed = null; // the file that was closed last, until it has the keyboard
-let painting = 0;
-let rereading = 0;
-let told = {}; // the entry in the panel
-let isNew = true; // nothing of the directory was shown yet
-let isBelow = false; // the list is below the viewer, which was opened from it
+let nextListing = null; // a new listing that is being loaded to replace the current one
+let pendingFile = null; // the path of a file to show as soon as it is listed
+let lastViewed = null; // the file that the viewer last closed, until its row has the focus
+let paintTimer = 0;
+let reloadTimer = 0;
+let panelEntry = {};
+let isFirstPaint = true; // no entry of this directory has been shown yet
+let isUnderViewer = false; // the viewer was opened from this list and covers it
 
 const selection = new Selection(showSelection);
-const rows = new Rows(at("entries"), body, entry => entryRow(entry, glob && here, isTiled() ? thumbnailOf(entry) : null),
+const rows = new VirtualList(byId("entries"), body, entry => entryRow(entry, glob && currentPath, isGridView() ? thumbnailElement(entry) : null),
   entry => selection.has(entry.path));
-const all = () => listing?.entries ?? [];
+const allEntries = () => listing?.entries ?? [];
 
-/** Return the path of the open directory. */
-export const openDirectory = () => here;
+export const currentDirectory = () => currentPath;
 
-/** Return the entry of the open directory. */
-export const directoryEntry = () => ({path: here, name: nameIn(here), type: "directory"});
+export const currentDirectoryEntry = () => ({path: currentPath, name: baseName(currentPath), type: "directory"});
 
-/** Return true if these are all entries of the directory. */
-export const isAll = entries => !glob && !listing.next && entries.length > 1 && entries.length === all().length;
+export const isWholeDirectory = entries => !glob && !listing.next && entries.length > 1 && entries.length === allEntries().length;
 
 function showSelection() {
-  const chosen = selection.of(all()), bar = at("selection");
+  const selected = selection.of(allEntries()), bar = byId("selection");
   rows.paint();
-  bar.hidden = !chosen.length;
-  at("selected").replaceChildren(count(chosen.length), make("span", {class: "label"}, " selected"));
-  at("select-all").checked = chosen.length > 0 && chosen.length === all().length;
-  at("select-all").indeterminate = chosen.length > 0 && chosen.length < all().length;
-  at("selection-actions").replaceChildren(...actionsFor(chosen).map(action =>
-    make("button", {class: "quiet", "aria-label": action.label, title: action.label, onclick: () => action.run(selection.of(all()))},
+  bar.hidden = !selected.length;
+  byId("selected").replaceChildren(formatCount(selected.length), make("span", {class: "label"}, " selected"));
+  byId("select-all").checked = selected.length > 0 && selected.length === allEntries().length;
+  byId("select-all").indeterminate = selected.length > 0 && selected.length < allEntries().length;
+  byId("selection-actions").replaceChildren(...actionsFor(selected).map(action =>
+    make("button", {class: "quiet", "aria-label": action.label, title: action.label, onclick: () => action.run(selection.of(allEntries()))},
       icon(action.icon), make("span", {class: "label"}, action.label))));
-  showDetails(chosen);
+  showDetails(selected);
 }
 
-/** Let the panel follow the selection. */
-function showDetails(chosen) {
-  const entry = chosen.length === 1 ? chosen[0] : directoryEntry();
-  if (panelIsOpen() && !(entry.path === told.path && entry.revision === told.revision)) showPanel(told = entry);
+/** Update the details panel to match the selection. */
+function showDetails(selected) {
+  const entry = selected.length === 1 ? selected[0] : currentDirectoryEntry();
+  if (isPanelOpen() && !(entry.path === panelEntry.path && entry.revision === panelEntry.revision)) showPanel(panelEntry = entry);
 }
 
-/** Open the panel for an entry. */
 function openPanel(entry) {
-  showPanel(told = entry);
-  if (entry.path !== here) selection.set([entry]);
+  showPanel(panelEntry = entry);
+  if (entry.path !== currentPath) selection.set([entry]);
 }
 
-/** Return true if the list says what the directory contains: its first page has arrived, and no error is shown. */
-const isListed = () => listing.revision !== null && at("files-problem").hidden;
+/** Return true if the first page has arrived and no error is shown. */
+const isListed = () => listing.revision !== null && byId("files-problem").hidden;
 
-function noteText() {
+function summaryText() {
   if (!isListed()) return "";
-  const number = all().length, more = listing.next !== null;
+  const number = allEntries().length, more = listing.next !== null;
   if (listing.warning) return listing.warning;
-  if (glob) return more ? `${count(number)} found so far` : `${count(number)} found`;
+  if (glob) return more ? `${formatCount(number)} found so far` : `${formatCount(number)} found`;
   if (!number) return more ? "Loading…" : "This folder is empty.";
-  return `${more ? "Showing the first " : ""}${entriesText(number)}`;
+  return `${more ? "Showing the first " : ""}${formatItemCount(number)}`;
 }
 
 function showSummary() {
-  at("files-note").textContent = noteText();
-  inviteToFiles(isListed() && !all().length && !listing.next && !listing.warning, here, glob && at("search").value);
+  byId("files-note").textContent = summaryText();
+  updateEmptyState(isListed() && !allEntries().length && !listing.next && !listing.warning, currentPath, glob && byId("search").value);
 }
 
-/** Show an error above the list; null removes it. */
-function showProblem(error) {
-  at("files-problem").textContent = error ? readable(error.message) : "";
-  at("files-problem").hidden = !error;
+/** Show an error above the list, or hide it if `error` is null. */
+function showError(error) {
+  byId("files-problem").textContent = error ? escapeInvisible(error.message) : "";
+  byId("files-problem").hidden = !error;
   showSummary();
 }
 
 function showList() {
-  painting = 0;
-  if (isNew && all().length) {
-    isNew = false;
-    suitEntries(all());
+  paintTimer = 0;
+  if (isFirstPaint && allEntries().length) {
+    isFirstPaint = false;
+    chooseDefaultView(allEntries());
   }
-  if (!rows.show(all())) at("crumbs").lastElementChild.focus();
-  selection.keep(listing);
+  if (!rows.show(allEntries())) byId("crumbs").lastElementChild.focus();
+  selection.prune(listing);
   showSummary();
-  const found = sought && listing.get(sought);
-  if (found) showFile(found); else showDetails(selection.of(all()));
-  if (viewed && document.activeElement === document.body) focusViewed();
-  followList();
+  const found = pendingFile && listing.get(pendingFile);
+  if (found) showFile(found); else showDetails(selection.of(allEntries()));
+  if (lastViewed && document.activeElement === document.body) focusLastViewed();
+  updateViewer();
 }
 
-/** Let the keyboard go on at the file that was closed. A new one comes into the list a moment later. */
-function focusViewed() {
-  const place = reveal(viewed);
-  if (place < 0) return;
-  viewed = null;
-  rows.focus(place);
+/** Focus the row of the file that the viewer closed. A new file appears in the list only a moment later. */
+function focusLastViewed() {
+  const index = scrollToEntry(lastViewed);
+  if (index < 0) return;
+  lastViewed = null;
+  rows.focus(index);
 }
 
-const paintSoon = () => { if (listing) painting ||= setTimeout(showList, PAINT_MS); };
+const paintSoon = () => { if (listing) paintTimer ||= setTimeout(showList, PAINT_DELAY_MS); };
 
-function reveal(entry) {
-  const place = all().findIndex(each => each.path === entry.path);
-  if (place >= 0) rows.reveal(place);
-  return place;
+function scrollToEntry(entry) {
+  const index = allEntries().findIndex(each => each.path === entry.path);
+  if (index >= 0) rows.reveal(index);
+  return index;
 }
 
 function showFile(entry) {
-  sought = null;
-  reveal(entry);
-  view(entry, false);
+  pendingFile = null;
+  scrollToEntry(entry);
+  openViewer(entry, false);
 }
 
-/** Show the file of a link over the list, so that Back leads to it. Other links are left to the browser. */
+/** Open a linked file in the viewer, so that Back returns to the list. The browser handles other links. */
 function openLink(event) {
-  const link = event.target.closest('a[href^="#/"]'), isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
-  const entry = link && isPlain && !event.defaultPrevented && listing?.get(decodeURIComponent(link.hash.slice(1)));
+  const link = event.target.closest('a[href^="#/"]'), isUnmodified = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey);
+  const entry = link && isUnmodified && !event.defaultPrevented && listing?.get(decodeURIComponent(link.hash.slice(1)));
   if (entry?.type !== "file") return;
   event.preventDefault();
-  isBelow = true;
-  view(entry, true);
+  isUnderViewer = true;
+  openViewer(entry, true);
 }
 
-/** Read the next part of a list, and show an error if that fails. */
-async function load(list) {
-  at("more").hidden = true;
+/** Load more of a listing, and show an error if that fails. */
+async function loadMore(list) {
+  byId("more").hidden = true;
   try {
     await list.load();
-    if (list !== listing && list !== fresh) return;
-    showProblem(null);
-    if (list === listing) at("more").hidden = !list.next;
+    if (list !== listing && list !== nextListing) return;
+    showError(null);
+    if (list === listing) byId("more").hidden = !list.next;
     if (!list.current) refresh();
-    watchBelow(here);
+    watchBelow(currentPath);
   } catch (error) {
-    if (list !== listing && list !== fresh) return;
-    list.current = false; // until events arrive
-    if (error.code === "not_a_directory" && !list.entries.length) { openFile(here); return; }
-    showProblem(error);
+    if (list !== listing && list !== nextListing) return;
+    list.current = false; // the next event triggers a reload
+    if (error.code === "not_a_directory" && !list.entries.length) { openFile(currentPath); return; }
+    showError(error);
   }
 }
 
-function newList(changed) {
+function newListing(changed) {
   const search = glob && {glob, pages: SEARCH_PAGES};
-  return new Listing(here, {search, order: orderBy(...sort), changed});
+  return new Listing(currentPath, {search, order: orderBy(...sort), changed});
 }
 
-/** Begin with an empty list, and fill it. */
-function readList() {
+/** Clear the list and load it from the start. */
+function loadFromStart() {
   listing?.stop();
-  fresh?.stop();
-  fresh = null;
-  const list = listing = newList(() => { if (list === listing) showList(); });
-  isNew = true;
+  nextListing?.stop();
+  nextListing = null;
+  const list = listing = newListing(() => { if (list === listing) showList(); });
+  isFirstPaint = true;
   rows.reset();
   selection.set([]);
   rows.show([]);
-  showProblem(null);
-  return load(list);
+  showError(null);
+  return loadMore(list);
 }
 
-/** Read the list anew. The old entries stay visible until there are as many new ones. */
-async function reread() {
-  rereading = 0;
-  if (fresh || !listing) return;
-  const list = fresh = newList(() => {
-    if (list === fresh && (!list.next || list.entries.length >= all().length)) {
+/** Reload the list. The old entries stay visible until as many new ones have arrived. */
+async function reload() {
+  reloadTimer = 0;
+  if (nextListing || !listing) return;
+  const list = nextListing = newListing(() => {
+    if (list === nextListing && (!list.next || list.entries.length >= allEntries().length)) {
       listing.stop();
-      [listing, fresh] = [list, null];
+      [listing, nextListing] = [list, null];
     }
     if (list === listing) showList();
   });
-  await load(list);
-  if (list === fresh) fresh = null;
+  await loadMore(list);
+  if (list === nextListing) nextListing = null;
 }
 
-/** Make the list show a change. While events arrive, they do that. */
-export const refresh = () => isLive() && listing?.current ? null : reread();
+/** Reload the list after a change, unless events keep it up to date. */
+export const refresh = () => isLive() && listing?.current ? null : reload();
 
-async function openDirectoryAt(path) {
-  const walking = body.contains(document.activeElement);
-  here = path;
+async function openDirectory(path) {
+  const hadFocus = body.contains(document.activeElement);
+  currentPath = path;
   glob = null;
-  at("search").value = "";
-  showCrumbs(path);
-  for (const tool of ["make-directory", "make-text", "pick"]) at(tool).hidden = !may("writer", path);
-  await readList();
-  if (walking) rows.focus(0);
+  byId("search").value = "";
+  showBreadcrumbs(path);
+  for (const tool of ["make-directory", "make-text", "pick"]) byId(tool).hidden = !hasRole("writer", path);
+  await loadFromStart();
+  if (hadFocus) rows.focus(0);
 }
 
-/** Show the directory of a file, and the file in it. */
+/** Open the directory of a file, and then the file in the viewer. */
 async function openFile(path) {
-  sought = path;
-  if (here !== parent(path) || glob) await openDirectoryAt(parent(path)); else showList();
-  if (sought !== path) return;
-  const entry = await look(path).catch(() => null); // in a very long list, it may come late; it may also have been removed
-  if (entry && sought === path) showFile(entry);
+  pendingFile = path;
+  if (currentPath !== parent(path) || glob) await openDirectory(parent(path)); else showList();
+  if (pendingFile !== path) return;
+  const entry = await statEntry(path).catch(() => null); // the file may be far down a long list, or deleted
+  if (entry && pendingFile === path) showFile(entry);
 }
 
-/** Open the directory or file in the address. */
+/** Open the directory or file that the URL names. */
 export async function openPath(path) {
-  const known = listing?.get(path), wasBelow = isBelow;
-  sought = null;
-  isBelow = false;
+  const known = listing?.get(path), wasUnderViewer = isUnderViewer;
+  pendingFile = null;
+  isUnderViewer = false;
   if (known?.type === "file") { showFile(known); return; }
-  if (path === here && listing && wasBelow) return;
+  if (path === currentPath && listing && wasUnderViewer) return;
   closePanel();
-  if (path === here && listing && !glob) selection.set([]); else await openDirectoryAt(path);
+  if (path === currentPath && listing && !glob) selection.set([]); else await openDirectory(path);
 }
 
 function search() {
-  glob = globOf(at("search").value);
-  readList();
+  glob = searchGlob(byId("search").value);
+  loadFromStart();
 }
 
 function sortBy(column) {
-  sort = [column, sort[0] === column ? !sort[1] : column !== "name"]; // the largest and the latest first
+  sort = [column, sort[0] === column ? !sort[1] : column !== "name"]; // size and date start in descending order
   for (const head of document.querySelectorAll("#entries [data-column]")) {
     const isSorted = head.dataset.column === column;
     head.setAttribute("aria-sort", isSorted ? (sort[1] ? "descending" : "ascending") : "none");
@@ -257,53 +253,53 @@ function sortBy(column) {
   showList();
 }
 
-function startTools() {
+function startToolbar() {
   let typing = 0;
-  at("search").addEventListener("input", () => { clearTimeout(typing); typing = setTimeout(search, TYPING_MS); });
-  at("search").addEventListener("keydown", event => {
+  byId("search").addEventListener("input", () => { clearTimeout(typing); typing = setTimeout(search, SEARCH_DEBOUNCE_MS); });
+  byId("search").addEventListener("keydown", event => {
     if (event.key === "ArrowDown" && rows.focus(0)) event.preventDefault();
   });
-  at("make-directory").addEventListener("click", () =>
-    askName("New folder name", "Create", "", name => makeDirectory(here, name)));
-  at("about").addEventListener("click", () => {
-    const chosen = selection.of(all());
-    openPanel(chosen.length === 1 ? chosen[0] : directoryEntry());
+  byId("make-directory").addEventListener("click", () =>
+    askName("New folder name", "Create", "", name => createDirectory(currentPath, name)));
+  byId("about").addEventListener("click", () => {
+    const selected = selection.of(allEntries());
+    openPanel(selected.length === 1 ? selected[0] : currentDirectoryEntry());
   });
-  at("panel-close").addEventListener("click", () => {
+  byId("panel-close").addEventListener("click", () => {
     closePanel();
     showDetails([]);
-    rows.focus(rows.place);
+    rows.focus(rows.index);
   });
-  at("deselect").addEventListener("click", () => { selection.set([]); rows.focus(rows.place); });
-  at("select-all").addEventListener("click", event => selection.set(event.target.checked ? all() : []));
-  const more = at("more"), grid = at("entries");
-  more.addEventListener("click", () => load(listing));
+  byId("deselect").addEventListener("click", () => { selection.set([]); rows.focus(rows.index); });
+  byId("select-all").addEventListener("click", event => selection.set(event.target.checked ? allEntries() : []));
+  const more = byId("more"), grid = byId("entries");
+  more.addEventListener("click", () => loadMore(listing));
   grid.addEventListener("scroll", () => {
-    if (!more.hidden && grid.scrollTop + grid.clientHeight > grid.scrollHeight - NEAR_PX) load(listing);
+    if (!more.hidden && grid.scrollTop + grid.clientHeight > grid.scrollHeight - LOAD_AHEAD_PX) loadMore(listing);
   });
   for (const head of document.querySelectorAll("#entries [data-column] button")) {
     head.addEventListener("click", () => sortBy(head.parentElement.dataset.column));
   }
 }
 
-export function startFiles() {
-  startTools();
-  startTiles(() => rows.redraw());
-  at("files-view").addEventListener("click", openLink);
+export function startFileBrowser() {
+  startToolbar();
+  addViewToggle(() => rows.redraw());
+  byId("files-view").addEventListener("click", openLink);
   startViewer({
-    files: () => all().filter(({type}) => type === "file"), directory: openDirectory, details: openPanel,
-    closed(entry) { viewed = entry; focusViewed(); },
+    files: () => allEntries().filter(({type}) => type === "file"), directory: currentDirectory, details: openPanel,
+    closed(entry) { lastViewed = entry; focusLastViewed(); },
   });
-  startWalking(body, {rows, selection, entries: all});
-  const together = entry => selection.has(entry.path) ? selection.of(all()) : [entry];
-  startDragging(body, at("crumbs"), element => together(rows.entryOf(element)), element => rows.entryOf(element));
-  session.addEventListener("login", reread);
+  startListNavigation(body, {rows, selection, entries: allEntries});
+  const withSelection = entry => selection.has(entry.path) ? selection.of(allEntries()) : [entry];
+  startDragAndDrop(body, byId("crumbs"), element => withSelection(rows.entryOf(element)), element => rows.entryOf(element));
+  session.addEventListener("login", reload);
   onEvent(event => {
-    for (const list of [listing, fresh]) list?.apply(event);
-    const isQuiet = event.changes?.length === 0;
-    if (!isQuiet && listing && !listing.current) rereading ||= setTimeout(reread, REREAD_MS);
-    if (!isQuiet) paintSoon();
+    for (const list of [listing, nextListing]) list?.apply(event);
+    const isHeartbeat = event.changes?.length === 0;
+    if (!isHeartbeat && listing && !listing.current) reloadTimer ||= setTimeout(reload, RELOAD_DELAY_MS);
+    if (!isHeartbeat) paintSoon();
   });
-  onStatus(status => { if (listing?.warning ? status.quorum : !isLive() && status.revision > listing?.revision) reread(); });
-  setInterval(() => updateTimes(body), TIMES_MS);
+  onStatus(status => { if (listing?.warning ? status.quorum : !isLive() && status.revision > listing?.revision) reload(); });
+  setInterval(() => updateRelativeTimes(body), TIMES_REFRESH_MS);
 }

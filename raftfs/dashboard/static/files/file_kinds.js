@@ -1,6 +1,6 @@
-// The kind of a file by its name, for its icon.
+// Classifies files by their extension, to choose an icon.
 
-const ENDINGS = {
+const EXTENSIONS = {
   picture: "avif bmp gif heic ico jpeg jpg png svg tif tiff webp",
   video: "avi m4v mkv mov mp4 mpeg mpg webm wmv",
   sound: "aac aiff flac m4a mid mp3 ogg opus wav",
@@ -10,10 +10,10 @@ const ENDINGS = {
   code: "c cfg conf cpp cs css go h html ini java js json kt lua php pl py rb rs sh sql swift toml ts xml yaml yml",
 };
 
-const kinds = new Map(Object.entries(ENDINGS).flatMap(([kind, endings]) => endings.split(" ").map(ending => [ending, kind])));
+const kindByExtension = new Map(Object.entries(EXTENSIONS).flatMap(([kind, extensions]) => extensions.split(" ").map(extension => [extension, kind])));
 
-/** Return the symbol for an entry. */
-export function kindOf({type, name}) {
+/** Return the name of the entry's icon. */
+export function fileKind({type, name}) {
   if (type === "directory") return "folder";
-  return kinds.get(name.slice(name.lastIndexOf(".") + 1).toLowerCase()) ?? "file";
+  return kindByExtension.get(name.slice(name.lastIndexOf(".") + 1).toLowerCase()) ?? "file";
 }

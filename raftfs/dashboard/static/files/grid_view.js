@@ -1,20 +1,18 @@
-// The button that shows the files as a list or as a grid of tiles. The browser remembers the choice. Until there is one, directories
-// that are mostly pictures are a grid.
+// Switches between the list and grid views, and remembers the choice. By default, directories of images use the grid.
 
-import {itemName} from "../api/client.js";
-import {at, icon, make} from "../common/dom.js";
-import {kindOf} from "./file_kinds.js";
+import {storageKey} from "../api/client.js";
+import {byId, icon, make} from "../common/dom.js";
+import {fileKind} from "./file_kinds.js";
 
-const ITEM = itemName("raftfs-tiles");
-const PICTURES_MIN = 6;
-const MOSTLY = 0.7;
-const grid = at("entries");
+const STORAGE_KEY = storageKey("raftfs-tiles");
+const GRID_IMAGES_MIN = 6;
+const GRID_IMAGE_RATIO_MIN = 0.7;
+const grid = byId("entries");
 const button = make("button", {id: "tiled", class: "quiet"});
 
-/** Return true if the files are shown as tiles. */
-export const isTiled = () => grid.classList.contains("tiles");
+export const isGridView = () => grid.classList.contains("tiles");
 
-function show(tiled) {
+function setGridView(tiled) {
   grid.classList.toggle("tiles", tiled);
   const label = tiled ? "List view" : "Grid view";
   button.replaceChildren(icon(tiled ? "list" : "grid"));
@@ -22,20 +20,20 @@ function show(tiled) {
   button.title = label;
 }
 
-/** Show a directory as it suits its entries, unless the user has chosen. */
-export function suitEntries(entries) {
-  if (localStorage.getItem(ITEM) !== null) return;
-  const files = entries.filter(({type}) => type === "file"), pictures = files.filter(entry => kindOf(entry) === "picture").length;
-  show(pictures >= PICTURES_MIN && pictures >= MOSTLY * files.length);
+/** Choose the view that suits these entries, unless the user has chosen one. */
+export function chooseDefaultView(entries) {
+  if (localStorage.getItem(STORAGE_KEY) !== null) return;
+  const files = entries.filter(({type}) => type === "file"), images = files.filter(entry => fileKind(entry) === "picture").length;
+  setGridView(images >= GRID_IMAGES_MIN && images >= GRID_IMAGE_RATIO_MIN * files.length);
 }
 
-/** Offer the button. `changed` is called when the files have to be drawn anew. */
-export function startTiles(changed) {
-  at("about").before(button);
-  show(localStorage.getItem(ITEM) === "true");
+/** Add the toggle button. `changed` is called when the rows must be redrawn. */
+export function addViewToggle(changed) {
+  byId("about").before(button);
+  setGridView(localStorage.getItem(STORAGE_KEY) === "true");
   button.addEventListener("click", () => {
-    show(!isTiled());
-    localStorage.setItem(ITEM, isTiled());
+    setGridView(!isGridView());
+    localStorage.setItem(STORAGE_KEY, isGridView());
     changed();
   });
 }

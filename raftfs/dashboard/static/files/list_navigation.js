@@ -1,43 +1,43 @@
-// The list from the keyboard and with the pointer: moving, selecting, and finding by the first letters.
+// Keyboard and pointer handling for the file list: navigation, selection and type-ahead search.
 
 import {actionsFor} from "./actions.js";
 
-const TYPING_MS = 1000; // letters that are typed faster belong together
+const TYPE_AHEAD_MS = 1000; // letters typed within this interval form one prefix
 
-let typed = "";
-let typing = 0;
+let typedPrefix = "";
+let typeAheadTimer = 0;
 
-/** `parts`: the rows, the selection, and `entries()`, the whole list. */
-export function startWalking(body, {rows, selection, entries}) {
-  /** Return the entries for an action in this row: the whole selection if the row belongs to it. */
-  const about = entry => selection.has(entry.path) ? selection.of(entries()) : [entry];
+/** `entries()` returns the whole list. */
+export function startListNavigation(body, {rows, selection, entries}) {
+  /** Return the entries that an action in this row applies to: the whole selection if the row is selected. */
+  const targetsOf = entry => selection.has(entry.path) ? selection.of(entries()) : [entry];
 
-  function go(place, event) {
+  function go(index, event) {
     if (event.shiftKey && !selection.size) selection.set([rows.current]);
-    rows.focus(place);
+    rows.focus(index);
     if (event.shiftKey) selection.extend(entries(), rows.current);
   }
 
   function find(letter) {
-    clearTimeout(typing);
-    typing = setTimeout(() => { typed = ""; }, TYPING_MS);
-    typed += letter.toLowerCase();
-    const all = entries(), again = [...typed].every(each => each === typed[0]); // the same letter again: the next match
-    const wanted = again ? typed[0] : typed, from = rows.place + Number(again || typed.length === 1);
-    const places = Array.from(all, (_, i) => (from + i) % all.length);
-    const place = places.find(each => all[each].name.toLowerCase().startsWith(wanted));
-    if (place !== undefined) rows.focus(place);
+    clearTimeout(typeAheadTimer);
+    typeAheadTimer = setTimeout(() => { typedPrefix = ""; }, TYPE_AHEAD_MS);
+    typedPrefix += letter.toLowerCase();
+    const all = entries(), isRepeat = [...typedPrefix].every(each => each === typedPrefix[0]); // repeating a letter finds the next match
+    const prefix = isRepeat ? typedPrefix[0] : typedPrefix, from = rows.index + Number(isRepeat || typedPrefix.length === 1);
+    const indexes = Array.from(all, (_, i) => (from + i) % all.length);
+    const index = indexes.find(each => all[each].name.toLowerCase().startsWith(prefix));
+    if (index !== undefined) rows.focus(index);
   }
 
-  /** Move up and down by rows of tiles, and stay in the first and the last one. */
+  /** Move up or down by rows of tiles, stopping at the first and last row. */
   function down(event, step) {
-    const columns = rows.columns || 1, to = rows.place + step * columns, last = entries().length - 1;
+    const columns = rows.columns || 1, to = rows.index + step * columns, last = entries().length - 1;
     if (to >= 0 && Math.floor(to / columns) <= Math.floor(last / columns)) go(to, event);
   }
 
-  /** Move left and right: through the controls of a row, or from tile to tile. */
+  /** Move left or right through the controls of a row, or from tile to tile. */
   function across(event, step) {
-    if (rows.columns) { go(rows.place + step, event); return; }
+    if (rows.columns) { go(rows.index + step, event); return; }
     const inRow = [...event.target.closest("[role=row]").querySelectorAll("input, a, button")];
     inRow[inRow.indexOf(event.target) + step]?.focus();
   }
@@ -45,8 +45,8 @@ export function startWalking(body, {rows, selection, entries}) {
   const moves = {
     ArrowDown: event => down(event, 1),
     ArrowUp: event => down(event, -1),
-    PageDown: event => go(rows.place + rows.pageEntries, event),
-    PageUp: event => go(rows.place - rows.pageEntries, event),
+    PageDown: event => go(rows.index + rows.pageEntries, event),
+    PageUp: event => go(rows.index - rows.pageEntries, event),
     Home: event => go(0, event),
     End: event => go(Infinity, event),
     ArrowRight: event => across(event, 1),
@@ -57,13 +57,13 @@ export function startWalking(body, {rows, selection, entries}) {
   body.addEventListener("keydown", event => {
     const entry = rows.entryOf(event.target), {key} = event;
     if (!entry || event.altKey) return;
-    const isLink = event.target.matches("a"), action = actionsFor(about(entry)).find(each => each.key === key);
+    const isLink = event.target.matches("a"), action = actionsFor(targetsOf(entry)).find(each => each.key === key);
     if (event.ctrlKey || event.metaKey) {
       if (key !== "a") return;
       selection.set(entries());
     } else if (moves[key]) moves[key](event);
-    else if (action) action.run(about(entry));
-    else if (key === " " && isLink && !typed) selection.toggle(entry);
+    else if (action) action.run(targetsOf(entry));
+    else if (key === " " && isLink && !typedPrefix) selection.toggle(entry);
     else if (key.length === 1 && isLink) find(key);
     else return;
     event.preventDefault();
@@ -73,7 +73,7 @@ export function startWalking(body, {rows, selection, entries}) {
     const entry = rows.entryOf(event.target);
     if (!entry || event.target.closest("button")) return;
     const withControl = event.ctrlKey || event.metaKey, isBox = event.target.matches("input");
-    // A tile has no place beside its link.
+    // A tile is entirely covered by its link, so Ctrl+click selects it.
     const isLink = event.target.closest("a") !== null && !(withControl && rows.columns);
     if (event.shiftKey) {
       event.preventDefault();
@@ -85,7 +85,7 @@ export function startWalking(body, {rows, selection, entries}) {
     }
     else selection.set([entry]);
   });
-  body.addEventListener("mousedown", event => { if (event.shiftKey) event.preventDefault(); }); // or text is selected
+  body.addEventListener("mousedown", event => { if (event.shiftKey) event.preventDefault(); }); // prevents text selection
   body.addEventListener("dblclick", event => {
     if (!event.target.closest("a, button, input")) event.target.closest("[role=row]")?.querySelector("a").click();
   });

@@ -1,49 +1,50 @@
-// The entries of a directory, or the results of a search: read page by page, sorted, and kept current by the events.
+// The entries of a directory, or the results of a search: loaded page by page, sorted, and updated from events.
 //
 // Each page reports its revision, which shows which events are newer. The list is reloaded only if the directory itself
 // has disappeared or the event stream has a gap. Events carry no metadata, so preserved times are fetched afterwards.
 
-import {encodePath, pause, Problem, read, request} from "../api/client.js";
-import {preservedTime, preservedTimeOf} from "../api/file_attributes.js";
-import {insert} from "./sorting.js";
-import {isInside, join, nameIn, parent} from "../api/paths.js";
+import {encodePath, sleep, ApiError, getJson, request} from "../api/client.js";
+import {preservedTime, preservedTimeInHeaders} from "../api/file_attributes.js";
+import {insertSorted} from "./sorting.js";
+import {isInside, join, baseName, parent} from "../api/paths.js";
 
-const FIRST_ENTRIES = 500; // arrives soon, and fills more than a screen
+const FIRST_PAGE_ENTRIES = 500; // a small first page arrives quickly and still fills the screen
 const PAGE_ENTRIES = 5000;
-const ENTRIES_MAX = 100_000; // so many are read at once, as sorting needs all; more only when the user scrolls down to them
-const LOOKS_MAX = 50; // requests for single entries after an event; with more changes, the whole list is read anew
-const TIMES_AT_ONCE = 20; // written files whose times are read, one after the other, before the list is drawn again
+const ENTRIES_MAX = 100_000; // loaded eagerly, because sorting needs them all; more are loaded on scrolling
+const STATS_PER_EVENT_MAX = 50; // an event that needs more single-entry requests reloads the whole list
+const TIMES_PER_BATCH = 20; // preserved times that are fetched sequentially between two repaints
 const TIMES_PAUSE_MS = 200;
 
-/** Return the entry at a path, as in a list. */
-export async function look(path) {
+/** Fetch the entry at a path, in the format of a listing. */
+export async function statEntry(path) {
   const {headers} = await request("HEAD", `v1/files${encodePath(path)}`);
   const isFile = headers.get("Raftfs-Type") === "file", number = name => Number(headers.get(name));
   return {
-    path, name: nameIn(path), type: isFile ? "file" : "directory", size: isFile ? number("Content-Length") : 0,
-    created_ms: number("Raftfs-Created-Ms"), modified_ms: number("Raftfs-Modified-Ms"), preserved_ms: preservedTimeOf(headers),
+    path, name: baseName(path), type: isFile ? "file" : "directory", size: isFile ? number("Content-Length") : 0,
+    created_ms: number("Raftfs-Created-Ms"), modified_ms: number("Raftfs-Modified-Ms"), preserved_ms: preservedTimeInHeaders(headers),
     revision: Number(/\d+/.exec(headers.get("ETag"))), content_type: isFile ? headers.get("Content-Type") : null,
   };
 }
 
 export class Listing {
   entries = [];
-  next = null; // where to continue, null at the end
-  current = true; // false: it has to be read anew
+  next = null; // the cursor of the next page, or null at the end
+  current = true; // false if the listing must be reloaded
   warning = "";
   #path;
-  #search; // a pattern, and the number of pages that may be searched; or null
+  #search;
   #order;
   #changed;
   #byPath = new Map();
-  #revision = null; // the revision that the list shows
-  #early = []; // events that came before the first page
-  #touched = new Set(); // paths whose events are newer than the pages that are still to come
-  #written = new Set(); // paths of entries that may have a preserved mtime, which events do not tell
+  #revision = null;
+  #earlyEvents = []; // events that arrived before the first page
+  #touched = new Set(); // paths whose events are newer than the pages that are still to be loaded
+  #written = new Set(); // paths that may have a preserved mtime, which events do not report
   #isReadingTimes = false;
   #stopped = new AbortController();
 
-  /** `search`: {glob, pages}, to find entries below the path. `order`: a comparison. `changed` is called after each change. */
+  /** `search` is {glob, pages} for a recursive search, and `order` a comparator. `changed` is called after each
+   *  change. */
   constructor(path, {search = null, order, changed}) {
     this.#path = path;
     this.#search = search;
@@ -51,12 +52,11 @@ export class Listing {
     this.#changed = changed;
   }
 
-  /** The revision that the list shows; null before the first page. */
+  /** The revision that the listing reflects, or null before the first page. */
   get revision() { return this.#revision; }
 
   get(path) { return this.#byPath.get(path); }
 
-  /** Stop reading, and ignore further events. */
   stop() { this.#stopped.abort(); }
 
   sort(order) {
@@ -64,7 +64,7 @@ export class Listing {
     this.entries.sort(order);
   }
 
-  /** Read up to ENTRIES_MAX entries, or one more page. Throws Problem. */
+  /** Load pages until there are ENTRIES_MAX entries, but at least one page. Throws ApiError. */
   async load() {
     let pages = this.#search?.pages ?? Infinity;
     do {
@@ -76,9 +76,9 @@ export class Listing {
   }
 
   async #loadPage() {
-    const limit = this.next || this.#search ? PAGE_ENTRIES : FIRST_ENTRIES;
+    const limit = this.next || this.#search ? PAGE_ENTRIES : FIRST_PAGE_ENTRIES;
     const {glob} = this.#search ?? {};
-    const page = await this.#ask([
+    const page = await this.#fetchPage([
       `limit=${limit}`, glob && `recursive&glob=${encodeURIComponent(glob)}`, this.next && `cursor=${encodeURIComponent(this.next)}`,
     ].filter(Boolean).join("&"));
     if (this.#stopped.signal.aborted) return;
@@ -88,54 +88,53 @@ export class Listing {
       this.#byPath.set(entry.path, entry);
     }
     this.entries.push(...found.sort(this.#order));
-    this.entries.sort(this.#order); // fast, as both parts are sorted
+    this.entries.sort(this.#order); // fast, because both runs are sorted
     this.next = page.next;
     if (this.#revision !== null) return;
     this.#revision = page.revision;
-    for (const event of this.#early.splice(0)) this.apply(event);
+    for (const event of this.#earlyEvents.splice(0)) this.apply(event);
   }
 
-  /** Request a page of the present list. While the cluster has no quorum, this server's own state is shown. */
-  async #ask(query) {
+  /** Fetch a page with a linearizable read, or with a stale read if the cluster has no quorum. */
+  async #fetchPage(query) {
     const target = `v1/dirs${encodePath(this.#path)}?${query}`, {signal} = this.#stopped;
     try {
-      return await read(target, {signal, patience: 2000});
+      return await getJson(target, {signal, retryMs: 2000});
     } catch (error) {
-      if (!(error instanceof Problem) || error.status !== 503) throw error;
+      if (!(error instanceof ApiError) || error.status !== 503) throw error;
       this.warning = "This list may be out of date because the cluster has no quorum.";
-      return read(`${target}&consistency=stale`, {signal, patience: 0});
+      return getJson(`${target}&consistency=stale`, {signal, retryMs: 0});
     }
   }
 
-  /** Apply an event to the list. */
   apply(event) {
     if (!this.current) return;
-    if (this.#revision === null) this.#early.push(event);
-    else if (!this.#follow(event)) this.current = false;
+    if (this.#revision === null) this.#earlyEvents.push(event);
+    else if (!this.#applyEvent(event)) this.current = false;
   }
 
-  /** Apply an event. Return false if the list has to be read anew. */
-  #follow(event) {
-    if (event.begin !== undefined) return event.begin <= this.#revision; // otherwise events between were missed
+  /** Return false if the event cannot be applied and the listing must be reloaded. */
+  #applyEvent(event) {
+    if (event.begin !== undefined) return event.begin <= this.#revision; // otherwise the stream has a gap
     if (event.revision <= this.#revision) return true;
     this.#revision = event.revision;
-    const unsure = [];
-    for (const change of event.changes) if (!this.#adopt(change, event.time_ms, unsure)) return false;
-    for (const entry of unsure.slice(0, LOOKS_MAX)) this.#complete(entry);
+    const incomplete = [];
+    for (const change of event.changes) if (!this.#applyChange(change, event.time_ms, incomplete)) return false;
+    for (const entry of incomplete.slice(0, STATS_PER_EVENT_MAX)) this.#fetchAttributes(entry);
     this.#readTimes();
-    return unsure.length <= LOOKS_MAX;
+    return incomplete.length <= STATS_PER_EVENT_MAX;
   }
 
-  #adopt({change, path, from, type, size, revision}, time_ms, unsure) {
-    const holdsThis = where => isInside(this.#path, where);
-    if (holdsThis(path)) return change === "metadata";
-    if (change === "renamed" && from && holdsThis(from)) return false;
-    const moved = change === "renamed" && from ? this.#takeAll(from) : [];
+  #applyChange({change, path, from, type, size, revision}, time_ms, incomplete) {
+    const containsListing = where => isInside(this.#path, where);
+    if (containsListing(path)) return change === "metadata";
+    if (change === "renamed" && from && containsListing(from)) return false;
+    const moved = change === "renamed" && from ? this.#removeTree(from) : [];
     const present = this.get(path);
-    if (change !== "metadata") this.#takeAll(path);
+    if (change !== "metadata") this.#removeTree(path);
     if (change === "removed") return true;
     if (!this.#search && parent(path) !== this.#path) {
-      if (isInside(path, this.#path)) this.#addMissing(path, time_ms, unsure);
+      if (isInside(path, this.#path)) this.#addImplicitParent(path, time_ms, incomplete);
       return true;
     }
     const known = moved.find(entry => entry.path === from) ?? present;
@@ -143,32 +142,32 @@ export class Listing {
     const knowsTime = change === "renamed" && known, isNew = ["created", "modified", "copied"].includes(change);
     const modified_ms = knowsTime ? known.modified_ms : time_ms;
     const preserved_ms = isNew ? null : known?.preserved_ms;
-    const entry = {created_ms: time_ms, ...known, path, name: nameIn(path), type, size, revision, modified_ms, preserved_ms};
+    const entry = {created_ms: time_ms, ...known, path, name: baseName(path), type, size, revision, modified_ms, preserved_ms};
     if (isNew || this.#written.delete(from)) this.#written.add(path);
     this.#put(entry);
     for (const other of moved) {
       if (other.path !== from) this.#put({...other, path: path + other.path.slice(from.length)});
     }
-    if (!knowsTime && !isNew) unsure.push(entry);
+    if (!knowsTime && !isNew) incomplete.push(entry);
     return true;
   }
 
-  /** Add a directory that may have been created together with an entry below it. */
-  #addMissing(path, time_ms, unsure) {
-    const name = path.slice(join(this.#path, "").length).split("/")[0], own = join(this.#path, name);
-    if (this.get(own)) return;
-    const entry = {path: own, name, type: "directory", size: 0, created_ms: time_ms, modified_ms: time_ms};
+  /** Add a directory that may have been created implicitly, as the parent of a new entry. */
+  #addImplicitParent(path, time_ms, incomplete) {
+    const name = path.slice(join(this.#path, "").length).split("/")[0], childPath = join(this.#path, name);
+    if (this.get(childPath)) return;
+    const entry = {path: childPath, name, type: "directory", size: 0, created_ms: time_ms, modified_ms: time_ms};
     this.#put(entry);
-    unsure.push(entry);
+    incomplete.push(entry);
   }
 
   #put(entry) {
-    this.#take(entry.path);
+    this.#remove(entry.path);
     this.#byPath.set(entry.path, entry);
-    insert(this.entries, entry, this.#order);
+    insertSorted(this.entries, entry, this.#order);
   }
 
-  #take(path) {
+  #remove(path) {
     if (this.next) this.#touched.add(path);
     const entry = this.get(path);
     if (!entry) return;
@@ -176,24 +175,24 @@ export class Listing {
     this.entries.splice(this.entries.indexOf(entry), 1);
   }
 
-  /** Remove the entry at a path, and all entries below it. */
-  #takeAll(path) {
+  /** Remove and return the entry at a path and all entries below it. */
+  #removeTree(path) {
     const found = this.#search ? this.entries.filter(entry => isInside(entry.path, path)) : [this.get(path)].filter(Boolean);
-    this.#take(path);
-    for (const entry of found) this.#take(entry.path);
+    this.#remove(path);
+    for (const entry of found) this.#remove(entry.path);
     return found;
   }
 
-  /** Read the preserved times of written files, at a pace that a busy directory cannot raise. */
+  /** Fetch the preserved times of written files, at a rate that is bounded however busy the directory is. */
   async #readTimes() {
     if (this.#isReadingTimes) return;
     this.#isReadingTimes = true;
     while (this.#written.size && !this.#stopped.signal.aborted) {
-      await pause(TIMES_PAUSE_MS);
+      await sleep(TIMES_PAUSE_MS);
       let hasChanged = false;
-      for (const path of [...this.#written].slice(-TIMES_AT_ONCE)) {
+      for (const path of [...this.#written].slice(-TIMES_PER_BATCH)) {
         this.#written.delete(path);
-        const entry = this.get(path), preserved_ms = entry && (await look(path).catch(() => null))?.preserved_ms;
+        const entry = this.get(path), preserved_ms = entry && (await statEntry(path).catch(() => null))?.preserved_ms;
         if (!Number.isFinite(preserved_ms) || this.get(path) !== entry) continue;
         this.#put({...entry, preserved_ms});
         hasChanged = true;
@@ -203,9 +202,9 @@ export class Listing {
     this.#isReadingTimes = false;
   }
 
-  /** Read the attributes of an entry that are not in events, such as the time of its last change. */
-  async #complete(entry) {
-    const whole = await look(entry.path).catch(() => null); // it was removed meanwhile, and another event follows
+  /** Fetch the attributes that events do not carry, such as the modification time. */
+  async #fetchAttributes(entry) {
+    const whole = await statEntry(entry.path).catch(() => null); // if it was removed, another event follows
     if (!whole || this.get(entry.path) !== entry) return;
     this.#put(whole);
     this.#changed();

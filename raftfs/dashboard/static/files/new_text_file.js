@@ -1,33 +1,32 @@
-// The button that makes a text file and opens it.
+// The button that creates a text file and opens it in the editor.
 
 import {encodePath, request} from "../api/client.js";
-import {settled} from "../common/dialogs.js";
-import {at, icon, make} from "../common/dom.js";
-import {openDirectory} from "./file_browser.js";
+import {historySettled} from "../common/dialogs.js";
+import {byId, icon, make} from "../common/dom.js";
+import {currentDirectory} from "./file_browser.js";
 import {askName} from "../common/form_dialog.js";
 import {join} from "../api/paths.js";
-import {startEditing, view} from "../viewer/viewer.js";
+import {startEditing, openViewer} from "../viewer/viewer.js";
 
-const TYPES = {csv: "csv", markdown: "markdown", md: "markdown", txt: "plain"};
+const TEXT_SUBTYPES = {csv: "csv", markdown: "markdown", md: "markdown", txt: "plain"};
 
-/** Make an empty file, and return its entry. Throws Problem if something is at the path. */
-async function makeText(path) {
-  const type = TYPES[path.slice(path.lastIndexOf(".") + 1).toLowerCase()];
+/** Create an empty file and return its entry. Throws ApiError if the path exists. */
+async function createTextFile(path) {
+  const type = TEXT_SUBTYPES[path.slice(path.lastIndexOf(".") + 1).toLowerCase()];
   const headers = {"If-None-Match": "*", ...type && {"Content-Type": `text/${type}; charset=utf-8`}};
   return (await request("PUT", `v1/files${encodePath(path)}`, {body: new Uint8Array(), headers})).json();
 }
 
-const ask = () => askName("New text file name", "Create", "notes.txt", async name => {
-  const entry = await makeText(join(openDirectory(), name));
+const askNewTextFile = () => askName("New text file name", "Create", "notes.txt", async name => {
+  const entry = await createTextFile(join(currentDirectory(), name));
   document.querySelector("dialog[open]")?.addEventListener("close", async () => {
-    await settled();
-    view(entry, true);
+    await historySettled();
+    openViewer(entry, true);
     startEditing();
   }, {once: true});
 });
 
-/** Offer the button. */
-export function startNewText() {
+export function addNewTextFileButton() {
   const label = "New text file";
-  at("make-directory").after(make("button", {id: "make-text", "aria-label": label, title: label, onclick: ask}, icon("text")));
+  byId("make-directory").after(make("button", {id: "make-text", "aria-label": label, title: label, onclick: askNewTextFile}, icon("text")));
 }

@@ -1,16 +1,16 @@
-// Makes a pattern of the API from the text of a search.
+// Converts search text to a glob pattern for the API.
 
-/** Return a pattern for one character in both cases; characters with a meaning in patterns are put into brackets. */
-function either(character) {
+/** Return a case-insensitive pattern for one character, escaping "[". */
+function caseInsensitiveGlob(character) {
   const low = character.toLowerCase(), high = character.toUpperCase();
   if (character === "[") return "[[]";
   return low !== high && low.length === 1 && high.length === 1 ? `[${low}${high}]` : character;
 }
 
-/** Return the pattern: "q3" finds names that contain it, "reports/q3" those in directories whose names contain "reports", and
- *  "*.csv" is a pattern already. Null for an empty text. */
-export function globOf(text) {
-  const names = text.split("/").filter(Boolean).map(name => [...name].map(either).join(""));
+/** Return the pattern, or null for empty text. "q3" matches names that contain it, "reports/q3" matches such names in
+ *  directories whose names contain "reports", and "*.csv" is already a pattern. */
+export function searchGlob(text) {
+  const names = text.split("/").filter(Boolean).map(name => [...name].map(caseInsensitiveGlob).join(""));
   if (!names.length) return null;
   const isPattern = /[*?]/.test(text);
   return `**/${names.map(name => isPattern ? name : `*${name}*`).join("/")}`;

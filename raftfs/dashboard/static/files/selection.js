@@ -2,7 +2,7 @@
 
 export class Selection {
   #paths = new Set();
-  #anchor = null; // the first entry of a range
+  #anchor = null; // the entry at which a range starts
   #changed;
 
   /** `changed` is called after each change. */
@@ -12,7 +12,7 @@ export class Selection {
 
   has(path) { return this.#paths.has(path); }
 
-  /** Select these entries and no others. */
+  /** Replace the selection with these entries. */
   set(entries) {
     this.#paths = new Set(entries.map(entry => entry.path));
     this.#anchor = entries.at(-1)?.path ?? null;
@@ -25,7 +25,7 @@ export class Selection {
     this.#changed();
   }
 
-  /** Select all entries from the one that was chosen last to this one. */
+  /** Select the range from the anchor to this entry. */
   extend(entries, entry) {
     const to = entries.indexOf(entry), anchor = entries.findIndex(each => each.path === this.#anchor);
     const [first, last] = [anchor < 0 ? to : anchor, to].sort((a, b) => a - b);
@@ -34,13 +34,13 @@ export class Selection {
     this.#changed();
   }
 
-  /** Remove entries from the selection that are not in the list any more. */
-  keep(listing) {
+  /** Deselect the entries that are no longer listed. */
+  prune(listing) {
     const gone = [...this.#paths].filter(path => !listing.get(path));
     for (const path of gone) this.#paths.delete(path);
     if (gone.length) this.#changed();
   }
 
-  /** Return the selected ones of these entries, in their order. */
+  /** Return the entries that are selected, in their given order. */
   of(entries) { return this.#paths.size ? entries.filter(entry => this.#paths.has(entry.path)) : []; }
 }

@@ -1,103 +1,102 @@
-// Thumbnails of pictures. Each is loaded when it comes into sight; if it leaves sooner, its request ends.
+// Image thumbnails. Each is loaded when it scrolls into view, and its request is aborted when it scrolls out.
 //
 // Thumbnails are fetched and drawn on a canvas, because an image URL would need a cookie for each one. SVG files are
 // the exception: the browser scales them better than the server could.
 
 import {encodePath, request} from "../api/client.js";
-import {at, icon, make} from "../common/dom.js";
-import {admit} from "./download.js";
-import {kindOf} from "./file_kinds.js";
+import {byId, icon, make} from "../common/dom.js";
+import {setDownloadCookie} from "./download.js";
+import {fileKind} from "./file_kinds.js";
 
-const AT_ONCE = 4; // requests; a browser has six connections to a host, for everything
-const NEAR = "150px";
-const KEPT_MAX = 600;
-const DRAWING_BYTES_MAX = 512 * 1024; // of an SVG
+const CONCURRENCY = 4; // a browser has only six connections per host
+const PRELOAD_MARGIN = "150px";
+const CACHE_ENTRIES_MAX = 600;
+const SVG_BYTES_MAX = 512 * 1024;
 
-const kept = new Map(); // address → a Blob, or null if there is no thumbnail; the latest ones
-const waiting = new Map(); // element → {address, stop}
-let asking = 0;
+const cache = new Map(); // URL → a Blob, or null if there is no thumbnail; the oldest is evicted first
+const queue = new Map(); // element → {address, stop}
+let running = 0;
 
-/** Return the address of the thumbnail of an entry. The revision is only for the browser. */
-const thumbnailAddress = ({path, revision}) => `v1/thumbnails${encodePath(path)}#${revision}`;
+/** The revision in the fragment is not sent to the server. It only distinguishes cache entries. */
+const thumbnailUrl = ({path, revision}) => `v1/thumbnails${encodePath(path)}#${revision}`;
 
-/** Read a thumbnail: a Blob, or null if there is none. Throws Problem. */
+/** Return a thumbnail as a Blob, or null if there is none. Throws ApiError. */
 async function readThumbnail(address, signal) {
-  if (!kept.has(address)) {
-    const answer = await request("GET", address, {signal, cache: "default"}).catch(error => {
+  if (!cache.has(address)) {
+    const response = await request("GET", address, {signal, cache: "default"}).catch(error => {
       if (error.code === "no_thumbnail") return null;
       throw error;
     });
-    kept.set(address, answer && await answer.blob());
-    if (kept.size > KEPT_MAX) kept.delete(kept.keys().next().value);
+    cache.set(address, response && await response.blob());
+    if (cache.size > CACHE_ENTRIES_MAX) cache.delete(cache.keys().next().value);
   }
-  return kept.get(address);
+  return cache.get(address);
 }
 
-/** Make a canvas with a picture, as the content security policy allows no addresses of blobs. */
-async function draw(blob) {
+/** Draw an image on a canvas, because the content security policy forbids blob URLs. */
+async function toCanvas(blob) {
   const bitmap = await createImageBitmap(blob), canvas = make("canvas", {width: bitmap.width, height: bitmap.height});
   canvas.getContext("bitmaprenderer").transferFromImageBitmap(bitmap);
   return canvas;
 }
 
-/** Make a canvas with the thumbnail of an entry; null if there is none. `asks`: also if it has to be loaded. */
-export async function thumbnailCanvas(entry, asks) {
-  const address = thumbnailAddress(entry), blob = kept.get(address) ?? (asks ? await readThumbnail(address).catch(() => null) : null);
-  return blob && draw(blob);
+/** Return a canvas with the entry's thumbnail, or null if there is none. Without `mayFetch`, use only the cache. */
+export async function thumbnailCanvas(entry, mayFetch) {
+  const address = thumbnailUrl(entry), blob = cache.get(address) ?? (mayFetch ? await readThumbnail(address).catch(() => null) : null);
+  return blob && toCanvas(blob);
 }
 
-/** Load a drawing as it is, as browsers make it small better than anything else. */
-async function drawing(address) {
-  await admit(address);
+async function loadSvg(address) {
+  await setDownloadCookie(address);
   const image = make("img", {src: address, alt: "", draggable: "false"});
   await image.decode();
   return image;
 }
 
-async function load(element, {address, stop}) {
-  asking += 1;
+async function loadThumbnail(element, {address, stop}) {
+  running += 1;
   try {
-    const isDrawing = address.startsWith("v1/files"), blob = isDrawing || await readThumbnail(address, stop.signal);
-    if (blob) element.replaceChildren(isDrawing ? await drawing(address) : await draw(blob));
-    sight.unobserve(element);
-  } catch { /* it has left, or there is no answer: the icon stays */ } finally {
-    asking -= 1;
-    next();
+    const isSvg = address.startsWith("v1/files"), blob = isSvg || await readThumbnail(address, stop.signal);
+    if (blob) element.replaceChildren(isSvg ? await loadSvg(address) : await toCanvas(blob));
+    observer.unobserve(element);
+  } catch { /* aborted or failed: keep the icon */ } finally {
+    running -= 1;
+    startQueued();
   }
 }
 
-function next() {
-  for (const [element, order] of waiting) {
-    if (asking >= AT_ONCE) return;
-    if (order.begun) continue;
-    order.begun = true;
-    load(element, order).finally(() => { if (waiting.get(element) === order) waiting.delete(element); });
+function startQueued() {
+  for (const [element, job] of queue) {
+    if (running >= CONCURRENCY) return;
+    if (job.begun) continue;
+    job.begun = true;
+    loadThumbnail(element, job).finally(() => { if (queue.get(element) === job) queue.delete(element); });
   }
 }
 
-const sight = new IntersectionObserver(changes => {
+const observer = new IntersectionObserver(changes => {
   for (const {target, isIntersecting} of changes) {
-    if (isIntersecting) waiting.set(target, {address: target.dataset.address, stop: new AbortController(), begun: false});
+    if (isIntersecting) queue.set(target, {address: target.dataset.address, stop: new AbortController(), begun: false});
     else {
-      waiting.get(target)?.stop.abort();
-      waiting.delete(target);
-      if (!target.isConnected) sight.unobserve(target);
+      queue.get(target)?.stop.abort();
+      queue.delete(target);
+      if (!target.isConnected) observer.unobserve(target);
     }
   }
-  next();
-}, {root: at("entries"), rootMargin: NEAR});
+  startQueued();
+}, {root: byId("entries"), rootMargin: PRELOAD_MARGIN});
 
-/** Return the address of what a tile shows; null if that is only the icon. */
-function shownAddress(entry, kind) {
+/** Return the URL of a tile's image, or null if the tile shows only an icon. */
+function tileImageUrl(entry, kind) {
   if (kind !== "picture" || !entry.size || /\.heic$/i.test(entry.name)) return null;
-  if (!/\.svg$/i.test(entry.name)) return thumbnailAddress(entry);
-  return entry.size > DRAWING_BYTES_MAX ? null : `v1/files${encodePath(entry.path)}?revision=${entry.revision}`;
+  if (!/\.svg$/i.test(entry.name)) return thumbnailUrl(entry);
+  return entry.size > SVG_BYTES_MAX ? null : `v1/files${encodePath(entry.path)}?revision=${entry.revision}`;
 }
 
-/** Make the picture of an entry in the grid: its icon, until there is a thumbnail. */
-export function thumbnailOf(entry) {
-  const kind = kindOf(entry), address = shownAddress(entry, kind);
+/** Create a tile's image, which shows the entry's icon until the thumbnail has loaded. */
+export function thumbnailElement(entry) {
+  const kind = fileKind(entry), address = tileImageUrl(entry, kind);
   const element = make("span", {class: "thumbnail", "data-address": address}, icon(kind));
-  if (address) sight.observe(element);
+  if (address) observer.observe(element);
   return element;
 }

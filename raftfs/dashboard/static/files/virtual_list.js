@@ -1,19 +1,20 @@
-// Draws the visible rows of a long list, and keeps the keyboard's place in it: one row has the Tab stop. Where the style sheet
-// gives rows a width (--tile), several stand beside each other, as tiles.
+// Renders only the visible rows of a long list, and tracks the keyboard position with a roving tabindex. If the style
+// sheet gives rows a width (--tile), they are laid out as a grid.
 
-const SPARE_PX = 300; // drawn above and below the visible part
+const OVERSCAN_PX = 300; // rendered above and below the viewport
 
-export class Rows {
+export class VirtualList {
   #grid;
   #body;
   #makeRow;
   #isSelected;
   #entries = [];
   #drawn = new Map(); // by path: {entry, element}
-  #place = 0; // the row with the Tab stop
+  #index = 0; // the row with the tab stop
   #path = null;
 
-  /** `grid` scrolls, and `body` in it contains the rows. `makeRow(entry)` makes one, with a link and other controls. */
+  /** `grid` is the scroll container, and `body` inside it holds the rows. `makeRow(entry)` creates a row with a
+   *  link. */
   constructor(grid, body, makeRow, isSelected) {
     this.#grid = grid;
     this.#body = body;
@@ -22,8 +23,8 @@ export class Rows {
     grid.addEventListener("scroll", () => this.paint());
     new ResizeObserver(() => this.paint()).observe(grid);
     body.addEventListener("focusin", event => {
-      const place = this.#entries.indexOf(this.entryOf(event.target));
-      if (place >= 0) this.#stand(place);
+      const index = this.#entries.indexOf(this.entryOf(event.target));
+      if (index >= 0) this.#setCurrent(index);
     });
   }
 
@@ -34,94 +35,92 @@ export class Rows {
     return null;
   }
 
-  /** Return the entry at the keyboard's place, and its number. */
-  get current() { return this.#entries[this.#place] ?? null; }
-  get place() { return this.#place; }
+  /** The entry with the tab stop, and its index. */
+  get current() { return this.#entries[this.#index] ?? null; }
+  get index() { return this.#index; }
 
-  /** Return how many entries stand beside each other; 0 in a list. */
+  /** The number of columns of the grid, or 0 in the list view. */
   get columns() {
-    const tile = this.#size("--tile");
+    const tile = this.#cssLength("--tile");
     return tile && Math.max(1, Math.floor(this.#body.clientWidth / tile));
   }
 
-  /** Return the number of entries on a page. */
+  /** The number of entries that Page Up and Page Down skip. */
   get pageEntries() {
     const columns = this.columns || 1;
-    return columns * Math.max(1, Math.floor(this.#grid.clientHeight / this.#size("--row")) - (columns > 1 ? 1 : 2));
+    return columns * Math.max(1, Math.floor(this.#grid.clientHeight / this.#cssLength("--row")) - (columns > 1 ? 1 : 2));
   }
 
-  /** Show these entries. If a row disappears, the next one gets its place. Returns false if the focus was in a row and no row
-   *  is left. */
+  /** Show these entries. If the current row disappears, the next one becomes current. Return false if a row had the
+   *  focus and no row is left. */
   show(entries) {
-    const held = this.#body.contains(document.activeElement);
+    const hadFocus = this.#body.contains(document.activeElement);
     this.#entries = entries;
-    const place = this.#path === null ? 0 : entries.findIndex(entry => entry.path === this.#path);
-    this.#place = place >= 0 ? place : Math.max(0, Math.min(this.#place, entries.length - 1));
-    this.#path = entries[this.#place]?.path ?? null;
+    const index = this.#path === null ? 0 : entries.findIndex(entry => entry.path === this.#path);
+    this.#index = index >= 0 ? index : Math.max(0, Math.min(this.#index, entries.length - 1));
+    this.#path = entries[this.#index]?.path ?? null;
     this.paint();
-    return !held || entries.length > 0;
+    return !hadFocus || entries.length > 0;
   }
 
-  /** Move the focus to a row, and scroll to it. */
-  focus(place) {
+  focus(index) {
     if (!this.#entries.length) return false;
-    this.reveal(Math.max(0, Math.min(place, this.#entries.length - 1)));
+    this.reveal(Math.max(0, Math.min(index, this.#entries.length - 1)));
     this.#focusLink();
     return true;
   }
 
-  /** Scroll to a row, and let the keyboard begin there. */
-  reveal(place) {
-    const height = this.#size("--row"), head = this.#body.offsetTop, top = Math.floor(place / (this.columns || 1)) * height;
-    const seen = this.#grid.clientHeight - head;
+  /** Scroll to a row and give it the tab stop. */
+  reveal(index) {
+    const height = this.#cssLength("--row"), head = this.#body.offsetTop, top = Math.floor(index / (this.columns || 1)) * height;
+    const viewportHeight = this.#grid.clientHeight - head;
     if (top < this.#grid.scrollTop) this.#grid.scrollTop = top;
-    else if (top + height > this.#grid.scrollTop + seen) this.#grid.scrollTop = top + height - seen;
-    this.#stand(place);
+    else if (top + height > this.#grid.scrollTop + viewportHeight) this.#grid.scrollTop = top + height - viewportHeight;
+    this.#setCurrent(index);
   }
 
-  /** Make all rows anew, as they look different now. */
+  /** Recreate all rows after their appearance has changed. */
   redraw() {
-    const held = this.#body.contains(document.activeElement);
+    const hadFocus = this.#body.contains(document.activeElement);
     this.#drawn.clear();
     this.paint();
-    this.reveal(this.#place);
-    if (held) this.#focusLink();
+    this.reveal(this.#index);
+    if (hadFocus) this.#focusLink();
   }
 
-  /** Scroll to the top. */
   reset() {
     this.#grid.scrollTop = 0;
-    this.#place = 0;
+    this.#index = 0;
     this.#path = null;
   }
 
-  #stand(place) {
-    if (place === this.#place && this.#path === this.#entries[place]?.path) return;
-    this.#place = place;
-    this.#path = this.#entries[place]?.path ?? null;
+  #setCurrent(index) {
+    if (index === this.#index && this.#path === this.#entries[index]?.path) return;
+    this.#index = index;
+    this.#path = this.#entries[index]?.path ?? null;
     this.paint();
   }
 
-  #size(name) { return parseFloat(getComputedStyle(this.#body).getPropertyValue(name)) || 0; }
+  #cssLength(name) { return parseFloat(getComputedStyle(this.#body).getPropertyValue(name)) || 0; }
 
-  #seen(height, columns) {
+  #visibleIndexes(height, columns) {
     const top = this.#grid.scrollTop, end = top + this.#grid.clientHeight;
-    const from = Math.max(0, Math.floor((top - SPARE_PX) / height) * columns);
-    const to = Math.min(this.#entries.length, Math.ceil((end + SPARE_PX) / height) * columns);
-    const places = Array.from({length: Math.max(0, to - from)}, (_, i) => from + i);
-    const held = Math.min(this.#place, this.#entries.length - 1); // so that it keeps the focus
-    if (held >= 0 && held < from) places.unshift(held);
-    if (held >= to) places.push(held);
-    return places;
+    const from = Math.max(0, Math.floor((top - OVERSCAN_PX) / height) * columns);
+    const to = Math.min(this.#entries.length, Math.ceil((end + OVERSCAN_PX) / height) * columns);
+    const indexes = Array.from({length: Math.max(0, to - from)}, (_, i) => from + i);
+    const hadFocus = Math.min(this.#index, this.#entries.length - 1); // always rendered, so that it keeps the focus
+    if (hadFocus >= 0 && hadFocus < from) indexes.unshift(hadFocus);
+    if (hadFocus >= to) indexes.push(hadFocus);
+    return indexes;
   }
 
-  /** Draw the visible rows. Unchanged rows are kept. */
+  /** Render the visible rows, reusing those that have not changed. */
   paint() {
-    const height = this.#size("--row"), columns = this.columns || 1, places = this.#seen(height, columns);
-    const held = this.#body.contains(document.activeElement);
+    const height = this.#cssLength("--row"), columns = this.columns || 1, indexes = this.#visibleIndexes(height, columns);
+    const hadFocus = this.#body.contains(document.activeElement);
     this.#body.style.height = `${Math.ceil(this.#entries.length / columns) * height}px`;
-    this.#drawn = new Map(places.map(place => {
-      const entry = this.#entries[place], before = this.#drawn.get(entry.path);
+    this.#drawn = new Map(indexes.map(index => {
+      const entry = this.#entries[index], before = this.#drawn.get(entry.path);
       return [entry.path, before?.entry === entry ? before : {entry, element: this.#makeRow(entry)}];
     }));
     const elements = Array.from(this.#drawn.values(), row => row.element), wanted = new Set(elements);
@@ -129,21 +128,21 @@ export class Rows {
     let present = this.#body.firstElementChild;
     for (const [i, element] of elements.entries()) {
       if (element === present) present = element.nextElementSibling;
-      else this.#body.insertBefore(element, present); // move as few rows as possible, as a moved one loses the focus
-      this.#mark(element, places[i], height, columns);
+      else this.#body.insertBefore(element, present); // move as few rows as possible, because a moved row loses the focus
+      this.#updateRow(element, indexes[i], height, columns);
     }
-    if (held && !this.#body.contains(document.activeElement)) this.#focusLink();
+    if (hadFocus && !this.#body.contains(document.activeElement)) this.#focusLink();
   }
 
   #focusLink() { this.#drawn.get(this.#path)?.element.querySelector("a").focus({preventScroll: true}); }
 
-  #mark(element, place, height, columns) {
-    const selected = this.#isSelected(this.#entries[place]);
+  #updateRow(element, index, height, columns) {
+    const selected = this.#isSelected(this.#entries[index]);
     element.style.width = `${100 / columns}%`;
-    element.style.transform = `translate(${place % columns * 100}%, ${Math.floor(place / columns) * height}px)`;
-    element.setAttribute("aria-rowindex", place + 2); // row 1 is the head
+    element.style.transform = `translate(${index % columns * 100}%, ${Math.floor(index / columns) * height}px)`;
+    element.setAttribute("aria-rowindex", index + 2); // row 1 is the header
     element.setAttribute("aria-selected", selected);
     element.querySelector("input").checked = selected;
-    element.querySelector("a").tabIndex = place === this.#place ? 0 : -1;
+    element.querySelector("a").tabIndex = index === this.#index ? 0 : -1;
   }
 }

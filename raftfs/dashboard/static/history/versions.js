@@ -1,45 +1,46 @@
-// The earlier versions of a path, each with buttons to restore or download it.
+// The version history of a path, with buttons to restore or download each version.
 
-import {encodePath, read} from "../api/client.js";
+import {encodePath, getJson} from "../api/client.js";
 import {showDialog} from "../common/dialogs.js";
-import {at, icon, make} from "../common/dom.js";
+import {byId, icon, make} from "../common/dom.js";
 import {downloadLink} from "../files/download.js";
-import {bytes, moment} from "../common/format.js";
-import {attempt} from "../common/notifications.js";
-import {nameIn} from "../api/paths.js";
+import {formatBytes, formatTime} from "../common/format.js";
+import {tryOrNotify} from "../common/notifications.js";
+import {baseName} from "../api/paths.js";
 import {restore} from "./restore.js";
-import {may} from "../api/permissions.js";
+import {hasRole} from "../api/permissions.js";
 
 const PAGE_VERSIONS = 20;
 
-function end(version) {
+function describeEnd(version) {
   if (version.ended_ms === null) return "current version";
-  return `${version.removed ? "deleted" : "replaced"} ${moment(version.ended_ms)}`;
+  return `${version.removed ? "deleted" : "replaced"} ${formatTime(version.ended_ms)}`;
 }
 
-function item(version, bring) {
-  const when = moment(version.modified_ms), isFile = version.type === "file";
+function versionRow(version, restoreVersion) {
+  const when = formatTime(version.modified_ms), isFile = version.type === "file";
   return make("li", {},
-    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? bytes(version.size) : "folder"}, ${end(version)}`)),
-    isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": `Download the version from ${when}`}, icon("download")) : null,
-    version.until === null || !may("writer", version.path) ? null
-      : make("button", {"aria-label": `Restore the version from ${when}`, onclick: () => bring(version)}, "Restore"));
+    make("div", {}, make("b", {}, when), make("span", {class: "soft"}, `${isFile ? formatBytes(version.size) : "folder"}, ${describeEnd(version)}`)),
+    isFile ? make("a", {...downloadLink(version.path, version.at), class: "button", "aria-label": `Download the version from ${when}`},
+      icon("download")) : null,
+    version.until === null || !hasRole("writer", version.path) ? null
+      : make("button", {"aria-label": `Restore the version from ${when}`, onclick: () => restoreVersion(version)}, "Restore"));
 }
 
-/** Make the list of versions, the newest first, with a button for more. `restored` is called after one was restored. */
+/** Create the paginated list of versions, newest first. `restored` is called after a version has been restored. */
 async function versionList(path, restored = () => {}) {
-  const list = make("ol", {class: "versions"}), more = make("button", {onclick: () => attempt("Could not load older versions", load)}, "Older versions");
+  const list = make("ol", {class: "versions"}), more = make("button", {onclick: () => tryOrNotify("Could not load older versions", load)}, "Older versions");
   let before = null;
-  async function bring(version) {
+  async function restoreVersion(version) {
     if (!await restore(version, {isVersion: true})) return;
     before = null;
     list.replaceChildren();
-    await attempt("Could not load the history", load);
+    await tryOrNotify("Could not load the history", load);
     restored();
   }
   async function load() {
-    const page = await read(`v1/history${encodePath(path)}?limit=${PAGE_VERSIONS}${before === null ? "" : `&before=${before}`}`);
-    list.append(...page.versions.map(version => item(version, bring)));
+    const page = await getJson(`v1/history${encodePath(path)}?limit=${PAGE_VERSIONS}${before === null ? "" : `&before=${before}`}`);
+    list.append(...page.versions.map(version => versionRow(version, restoreVersion)));
     before = page.next;
     more.hidden = before === null;
   }
@@ -47,20 +48,18 @@ async function versionList(path, restored = () => {}) {
   return make("div", {}, list, make("footer", {}, more));
 }
 
-/** The part of the panel with the history of an entry. */
-export async function showVersions({path}) {
+export async function versionsSection({path}) {
   if (path === "/") return null;
   return make("section", {}, make("h3", {}, "Version history"), await versionList(path));
 }
 
-/** Open the history of a path. */
-export function showHistory(path) {
-  const dialog = at("history"), address = location.href;
-  at("history-title").textContent = `Version history of ${nameIn(path)}`;
-  return attempt("Could not load the history", async () => {
-    at("versions").replaceChildren(await versionList(path, () => dialog.close()));
+export function showHistoryDialog(path) {
+  const dialog = byId("history"), address = location.href;
+  byId("history-title").textContent = `Version history of ${baseName(path)}`;
+  return tryOrNotify("Could not load the history", async () => {
+    byId("versions").replaceChildren(await versionList(path, () => dialog.close()));
     if (location.href === address) showDialog(dialog);
   });
 }
 
-at("history-close").addEventListener("click", () => at("history").close());
+byId("history-close").addEventListener("click", () => byId("history").close());

@@ -1,13 +1,13 @@
-// Reads what is dropped on the page: files, and folders with everything in them.
+// Collects the files that are dropped on the page, including the contents of folders.
 
-/** Return [{file, path}] for a DataTransfer; paths are relative, and an empty folder has no file. It can only be read until the
- *  event ends, so call this at once. */
-export function dropped(transfer) {
+/** Return [{file, path}] with relative paths; an empty folder has no `file`. Call this synchronously in the event
+ *  handler, because a DataTransfer is unreadable afterwards. */
+export function readDroppedFiles(transfer) {
   const entries = Array.from(transfer.items, item => item.webkitGetAsEntry()).filter(Boolean);
-  return collect(entries, "");
+  return collectFiles(entries, "");
 }
 
-async function collect(entries, folder) {
+async function collectFiles(entries, folder) {
   const found = [];
   for (const entry of entries) {
     const path = folder + entry.name;
@@ -15,18 +15,18 @@ async function collect(entries, folder) {
       found.push({file: await new Promise((resolve, reject) => entry.file(resolve, reject)), path});
       continue;
     }
-    const inside = await list(entry.createReader());
-    found.push(...inside.length ? await collect(inside, `${path}/`) : [{path}]);
+    const inside = await readFolder(entry.createReader());
+    found.push(...inside.length ? await collectFiles(inside, `${path}/`) : [{path}]);
   }
   return found;
 }
 
-/** Read a folder. The browser returns it in pieces; an empty one ends it. */
-async function list(reader) {
+/** Read all entries of a folder. The browser returns them in batches, and an empty batch marks the end. */
+async function readFolder(reader) {
   const found = [];
   for (;;) {
-    const piece = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
-    if (!piece.length) return found;
-    found.push(...piece);
+    const batch = await new Promise((resolve, reject) => reader.readEntries(resolve, reject));
+    if (!batch.length) return found;
+    found.push(...batch);
   }
 }

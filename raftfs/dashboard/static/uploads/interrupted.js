@@ -1,34 +1,34 @@
-// Uploads that a page has left unfinished, because it was closed or its machine went down. Their bytes are kept for a day. A
-// page cannot open a file by itself, so the user has to choose the file again; then the upload continues.
+// Uploads that a closed or crashed page left unfinished. The server retains their bytes for a day. A page cannot open a
+// file by itself, so the user must choose the file again to resume the upload.
 
-import {itemName} from "../api/client.js";
-import {begunUploads, dropUpload, durable, isSending} from "./tus.js";
+import {storageKey} from "../api/client.js";
+import {unfinishedUploads, discardUpload, fetchOffset, isSending} from "./tus.js";
 import {Upload} from "./upload.js";
 
-const ANSWER_MS = 300; // for other tabs
+const TAB_REPLY_TIMEOUT_MS = 300;
 
-const tabs = new BroadcastChannel(itemName("raftfs-uploads"));
+const tabs = new BroadcastChannel(storageKey("raftfs-uploads"));
 tabs.addEventListener("message", ({data}) => {
   for (const address of data.asked ?? []) if (isSending(address)) tabs.postMessage({sending: address});
 });
 
-/** Return those of these uploads that other tabs are sending. A request to the server about them would disturb them. */
-function sentElsewhere(addresses) {
+/** Return the upload URLs that other tabs are sending to. Querying the server about them would interrupt them. */
+function activeInOtherTabs(addresses) {
   const found = new Set(), listen = ({data}) => found.add(data.sending);
   tabs.addEventListener("message", listen);
   tabs.postMessage({asked: addresses});
-  return new Promise(resolve => setTimeout(() => { tabs.removeEventListener("message", listen); resolve(found); }, ANSWER_MS));
+  return new Promise(resolve => setTimeout(() => { tabs.removeEventListener("message", listen); resolve(found); }, TAB_REPLY_TIMEOUT_MS));
 }
 
-/** Find the uploads that can continue; `changed` is called for each, now and later. */
+/** Find the resumable uploads. `changed` is called for each of them, now and whenever its state changes. */
 export async function offerInterrupted(changed) {
-  const begun = begunUploads(), elsewhere = await sentElsewhere(begun.map(one => one.address));
-  for (const one of begun) {
-    if (elsewhere.has(one.address) || isSending(one.address)) continue;
-    const sent = await durable(one.address).catch(() => null);
-    if (sent === null || sent === one.file.size) continue; // expired, complete, or of another user
-    const upload = new Upload(one.file, one.path, changed);
-    upload.signal.addEventListener("abort", () => dropUpload(one));
+  const unfinished = unfinishedUploads(), elsewhere = await activeInOtherTabs(unfinished.map(saved => saved.address));
+  for (const saved of unfinished) {
+    if (elsewhere.has(saved.address) || isSending(saved.address)) continue;
+    const sent = await fetchOffset(saved.address).catch(() => null);
+    if (sent === null || sent === saved.file.size) continue; // expired, complete, or owned by another user
+    const upload = new Upload(saved.file, saved.path, changed);
+    upload.signal.addEventListener("abort", () => discardUpload(saved));
     upload.interrupt(sent);
   }
 }

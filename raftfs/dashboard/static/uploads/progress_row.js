@@ -1,45 +1,45 @@
-// The line of one file in the panel of uploads.
+// The row of one file in the upload panel.
 
-import {make, nameOf} from "../common/dom.js";
-import {bytes} from "../common/format.js";
+import {make, nameElement} from "../common/dom.js";
+import {formatBytes} from "../common/format.js";
 
-/** Make a button that asks for the file of an interrupted upload. */
-function chooser(upload) {
+/** Create a button that prompts for the file of an interrupted upload. */
+function resumeButton(upload) {
   const input = make("input", {type: "file", class: "hidden", "aria-label": `Choose ${upload.path} again`,
-    onchange: () => { if (input.files.length) upload.goOn(input.files[0]); input.value = ""; }});
+    onchange: () => { if (input.files.length) upload.resume(input.files[0]); input.value = ""; }});
   return make("label", {class: "button"}, "Choose file", input);
 }
 
-const CHOICES = {
+const ACTIONS_BY_STATE = {
   interrupted: [["Discard", upload => upload.cancel()]],
   sending: [["Cancel", upload => upload.cancel()]],
   asking: [["Skip", upload => upload.cancel()], ["Replace", upload => upload.replace()]],
-  failed: [["Retry", upload => upload.again()], ["Cancel", upload => upload.cancel()]],
+  failed: [["Retry", upload => upload.retry()], ["Cancel", upload => upload.cancel()]],
 };
 
-function words({state, sent, file, problem}) {
+function statusText({state, sent, file, problem}) {
   if (state === "asking") return "already exists; if you replace it, the old version remains in the history";
   if (state === "failed") return problem;
-  if (state === "interrupted") return problem || `interrupted at ${bytes(sent)} of ${bytes(file.size)}; choose the file again to resume`;
-  return `${bytes(sent)} of ${bytes(file.size)}${problem ? `, retrying: ${problem}` : ""}`;
+  if (state === "interrupted") return problem || `interrupted at ${formatBytes(sent)} of ${formatBytes(file.size)}; choose the file again to resume`;
+  return `${formatBytes(sent)} of ${formatBytes(file.size)}${problem ? `, retrying: ${problem}` : ""}`;
 }
 
-/** Return {element, update}. Buttons are replaced only if their meaning changes, so that none disappears under a finger. */
-export function uploadLine(upload) {
+/** Return {element, update}. The buttons are replaced only when the state changes, so that no tap is lost. */
+export function uploadRow(upload) {
   const text = make("span", {class: "soft"}), buttons = make("span", {class: "buttons"});
   const bar = make("progress", {max: 1, value: 0, "aria-label": `Upload of ${upload.path}`});
-  const element = make("li", {}, make("span", {class: "name"}, nameOf(upload.path)), text, bar, buttons);
+  const element = make("li", {}, make("span", {class: "name"}, nameElement(upload.path)), text, bar, buttons);
   let shown = "";
   function update() {
-    text.textContent = words(upload);
+    text.textContent = statusText(upload);
     bar.value = upload.sent / (upload.file.size || 1);
     if (upload.state === shown) return;
     shown = upload.state;
     element.classList.toggle("bad", shown === "failed");
     bar.hidden = shown !== "sending" && shown !== "interrupted";
-    buttons.replaceChildren(...CHOICES[shown].map(([label, run]) =>
+    buttons.replaceChildren(...ACTIONS_BY_STATE[shown].map(([label, run]) =>
       make("button", {"aria-label": `${label} the upload of ${upload.path}`, onclick: () => run(upload)}, label)));
-    if (shown === "interrupted") buttons.append(chooser(upload));
+    if (shown === "interrupted") buttons.append(resumeButton(upload));
   }
   return {element, update};
 }

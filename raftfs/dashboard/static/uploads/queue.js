@@ -1,19 +1,19 @@
-// Chooses the files to send next: small ones many together, the others alone. Neither kind waits for the other.
+// Schedules uploads: small files in batches and large files individually, in separate queues.
 
-import {sendTogether, SMALL_BYTES_MAX, takeTogether} from "./batches.js";
-import {send} from "./tus.js";
-import {ANYTHING, NOTHING} from "./upload.js";
+import {sendBatch, SMALL_BYTES_MAX, takeBatch} from "./batches.js";
+import {uploadFile} from "./tus.js";
+import {REPLACE_ANYTHING, REPLACE_NOTHING} from "./upload.js";
 
-const ALONE_AT_ONCE = 3; // a browser has six connections to a host
-const TOGETHER_AT_ONCE = 2;
+const LARGE_CONCURRENCY = 3; // a browser has only six connections per host
+const BATCH_CONCURRENCY = 2;
 
-/** Return a function that adds an upload to a list. `take` removes the next ones from it, for `work`, which runs several times
- *  at once. */
-function lane(atOnce, take, work) {
+/** Return a function that enqueues an upload. Up to `concurrency` calls of `work` run at once, each with the uploads
+ *  that `take` removes from the queue. */
+function makeQueue(concurrency, take, work) {
   const waiting = [];
   let running = 0;
   function start() {
-    while (running < atOnce && waiting.length) {
+    while (running < concurrency && waiting.length) {
       running += 1;
       work(take(waiting)).finally(() => { running -= 1; start(); });
     }
@@ -21,43 +21,42 @@ function lane(atOnce, take, work) {
   return upload => { waiting.push(upload); queueMicrotask(start); };
 }
 
-const conditionFor = replaces => replaces === ANYTHING ? {}
-  : replaces === NOTHING ? {"If-None-Match": "*"} : {"If-Match": `"r${replaces}"`};
+const preconditionHeaders = replaces => replaces === REPLACE_ANYTHING ? {}
+  : replaces === REPLACE_NOTHING ? {"If-None-Match": "*"} : {"If-Match": `"r${replaces}"`};
 
-async function sendAlone(upload) {
+async function sendLarge(upload) {
   if (upload.state !== "waiting") return;
-  upload.become("sending");
+  upload.setState("sending");
   upload.before = null;
   try {
-    if (upload.replaces === null) await upload.look();
+    if (upload.replaces === null) await upload.checkDestination();
     if (upload.state !== "sending") return;
-    await send(upload.file, upload.path, {condition: conditionFor(upload.replaces), signal: upload.signal, progress(sent, problem) {
+    await uploadFile(upload.file, upload.path, {condition: preconditionHeaders(upload.replaces), signal: upload.signal, progress(sent, problem) {
       upload.before ??= sent;
       upload.sent = sent;
       upload.problem = problem;
     }});
-    upload.become("done");
+    upload.setState("done");
   } catch (error) {
-    if (!upload.signal.aborted) upload.become("failed", error.message);
+    if (!upload.signal.aborted) upload.setState("failed", error.message);
   }
 }
 
-let stop = new AbortController();
+let batchAbort = new AbortController();
 
 async function sendSmall(uploads) {
-  const wanted = uploads.filter(upload => upload.state === "waiting");
-  for (const upload of wanted) upload.become("sending");
-  await sendTogether(wanted, stop.signal);
+  const pending = uploads.filter(upload => upload.state === "waiting");
+  for (const upload of pending) upload.setState("sending");
+  await sendBatch(pending, batchAbort.signal);
 }
 
-const alone = lane(ALONE_AT_ONCE, waiting => waiting.shift(), sendAlone);
-const together = lane(TOGETHER_AT_ONCE, takeTogether, sendSmall);
+const enqueueLarge = makeQueue(LARGE_CONCURRENCY, waiting => waiting.shift(), sendLarge);
+const enqueueSmall = makeQueue(BATCH_CONCURRENCY, takeBatch, sendSmall);
 
-/** Send a waiting upload when its turn comes. */
-export const enqueue = upload => (upload.file.size > SMALL_BYTES_MAX ? alone : together)(upload);
+export const enqueue = upload => (upload.file.size > SMALL_BYTES_MAX ? enqueueLarge : enqueueSmall)(upload);
 
-/** Cancel the request that sends small files together; cancel each of its uploads first. */
-export function stopTogether() {
-  stop.abort();
-  stop = new AbortController();
+/** Abort the batches in flight. Cancel their uploads first. */
+export function abortBatches() {
+  batchAbort.abort();
+  batchAbort = new AbortController();
 }

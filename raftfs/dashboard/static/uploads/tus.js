@@ -1,126 +1,124 @@
-// Uploads one file by tus 1.0 (/v1/uploads). After any failure, the next request asks how many bytes are durable, and the
-// upload continues there: at another leader, after hours, or after the page was closed and the file is chosen again.
+// Uploads one file with tus 1.0 (/v1/uploads). After a failure, the client queries how many bytes are durable and
+// resumes there: with a new leader, hours later, or after the page was closed and the file is chosen again.
 
-import {identity, itemName, pause, Problem, problemOf, request} from "../api/client.js";
+import {authHeaders, storageKey, sleep, ApiError, toApiError, request} from "../api/client.js";
 
-const PIECE_BYTES = 64 * 1024 * 1024;
-const PAUSE_MS_MAX = 5000;
-const TUS = {"Tus-Resumable": "1.0.0"};
+const PART_BYTES = 64 * 1024 * 1024;
+const BACKOFF_MAX_MS = 5000;
+const TUS_HEADERS = {"Tus-Resumable": "1.0.0"};
 
-const ITEM = "raftfs-upload ", END = itemName("");
-const sending = new Set(); // addresses of the uploads that this page sends
+const KEY_PREFIX = "raftfs-upload ", KEY_SUFFIX = storageKey("");
+const activeUploads = new Set(); // URLs of the uploads that this page is sending
 
-/** Return the key under which the browser remembers an unfinished upload. */
-const placeOf = (file, path) => itemName(ITEM + JSON.stringify([path, file.size, file.lastModified]));
+const uploadKey = (file, path) => storageKey(KEY_PREFIX + JSON.stringify([path, file.size, file.lastModified]));
 
-/** Return the uploads that were begun in this browser: {address, path, file}. `file` has only size and time. */
-export function begunUploads() {
+/** Return this browser's unfinished uploads as {address, path, file}. `file` has only `size` and `lastModified`. */
+export function unfinishedUploads() {
   const found = [];
   for (const [item, address] of Object.entries(localStorage)) {
-    if (!item.startsWith(ITEM) || !item.endsWith(`]${END}`)) continue;
-    const [path, size, lastModified] = JSON.parse(item.slice(ITEM.length, item.length - END.length));
+    if (!item.startsWith(KEY_PREFIX) || !item.endsWith(`]${KEY_SUFFIX}`)) continue;
+    const [path, size, lastModified] = JSON.parse(item.slice(KEY_PREFIX.length, item.length - KEY_SUFFIX.length));
     found.push({address, path, file: {size, lastModified}});
   }
   return found;
 }
 
-/** Return true if this page is sending an upload. */
-export const isSending = address => sending.has(address);
+export const isSending = address => activeUploads.has(address);
 
-/** Delete an upload that will not be continued. */
-export function dropUpload({address, path, file}) {
+/** Delete an upload that will not be resumed. */
+export function discardUpload({address, path, file}) {
   if (isSending(address)) return;
-  localStorage.removeItem(placeOf(file, path));
-  request("DELETE", address, {headers: TUS}).catch(() => {}); // if this fails, it expires
+  localStorage.removeItem(uploadKey(file, path));
+  request("DELETE", address, {headers: TUS_HEADERS}).catch(() => {}); // if this fails, the upload expires
 }
 
-/** Return the content type that the browser derives from the file's name. Text counts as UTF-8, as in
+/** Return the content type that the browser infers. Text is assumed to be UTF-8, as in
  *  raftfs/client/http/encoding.py. */
-export const typeOf = file => /^text\/(?!css$|html$|xml$)[^;]+$/.test(file.type) ? `${file.type}; charset=utf-8` : file.type;
+export const contentTypeOf = file => /^text\/(?!css$|html$|xml$)[^;]+$/.test(file.type) ? `${file.type}; charset=utf-8` : file.type;
 
-async function begin(file, path, condition) {
-  const headers = {...TUS, ...condition, "Upload-Length": String(file.size)};
-  if (file.type) headers["Upload-Metadata"] = `filetype ${btoa(typeOf(file))}`;
-  const answer = await request("POST", `v1/uploads?parents&path=${encodeURIComponent(path)}`, {headers});
-  return new URL(answer.headers.get("Location"), answer.url).href;
+async function createUpload(file, path, condition) {
+  const headers = {...TUS_HEADERS, ...condition, "Upload-Length": String(file.size)};
+  if (file.type) headers["Upload-Metadata"] = `filetype ${btoa(contentTypeOf(file))}`;
+  const response = await request("POST", `v1/uploads?parents&path=${encodeURIComponent(path)}`, {headers});
+  return new URL(response.headers.get("Location"), response.url).href;
 }
 
-/** Return how many bytes are durable; null if the upload is unknown. */
-export async function durable(upload, signal) {
+/** Return the number of durable bytes, or null if the upload does not exist. */
+export async function fetchOffset(upload, signal) {
   try {
-    const answer = await request("HEAD", upload, {headers: TUS, signal});
-    return Number(answer.headers.get("Upload-Offset"));
+    const response = await request("HEAD", upload, {headers: TUS_HEADERS, signal});
+    return Number(response.headers.get("Upload-Offset"));
   } catch (error) {
     if (error.status === 404) return null;
     throw error;
   }
 }
 
-/** Send bytes, and return how many of the file are durable then. fetch would not report the progress. */
-function bring(upload, piece, offset, progress, signal) {
+/** Send one part and return the new offset. Uses XMLHttpRequest, because fetch does not report upload progress. */
+function sendPart(upload, part, offset, progress, signal) {
   return new Promise((resolve, reject) => {
-    const sending = new XMLHttpRequest(), headers = {...identity(), ...TUS, "Upload-Offset": String(offset)};
-    const stop = () => sending.abort();
-    sending.open("PATCH", upload);
-    sending.setRequestHeader("Content-Type", "application/offset+octet-stream");
-    for (const [name, value] of Object.entries(headers)) sending.setRequestHeader(name, value);
-    sending.upload.onprogress = event => progress(offset + event.loaded);
-    sending.onload = () => sending.status === 204
-      ? resolve(Number(sending.getResponseHeader("Upload-Offset")))
-      : reject(problemOf(sending.status, sending.getResponseHeader("Raftfs-Error"), sending.responseText));
-    sending.onerror = () => reject(new Problem("the connection was lost"));
-    sending.onabort = () => reject(signal.reason);
-    sending.onloadend = () => signal.removeEventListener("abort", stop);
+    const xhr = new XMLHttpRequest(), headers = {...authHeaders(), ...TUS_HEADERS, "Upload-Offset": String(offset)};
+    const stop = () => xhr.abort();
+    xhr.open("PATCH", upload);
+    xhr.setRequestHeader("Content-Type", "application/offset+octet-stream");
+    for (const [name, value] of Object.entries(headers)) xhr.setRequestHeader(name, value);
+    xhr.upload.onprogress = event => progress(offset + event.loaded);
+    xhr.onload = () => xhr.status === 204
+      ? resolve(Number(xhr.getResponseHeader("Upload-Offset")))
+      : reject(toApiError(xhr.status, xhr.getResponseHeader("Raftfs-Error"), xhr.responseText));
+    xhr.onerror = () => reject(new ApiError("the connection was lost"));
+    xhr.onabort = () => reject(signal.reason);
+    xhr.onloadend = () => signal.removeEventListener("abort", stop);
     signal.addEventListener("abort", stop);
-    sending.send(piece);
+    xhr.send(part);
   });
 }
 
-/** Throw a Problem if the file on the user's disk cannot be read any more. */
+/** Throw ApiError if the local file is no longer readable. */
 async function checkReadable(file) {
   try {
     await file.slice(0, 1).arrayBuffer();
   } catch {
-    throw new Problem("the file can no longer be read: it was changed or moved");
+    throw new ApiError("the file can no longer be read: it was changed or moved");
   }
 }
 
-/** Upload a file to a path. `condition`: headers that say what may be replaced. `progress(bytes, waiting)` is called during the
- *  upload; `waiting` is the reason for a pause. Aborting by `signal` deletes the sent bytes. Throws Problem. */
-export async function send(file, path, {condition, progress, signal}) {
-  const place = placeOf(file, path);
-  let upload = localStorage.getItem(place), wait = 100;
-  let offset = upload ? await durable(upload, signal) : null;
-  if (offset === null || offset === file.size) { // it had become a file, which may have changed since
-    upload = await begin(file, path, condition);
-    localStorage.setItem(place, upload);
+/** Upload a file, with the precondition headers in `condition`. `progress(bytes, problem)` is called repeatedly, with
+ *  the reason for any retry. Aborting `signal` deletes the uploaded bytes. Throws ApiError. */
+export async function uploadFile(file, path, {condition, progress, signal}) {
+  const key = uploadKey(file, path);
+  let upload = localStorage.getItem(key), backoffMs = 100;
+  let offset = upload ? await fetchOffset(upload, signal) : null;
+  if (offset === null || offset === file.size) { // a completed upload became a file, which may have changed since
+    upload = await createUpload(file, path, condition);
+    localStorage.setItem(key, upload);
     offset = 0;
   }
-  sending.add(upload);
+  activeUploads.add(upload);
   try {
     while (offset < file.size) {
       signal.throwIfAborted();
       progress(offset, "");
       try {
-        offset = await bring(upload, file.slice(offset, offset + PIECE_BYTES), offset, at => progress(at, ""), signal);
-        wait = 100;
+        offset = await sendPart(upload, file.slice(offset, offset + PART_BYTES), offset, at => progress(at, ""), signal);
+        backoffMs = 100;
       } catch (error) {
-        if (!error.passes && error.status !== 409) throw error; // 409: the server has another number of bytes than expected
+        if (!error.isTransient && error.status !== 409) throw error; // 409: the server has a different offset
         await checkReadable(file);
         progress(offset, error.message);
-        await pause(wait);
-        wait = Math.min(wait * 2, PAUSE_MS_MAX);
-        offset = await durable(upload, signal).catch(problem => { if (problem.passes) return offset; throw problem; });
-        if (offset === null) throw new Problem("the upload has expired");
+        await sleep(backoffMs);
+        backoffMs = Math.min(backoffMs * 2, BACKOFF_MAX_MS);
+        offset = await fetchOffset(upload, signal).catch(problem => { if (problem.isTransient) return offset; throw problem; });
+        if (offset === null) throw new ApiError("the upload has expired");
       }
     }
-    localStorage.removeItem(place);
+    localStorage.removeItem(key);
   } catch (error) {
-    sending.delete(upload);
-    if (signal.aborted) dropUpload({address: upload, path, file});
-    else if (error.status && !error.passes && error.status !== 401) localStorage.removeItem(place);
+    activeUploads.delete(upload);
+    if (signal.aborted) discardUpload({address: upload, path, file});
+    else if (error.status && !error.isTransient && error.status !== 401) localStorage.removeItem(key);
     throw error;
   } finally {
-    sending.delete(upload);
+    activeUploads.delete(upload);
   }
 }

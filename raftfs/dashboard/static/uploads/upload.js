@@ -1,22 +1,22 @@
-// One file to upload: its target, what it may replace, and its progress.
+// The state of one file upload: its destination, what it may overwrite, and its progress.
 
 import {encodePath, request} from "../api/client.js";
 
-/** The revision that the file may replace: NOTHING, ANYTHING, or the known one. */
-export const NOTHING = "nothing", ANYTHING = "anything";
+/** Values of `Upload.replaces`, which may also be the one revision that the upload may overwrite. */
+export const REPLACE_NOTHING = "nothing", REPLACE_ANYTHING = "anything";
 
 export class Upload {
-  state = "waiting"; // then "sending", and "done", "failed", "cancelled", or "asking": there is an entry at the path.
-  // "interrupted": another page has begun it, and the user has to choose the file again
-  replaces = null; // unknown
+  state = "waiting"; // or "sending", "done", "failed", "cancelled", "asking" (the path exists), or
+  // "interrupted" (another page started the upload, and the user must choose the file again)
+  replaces = null; // null until the destination has been checked
   sent = 0;
-  before = 0; // bytes that were sent before this page continued the upload
-  problem = ""; // the reason for a failure or a pause
-  #found = 0;
+  before = 0; // bytes that had been sent before this page resumed the upload
+  problem = ""; // the reason for a failure or a retry
+  #existingRevision = 0;
   #stop = new AbortController();
   #changed;
 
-  /** `changed` is called whenever its state has changed. */
+  /** `changed` is called after each state change. */
   constructor(file, path, changed) {
     this.file = file;
     this.path = path;
@@ -25,7 +25,7 @@ export class Upload {
 
   get signal() { return this.#stop.signal; }
 
-  become(state, problem = "") {
+  setState(state, problem = "") {
     if (this.state === "cancelled") return;
     if (state === "done") this.sent = this.file.size;
     if (state === "waiting" || state === "failed") this.sent = 0;
@@ -35,57 +35,57 @@ export class Upload {
   }
 
   cancel() {
-    this.become("cancelled");
+    this.setState("cancelled");
     this.#stop.abort();
   }
 
-  /** Replace the entry that the user was asked about, if it has not changed since. */
+  /** Overwrite the entry that the user was asked about, if it has not changed since. */
   replace() {
-    this.replaces = this.#found;
-    this.become("waiting");
+    this.replaces = this.#existingRevision;
+    this.setState("waiting");
   }
 
-  /** Replace the present entry, whatever it is. */
+  /** Overwrite whatever is at the destination. */
   replaceAny() {
-    this.replaces = ANYTHING;
+    this.replaces = REPLACE_ANYTHING;
     if (this.state === "asking") this.replace();
   }
 
-  again() {
-    if (this.replaces !== ANYTHING) this.replaces = null;
-    this.become("waiting");
+  retry() {
+    if (this.replaces !== REPLACE_ANYTHING) this.replaces = null;
+    this.setState("waiting");
   }
 
   interrupt(sent) {
     this.sent = sent;
-    this.become("interrupted");
+    this.setState("interrupted");
   }
 
-  /** Continue an interrupted upload if this is its file. */
-  goOn(file) {
+  /** Resume an interrupted upload, if `file` is the same file. */
+  resume(file) {
     if (file.size !== this.file.size || file.lastModified !== this.file.lastModified) {
-      this.become("interrupted", `${file.name} is a different file, or has changed since the upload started`);
+      this.setState("interrupted", `${file.name} is a different file, or has changed since the upload started`);
       return;
     }
     this.file = file;
-    this.become("waiting");
+    this.setState("waiting");
   }
 
-  /** Check the path: if there is an entry, the user has to be asked. Throws Problem. */
-  async look() {
+  /** Check whether the destination exists, in which case the user must confirm. Throws ApiError. */
+  async checkDestination() {
     let found;
     try {
       found = await request("HEAD", `v1/files${encodePath(this.path)}`, {signal: this.signal});
     } catch (error) {
       if (error.status !== 404) throw error;
-      this.replaces = NOTHING;
+      this.replaces = REPLACE_NOTHING;
       return;
     }
     if (found.headers.get("Raftfs-Type") === "directory") {
-      this.become("failed", "a folder with this name already exists");
+      this.setState("failed", "a folder with this name already exists");
       return;
     }
-    this.#found = Number(found.headers.get("ETag").slice(2, -1));
-    this.become("asking");
+    this.#existingRevision = Number(found.headers.get("ETag").slice(2, -1));
+    this.setState("asking");
   }
 }

@@ -1,21 +1,21 @@
-// Tables as text: values with commas, semicolons or tabs between them.
+// Parses and renders CSV and TSV files, and detects their separator.
 
 import {make} from "../common/dom.js";
 
 const ROWS_MAX = 2000;
 const COLUMNS_MAX = 200;
 const SAMPLE_ROWS = 100;
-const SEPARATORS = ["\t", ";", "|", ","]; // of two that fit equally well, the first wins: commas also occur in numbers and prose
-const NAMED = /^"?sep=(\\t|[^\n"])"?[,;\t ]*(?:\n|$)/i; // Excel's first line
+const SEPARATORS = ["\t", ";", "|", ","]; // the first wins a tie, because commas also occur in numbers and prose
+const SEPARATOR_HINT = /^"?sep=(\\t|[^\n"])"?[,;\t ]*(?:\n|$)/i; // Excel's optional first line
 const NUMBER = /^[-+]?[\d.,\s]*\d\s?[%€$£]?$/;
-const DECIMALS = /^[^,\n]*(\n+[-+]?[\d.]+(,\d+)?)+\n*$/; // one column with a heading, and decimal commas
+const DECIMAL_COMMA_COLUMN = /^[^,\n]*(\n+[-+]?[\d.]+(,\d+)?)+\n*$/; // one column with a heading, and decimal commas
 
-/** Return up to `most` rows of values, without empty lines. A value in quotes may contain separators, line ends, and quotes that
- *  are written twice. */
-function rowsOf(text, separator, most) {
+/** Return up to `maxRows` rows, skipping empty lines. A quoted value may contain separators, newlines and doubled
+ *  quotes. */
+function parseRows(text, separator, maxRows) {
   const rows = [];
   let row = [], from = 0;
-  while (rows.length < most && (from < text.length || row.length)) {
+  while (rows.length < maxRows && (from < text.length || row.length)) {
     let value = "", start = from;
     while (text[start] === " " && separator !== " ") start += 1;
     const isQuoted = text[start] === '"';
@@ -37,31 +37,30 @@ function rowsOf(text, separator, most) {
   return rows;
 }
 
-/** Return how well a separator fits: the share of the first rows that it splits into the same number of columns. */
-function fitOf(text, separator) {
-  const rows = rowsOf(text, separator, SAMPLE_ROWS), counts = new Map();
+/** Score a separator by the fraction of the first rows that it splits into the same number of columns. */
+function scoreSeparator(text, separator) {
+  const rows = parseRows(text, separator, SAMPLE_ROWS), counts = new Map();
   for (const {length} of rows) if (length > 1) counts.set(length, (counts.get(length) ?? 0) + 1);
-  const fit = Math.max(0, ...counts.values()) / (rows.length || 1);
+  const score = Math.max(0, ...counts.values()) / (rows.length || 1);
   const isInNumbers = separator === "," && rows.every(row => row.slice(1).every((value, i) => /\d$/.test(row[i]) && /^\d/.test(value)));
   const cutsQuotes = rows.some(row => row.some(value => SEPARATORS.some(other => value.includes(`${other}"`))));
-  return isInNumbers || cutsQuotes ? fit / 2 : fit;
+  return isInNumbers || cutsQuotes ? score / 2 : score;
 }
 
-function separatorOf(text, isTabbed) {
-  if (DECIMALS.test(text.slice(0, 5000).replace(/,$/, "")) || (isTabbed && text.includes("\t"))) return "\t";
-  const fits = SEPARATORS.map(each => fitOf(text, each));
-  return SEPARATORS[fits.indexOf(Math.max(...fits))];
+function detectSeparator(text, isTabbed) {
+  if (DECIMAL_COMMA_COLUMN.test(text.slice(0, 5000).replace(/,$/, "")) || (isTabbed && text.includes("\t"))) return "\t";
+  const scores = SEPARATORS.map(each => scoreSeparator(text, each));
+  return SEPARATORS[scores.indexOf(Math.max(...scores))];
 }
 
-/** Return the rows of a table, up to ROWS_MAX. */
 export function parseTable(text, name) {
-  const named = NAMED.exec(text);
-  if (named) return rowsOf(text.slice(named[0].length), named[1].replace("\\t", "\t"), ROWS_MAX);
-  return rowsOf(text, separatorOf(text, /\.tsv$/i.test(name)), ROWS_MAX);
+  const hint = SEPARATOR_HINT.exec(text);
+  if (hint) return parseRows(text.slice(hint[0].length), hint[1].replace("\\t", "\t"), ROWS_MAX);
+  return parseRows(text, detectSeparator(text, /\.tsv$/i.test(name)), ROWS_MAX);
 }
 
-/** Make a table. The first row is its head. */
-export function tableOf(text, name) {
+/** Render a table, with the first row as its header. */
+export function renderCsv(text, name) {
   const [head = [], ...rows] = parseTable(text, name);
   const width = Math.min(COLUMNS_MAX, Math.max(head.length, ...rows.map(row => row.length)));
   const columns = Array.from({length: width}, (_, i) => i);

@@ -1,50 +1,50 @@
-// A field in which a text file is edited. A save replaces only the version that was read, so nobody's change is lost.
+// The text editor. Saving replaces only the version that was read, so concurrent changes are never lost.
 
-import {choose} from "../common/choice_dialog.js";
+import {askChoice} from "../common/choice_dialog.js";
 import {make} from "../common/dom.js";
-import {moment} from "../common/format.js";
-import {look} from "../files/listing.js";
+import {formatTime} from "../common/format.js";
+import {statEntry} from "../files/listing.js";
 import {notify} from "../common/notifications.js";
-import {nameIn} from "../api/paths.js";
+import {baseName} from "../api/paths.js";
 import {restore} from "../history/restore.js";
 import {TextFile} from "./text_file.js";
 
-const TAKEN = ["precondition_failed", "already_exists"];
+const CONFLICT_CODES = ["precondition_failed", "already_exists"];
 
-/** Return names beside a path: "/plan (mine).txt", "/plan (mine 2).txt" and so on. */
-function beside(path, number) {
+/** Return the path for a conflict copy: "/plan (mine).txt", "/plan (mine 2).txt" and so on. */
+function conflictCopyPath(path, number) {
   const dot = path.lastIndexOf("."), end = dot > path.lastIndexOf("/") + 1 ? dot : path.length;
   return `${path.slice(0, end)} (mine${number > 1 ? ` ${number}` : ""})${path.slice(end)}`;
 }
 
 export class Editor {
   #file;
-  #saved; // the text as it is in the store
+  #saved; // the text as last read or saved
   #field;
   #saving = null;
 
   constructor(file, changed) {
     this.#file = file;
-    this.#field = make("textarea", {class: "editor", "aria-label": `Contents of ${nameIn(file.path)}`, spellcheck: "false", oninput: changed});
+    this.#field = make("textarea", {class: "editor", "aria-label": `Contents of ${baseName(file.path)}`, spellcheck: "false", oninput: changed});
     this.#field.value = this.#saved = file.text;
   }
 
-  /** Read a file to edit it. `changed` is called when the user types. Throws Problem. */
+  /** Open a file for editing. `changed` is called when the user types. Throws ApiError. */
   static open = async (path, changed) => new Editor(await TextFile.read(path), changed);
 
   get element() { return this.#field; }
 
   get revision() { return this.#file.revision; }
 
-  /** A promise while the text is being saved. */
+  /** The promise of the save in progress, or null. */
   get saving() { return this.#saving; }
 
   get isChanged() { return this.#field.value !== this.#saved; }
 
-  /** Save to another path from now on, as the file was renamed or moved. */
+  /** Save to another path from now on, because the file was renamed or moved. */
   follow(path) { this.#file.path = path; }
 
-  /** Save the text. Return the entry that has it now, which may have another path; null if it is not saved. */
+  /** Save the text. Return the written entry, which may have another path, or null if nothing was saved. */
   save() {
     this.#saving ??= this.#save(this.#field.value).finally(() => { this.#saving = null; });
     return this.#saving;
@@ -56,56 +56,56 @@ export class Editor {
     try {
       entry = await this.#write(text);
     } catch (error) {
-      notify(`Could not save ${nameIn(path)}: ${error.message}`, {bad: true});
+      notify(`Could not save ${baseName(path)}: ${error.message}`, {bad: true});
       return null;
     }
     if (!entry) return null;
     this.#saved = text;
     const undo = () => restore({path, type: "file", at: before}, {known: [entry.revision], isUndo: true});
-    notify(entry.path === path ? `Saved ${nameIn(path)}` : `Saved as ${nameIn(entry.path)}`, entry.path === path ? {undo} : {});
+    notify(entry.path === path ? `Saved ${baseName(path)}` : `Saved as ${baseName(entry.path)}`, entry.path === path ? {undo} : {});
     return entry;
   }
 
-  /** Write the text, and ask the user where it cannot be written as it is. */
+  /** Write the text. Ask the user how to proceed after a conflict or an encoding error. */
   async #write(text, options = {}) {
     try {
       return await this.#file.write(text, options);
     } catch (error) {
-      if (error.code === "no_such_character") return this.#asUnicode(text, options, error);
-      if (error.code === "not_found") return this.#settle(text, null);
-      if (!TAKEN.includes(error.code)) throw error;
-      return this.#settle(text, await look(this.#file.path).catch(() => null));
+      if (error.code === "no_such_character") return this.#offerUtf8(text, options, error);
+      if (error.code === "not_found") return this.#resolveConflict(text, null);
+      if (!CONFLICT_CODES.includes(error.code)) throw error;
+      return this.#resolveConflict(text, await statEntry(this.#file.path).catch(() => null));
     }
   }
 
-  async #asUnicode(text, options, {message}) {
-    const answer = await choose("Save as UTF-8?", `${message}. UTF-8 supports all characters.`, [["yes", "Save as UTF-8"], ["", "Continue editing"]]);
-    if (!answer) return null;
+  async #offerUtf8(text, options, {message}) {
+    const choice = await askChoice("Save as UTF-8?", `${message}. UTF-8 supports all characters.`, [["yes", "Save as UTF-8"], ["", "Continue editing"]]);
+    if (!choice) return null;
     this.#file.useUnicode();
     return this.#write(text, options);
   }
 
-  /** Ask what to do, as another client has changed or removed the file. `theirs`: what is at its path now. */
-  async #settle(text, theirs) {
-    const {path} = this.#file, name = nameIn(path), rest = ["", "Continue editing"];
+  /** Ask how to proceed after another client changed or deleted the file. `theirs` is the current entry, or null. */
+  async #resolveConflict(text, theirs) {
+    const {path} = this.#file, name = baseName(path), keepEditing = ["", "Continue editing"];
     if (!theirs) {
-      const again = await choose(`${name} no longer exists`, "The file was deleted, moved or renamed after you opened it.",
-        [["yes", "Recreate file"], rest]);
-      return again ? this.#write(text, {condition: {"If-None-Match": "*"}}) : null;
+      const recreate = await askChoice(`${name} no longer exists`, "The file was deleted, moved or renamed after you opened it.",
+        [["yes", "Recreate file"], keepEditing]);
+      return recreate ? this.#write(text, {condition: {"If-None-Match": "*"}}) : null;
     }
-    const answer = await choose(`${name} changed while you were editing`,
-      `Another version was saved ${moment(theirs.modified_ms)}, after you opened the file. If you overwrite that version, it remains in the file's history.`,
-      [["both", "Keep both"], ["replace", "Overwrite"], rest]);
-    if (answer === "replace") return this.#write(text, {condition: {"If-Match": `"r${theirs.revision}"`}});
-    return answer ? this.#writeBeside(text) : null;
+    const choice = await askChoice(`${name} changed while you were editing`,
+      `Another version was saved ${formatTime(theirs.modified_ms)}, after you opened the file. If you overwrite that version, it remains in the file's history.`,
+      [["both", "Keep both"], ["replace", "Overwrite"], keepEditing]);
+    if (choice === "replace") return this.#write(text, {condition: {"If-Match": `"r${theirs.revision}"`}});
+    return choice ? this.#writeConflictCopy(text) : null;
   }
 
-  async #writeBeside(text) {
+  async #writeConflictCopy(text) {
     for (let number = 1; ; number++) {
       try {
-        return await this.#file.write(text, {path: beside(this.#file.path, number), condition: {"If-None-Match": "*"}});
+        return await this.#file.write(text, {path: conflictCopyPath(this.#file.path, number), condition: {"If-None-Match": "*"}});
       } catch (error) {
-        if (!TAKEN.includes(error.code)) throw error;
+        if (!CONFLICT_CODES.includes(error.code)) throw error;
       }
     }
   }

@@ -1,28 +1,27 @@
-// A text file that is edited: its text with plain line ends, and how to write it back as it was otherwise.
+// A text file being edited. Exposes the text with "\n" line endings, and saves it in its original format.
 
-import {encodePath, Problem, request} from "../api/client.js";
-import {forNewContents} from "../api/file_attributes.js";
+import {encodePath, ApiError, request} from "../api/client.js";
+import {metadataAfterEdit} from "../api/file_attributes.js";
 import {decode, encode} from "./encodings.js";
 
-/** Larger files are not edited in the browser. */
 export const EDIT_BYTES_MAX = 1024 * 1024;
 
-const ENDS = /\r\n|\r|\n/g;
-const NO_TYPE = "application/octet-stream"; // what the server says of a file without a type
+const LINE_ENDINGS = /\r\n|\r|\n/g;
+const DEFAULT_CONTENT_TYPE = "application/octet-stream"; // the server's default for a file without a content type
 
-const isSame = (one, other) => one.length === other.length && one.every((byte, i) => byte === other[i]);
+const bytesEqual = (one, other) => one.length === other.length && one.every((byte, i) => byte === other[i]);
 
-/** Return the number of equal items at the beginning of two lists; at their ends if `step` is -1. */
-function common(one, other, step, most) {
+/** Return the length of the common prefix of two arrays, or of their common suffix if `step` is -1. */
+function commonLength(one, other, step, limit) {
   const from = step > 0 ? 0 : -1;
   let number = 0;
-  while (number < most && one.at(from + step * number) === other.at(from + step * number)) number += 1;
+  while (number < limit && one.at(from + step * number) === other.at(from + step * number)) number += 1;
   return number;
 }
 
 export class TextFile {
   #raw; // {text, encoding, mark}
-  #headers; // content type and metadata, to be kept
+  #headers; // the content type and metadata to preserve
 
   constructor(path, revision, raw, headers) {
     this.path = path;
@@ -31,43 +30,41 @@ export class TextFile {
     this.#headers = headers;
   }
 
-  /** Read a file. Throws Problem if it cannot be edited as text. */
+  /** Read a file. Throws ApiError if it cannot be edited as text. */
   static async read(path) {
-    const answer = await request("GET", `v1/files${encodePath(path)}`), {headers} = answer;
-    if (Number(headers.get("Content-Length")) > EDIT_BYTES_MAX) throw new Problem("it is too large for the built-in editor");
-    const bytes = new Uint8Array(await answer.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type);
-    if (!raw) throw new Problem("it is not a text file");
-    if (!isSame(encode(raw.text, raw), bytes)) throw new Problem("it contains text in another encoding, which would be lost on saving");
-    const kept = forNewContents(headers);
-    if (type !== NO_TYPE) kept.push(["Content-Type", type]);
-    return new TextFile(path, Number(/\d+/.exec(headers.get("ETag"))), raw, Object.fromEntries(kept));
+    const response = await request("GET", `v1/files${encodePath(path)}`), {headers} = response;
+    if (Number(headers.get("Content-Length")) > EDIT_BYTES_MAX) throw new ApiError("it is too large for the built-in editor");
+    const bytes = new Uint8Array(await response.arrayBuffer()), type = headers.get("Content-Type"), raw = decode(bytes, type);
+    if (!raw) throw new ApiError("it is not a text file");
+    if (!bytesEqual(encode(raw.text, raw), bytes)) throw new ApiError("it contains text in another encoding, which would be lost on saving");
+    const preserved = metadataAfterEdit(headers);
+    if (type !== DEFAULT_CONTENT_TYPE) preserved.push(["Content-Type", type]);
+    return new TextFile(path, Number(/\d+/.exec(headers.get("ETag"))), raw, Object.fromEntries(preserved));
   }
 
-  /** The text, with "\n" at the ends of its lines. */
-  get text() { return this.#raw.text.replace(ENDS, "\n"); }
+  get text() { return this.#raw.text.replace(LINE_ENDINGS, "\n"); }
 
-  /** Return an edited text with line ends as in the file: lines that have not changed keep theirs, and new ones get that of the
-   *  first line. */
-  #withEnds(text) {
-    const ends = this.#raw.text.match(ENDS) ?? [], usual = ends[0] ?? "\n";
+  /** Restore the file's line endings. Unchanged lines keep theirs, and new lines get the ending of the first line. */
+  #withLineEndings(text) {
+    const ends = this.#raw.text.match(LINE_ENDINGS) ?? [], usual = ends[0] ?? "\n";
     if (ends.every(end => end === usual)) return text.replaceAll("\n", usual);
-    const old = this.text.split("\n"), lines = text.split("\n"), most = Math.min(old.length, lines.length) - 1;
-    const before = common(old, lines, 1, most), after = common(old, lines, -1, most - before);
+    const old = this.text.split("\n"), lines = text.split("\n"), limit = Math.min(old.length, lines.length) - 1;
+    const before = commonLength(old, lines, 1, limit), after = commonLength(old, lines, -1, limit - before);
     const endOf = i => i < before ? ends[i] : i >= lines.length - 1 - after ? ends[i + old.length - lines.length] : usual;
     return lines.map((line, i) => i < lines.length - 1 ? line + endOf(i) : line).join("");
   }
 
-  /** Write it as UTF-8 from now on. */
+  /** Save as UTF-8 from now on. */
   useUnicode() {
     this.#raw = {...this.#raw, encoding: "utf-8", mark: []};
     const type = this.#headers["Content-Type"];
     if (type) this.#headers["Content-Type"] = type.replace(/charset=[^;]+/i, "charset=utf-8");
   }
 
-  /** Write an edited text. `condition`: {"If-Match": …} or the like; without it, the file must be as it was read. Throws
-   *  Problem, with the status 412 or 404 if it is not. */
+  /** Write the edited text. `condition` holds precondition headers, and by default requires an unchanged file. Throws
+   *  ApiError, with status 412 or 404 if the precondition fails. */
   async write(text, {path = this.path, condition = {"If-Match": `"r${this.revision}"`}} = {}) {
-    const raw = {...this.#raw, text: this.#withEnds(text)};
+    const raw = {...this.#raw, text: this.#withLineEndings(text)};
     const options = {body: encode(raw.text, raw), headers: {...this.#headers, ...condition}};
     const entry = await (await request("PUT", `v1/files${encodePath(path)}`, options)).json();
     if (path === this.path) {

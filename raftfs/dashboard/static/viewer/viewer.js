@@ -1,56 +1,56 @@
-// Shows files over the whole window, one after the other. The address of the page is then that of the file, and Back closes it.
-//
-// Stepping to another file replaces the history entry instead of adding one, so that Back always returns to the list.
+// The full-window file viewer. While it is open, the URL names the file, and Back closes the viewer. Stepping to
+// another file replaces the history entry instead of adding one, so that Back always returns to the list.
 
 import {actionsFor} from "../files/actions.js";
-import {choose} from "../common/choice_dialog.js";
-import {contentsOf, prepare} from "./contents.js";
-import {replaceAddress} from "../common/dialogs.js";
-import {icon, make, nameOf, readable} from "../common/dom.js";
+import {askChoice} from "../common/choice_dialog.js";
+import {renderContents, preloadImage} from "./contents.js";
+import {replaceUrl} from "../common/dialogs.js";
+import {icon, make, nameElement, escapeInvisible} from "../common/dom.js";
 import {download} from "../files/download.js";
 import {Editor} from "./editor.js";
 import {onEvent} from "../api/events.js";
-import {bytes, count} from "../common/format.js";
-import {kindOf} from "../files/file_kinds.js";
-import {look} from "../files/listing.js";
-import {nameIn, parent} from "../api/paths.js";
-import {may} from "../api/permissions.js";
-import {startSwiping} from "./swipe.js";
+import {formatBytes, formatCount} from "../common/format.js";
+import {fileKind} from "../files/file_kinds.js";
+import {statEntry} from "../files/listing.js";
+import {baseName, parent} from "../api/paths.js";
+import {hasRole} from "../api/permissions.js";
+import {onSwipe} from "./swipe.js";
 import {EDIT_BYTES_MAX} from "./text_file.js";
 import {thumbnailCanvas} from "../files/thumbnails.js";
-import {pathAddress} from "../common/views.js";
+import {pathUrl} from "../common/views.js";
 import {startZoom} from "./zoom.js";
 
-const TEXT_BYTES = 512 * 1024;
-const WAIT_MS = 250; // the file before stays so long, if the next one is slow
+const TEXT_BYTES_MAX = 512 * 1024;
+const BLANK_DELAY_MS = 250; // how long the previous file stays visible while the next one loads
 
 let entry = null;
-let place = -1; // in the list of files; -1: it is not there yet
+let index = -1; // in the list of files, or -1 if the file is not listed yet
 let editor = null;
-let turn = 0; // of several files in quick succession, the last one counts
-let list; // as startViewer takes it
+let generation = 0; // only the latest of several files opened in quick succession is shown
+let fileList; // the argument of startViewer
 
-const button = (symbol, label, onclick, more = {}) =>
+const iconButton = (symbol, label, onclick, more = {}) =>
   make("button", {class: "quiet", "aria-label": label, title: label, onclick, ...more}, icon(symbol));
 const title = make("h2", {id: "viewer-title"}), position = make("span", {class: "soft position"});
-const edit = make("button", {onclick: () => startEditing()}, icon("rename"), "Edit");
-const save = make("button", {class: "main", onclick: () => saveText()}, "Save");
-const done = make("button", {onclick: () => stopEditing()}, "Done");
+const editButton = make("button", {onclick: () => startEditing()}, icon("rename"), "Edit");
+const saveButton = make("button", {class: "main", onclick: () => saveText()}, "Save");
+const doneButton = make("button", {onclick: () => stopEditing()}, "Done");
 const actions = make("div", {class: "viewer-actions"});
-const previous = button("previous", "Previous file", () => step(-1), {class: "quiet step previous"});
-const next = button("next", "Next file", () => step(1), {class: "quiet step next"});
+const previousButton = iconButton("previous", "Previous file", () => stepBy(-1), {class: "quiet step previous"});
+const nextButton = iconButton("next", "Next file", () => stepBy(1), {class: "quiet step next"});
 const stage = make("div", {class: "stage", tabindex: 0, role: "region", "aria-label": "Contents"});
 const viewer = make("section", {id: "viewer", role: "dialog", "aria-modal": "true", "aria-labelledby": "viewer-title", hidden: true},
-  make("header", {}, button("close", "Close", () => close()), title, position, make("span", {class: "space"}), edit, save, done, actions),
-  make("div", {class: "viewer-body"}, previous, stage, next));
+  make("header", {}, iconButton("close", "Close", () => close()), title, position, make("span", {class: "space"}),
+    editButton, saveButton, doneButton, actions),
+  make("div", {class: "viewer-body"}, previousButton, stage, nextButton));
 
-function drawHead() {
-  const files = list.files();
-  place = files.findIndex(each => each.path === entry.path);
-  title.replaceChildren(nameOf(entry.name));
-  position.textContent = place >= 0 && files.length > 1 ? `${count(place + 1)} of ${count(files.length)}` : "";
-  for (const [step, isEnd] of [[previous, place <= 0], [next, place < 0 || place === files.length - 1]]) {
-    if (isEnd && document.activeElement === step) stage.focus(); // or the keyboard would be nowhere
+function drawHeader() {
+  const files = fileList.files();
+  index = files.findIndex(each => each.path === entry.path);
+  title.replaceChildren(nameElement(entry.name));
+  position.textContent = index >= 0 && files.length > 1 ? `${formatCount(index + 1)} of ${formatCount(files.length)}` : "";
+  for (const [step, isEnd] of [[previousButton, index <= 0], [nextButton, index < 0 || index === files.length - 1]]) {
+    if (isEnd && document.activeElement === step) stage.focus(); // a disabled button would lose the focus
     step.disabled = isEnd;
   }
   drawActions();
@@ -61,18 +61,18 @@ function drawActions() {
   const shown = editor ? [] : actionsFor([entry]), labels = shown.map(({label}) => label).join();
   if (labels === actions.dataset.labels) return; // one of the buttons may have the focus
   actions.dataset.labels = labels;
-  actions.replaceChildren(...shown.map(({icon: symbol, label, run}) => button(symbol, label, () => run([entry]), {"data-action": label})),
-    editor ? "" : button("details", "Details", showDetails, {"data-action": "Details"}));
+  actions.replaceChildren(...shown.map(({icon: symbol, label, run}) => iconButton(symbol, label, () => run([entry]), {"data-action": label})),
+    editor ? "" : iconButton("details", "Details", showDetails, {"data-action": "Details"}));
 }
 
 function drawButtons() {
-  edit.hidden = editor !== null || viewer.dataset.kind !== "text" || entry.size > EDIT_BYTES_MAX || !may("writer", entry.path);
-  save.hidden = done.hidden = !editor;
-  save.disabled = !editor?.isChanged;
+  editButton.hidden = editor !== null || viewer.dataset.kind !== "text" || entry.size > EDIT_BYTES_MAX || !hasRole("writer", entry.path);
+  saveButton.hidden = doneButton.hidden = !editor;
+  saveButton.disabled = !editor?.isChanged;
 }
 
-/** Put something on the stage. `kind`: as of contentsOf, or "none". */
-function put(kind, ...elements) {
+/** Replace the displayed contents. `kind` is one that renderContents returns, or "none". */
+function setStage(kind, ...elements) {
   viewer.dataset.kind = kind;
   stage.classList.remove("zoomed");
   stage.replaceChildren(...elements);
@@ -80,54 +80,54 @@ function put(kind, ...elements) {
   drawButtons();
 }
 
-/** Make what stands in the place of contents that cannot be shown. */
-const nothing = text => make("div", {class: "nothing"},
-  icon(kindOf(entry)), make("p", {}, text), make("p", {class: "soft"}, bytes(entry.size)),
+/** Create the placeholder for contents that cannot be displayed. */
+const placeholder = text => make("div", {class: "nothing"},
+  icon(fileKind(entry)), make("p", {}, text), make("p", {class: "soft"}, formatBytes(entry.size)),
   make("button", {class: "main", onclick: () => download([entry])}, icon("download"), "Download"));
 
-/** Put a picture on the stage when it is loaded; until then, and if the browser does not know its format, its thumbnail. */
-async function putPicture(image, mine) {
-  const small = await thumbnailCanvas(entry, false);
-  if (mine !== turn) return;
-  if (small) put("image", small);
-  const isKnown = await image.decode().then(() => true, () => false);
-  if (mine !== turn) return;
+/** Show an image once it has loaded. Until then, or if the browser cannot decode it, show its thumbnail. */
+async function showImage(image, current) {
+  const preview = await thumbnailCanvas(entry, false);
+  if (current !== generation) return;
+  if (preview) setStage("image", preview);
+  const isDecoded = await image.decode().then(() => true, () => false);
+  if (current !== generation) return;
   image.className = "picture";
   image.draggable = false;
-  if (isKnown) { put("image", image); return; }
-  const made = await thumbnailCanvas(entry, true);
-  if (mine === turn) put("none", ...made ? [made] : [], nothing("This browser cannot display this file."));
+  if (isDecoded) { setStage("image", image); return; }
+  const thumbnail = await thumbnailCanvas(entry, true);
+  if (current === generation) setStage("none", ...thumbnail ? [thumbnail] : [], placeholder("This browser cannot display this file."));
 }
 
-async function fill() {
-  const mine = ++turn, waiting = setTimeout(() => { if (mine === turn) put("none"); }, WAIT_MS);
+async function loadContents() {
+  const current = ++generation, waiting = setTimeout(() => { if (current === generation) setStage("none"); }, BLANK_DELAY_MS);
   try {
-    const found = await contentsOf(entry, TEXT_BYTES);
+    const found = await renderContents(entry, TEXT_BYTES_MAX);
     clearTimeout(waiting);
-    if (mine !== turn) return;
-    if (found?.kind === "image") await putPicture(found.element, mine);
-    else if (found) put(found.kind, found.element);
-    else put("none", nothing("No preview is available for this file type."));
-    const following = list.files()[place + 1];
-    if (mine === turn && following && kindOf(following) === "picture") await prepare(following);
+    if (current !== generation) return;
+    if (found?.kind === "image") await showImage(found.element, current);
+    else if (found) setStage(found.kind, found.element);
+    else setStage("none", placeholder("No preview is available for this file type."));
+    const following = fileList.files()[index + 1];
+    if (current === generation && following && fileKind(following) === "picture") await preloadImage(following);
   } catch (error) {
     clearTimeout(waiting);
-    if (mine === turn) put("none", make("p", {class: "problem", role: "alert"}, readable(error.message)));
+    if (current === generation) setStage("none", make("p", {class: "problem", role: "alert"}, escapeInvisible(error.message)));
   }
 }
 
 function show(shown) {
   entry = shown;
   editor = null;
-  drawHead();
-  return fill();
+  drawHeader();
+  return loadContents();
 }
 
-/** Show a file. `isOver`: the address is still that of the list, to which Back leads then. */
-export function view(shown, isOver) {
-  const address = pathAddress(shown.path), isOpen = entry !== null;
-  if (isOver && !isOpen) history.pushState({over: true}, "");
-  replaceAddress(address);
+/** Show a file. If `isOverList`, the URL is still that of the list, and a history entry is added for Back. */
+export function openViewer(shown, isOverList) {
+  const address = pathUrl(shown.path), isOpen = entry !== null;
+  if (isOverList && !isOpen) history.pushState({over: true}, "");
+  replaceUrl(address);
   viewer.hidden = false;
   for (const each of document.querySelectorAll("body > .top, main, #uploads")) each.inert = true;
   const shows = show(shown);
@@ -137,147 +137,146 @@ export function view(shown, isOver) {
 
 function hide() {
   const shown = entry;
-  turn += 1;
+  generation += 1;
   entry = editor = null;
   viewer.hidden = true;
   stage.replaceChildren();
   for (const each of document.querySelectorAll("body > .top, main, #uploads")) each.inert = false;
-  list.closed(shown);
+  fileList.closed(shown);
 }
 
-/** Return true if no text would be lost. Asks the user if there is any. */
-async function mayLeave() {
+/** Return true if it is safe to leave the editor. Ask the user if there are unsaved changes. */
+async function confirmLeave() {
   await editor?.saving;
   if (!editor?.isChanged) return true;
-  const answer = await choose("Save changes?", `${entry.name} has unsaved changes.`,
+  const choice = await askChoice("Save changes?", `${entry.name} has unsaved changes.`,
     [["save", "Save"], ["drop", "Discard changes"], ["", "Continue editing"]]);
-  if (answer === "save" ? !await editor.save() : !answer) return false;
+  if (choice === "save" ? !await editor.save() : !choice) return false;
   editor = null;
   return true;
 }
 
-/** Return false if the user goes on writing. */
+/** Return false if the user chooses to continue editing. */
 async function close() {
-  if (!await mayLeave() || !entry) return false;
-  hide(); // at once, so that a second Escape does not go back once more
+  if (!await confirmLeave() || !entry) return false;
+  hide(); // immediately, so that a second Escape does not go back again
   if (history.state?.over) {
     history.back();
     await new Promise(resolve => addEventListener("hashchange", resolve, {once: true}));
-  } else replaceAddress(pathAddress(list.directory()));
+  } else replaceUrl(pathUrl(fileList.directory()));
   return true;
 }
 
 async function showDetails() {
   const shown = entry;
-  if (await close()) list.details(shown);
+  if (await close()) fileList.details(shown);
 }
 
-async function step(by) {
-  const to = list.files()[place + by];
-  if (place < 0 || !to || !await mayLeave()) return;
-  replaceAddress(pathAddress(to.path));
+async function stepBy(by) {
+  const to = fileList.files()[index + by];
+  if (index < 0 || !to || !await confirmLeave()) return;
+  replaceUrl(pathUrl(to.path));
   show(to);
 }
 
-/** Edit the text of the file that is shown. */
 export async function startEditing() {
-  const mine = ++turn;
+  const current = ++generation;
   try {
     const opened = await Editor.open(entry.path, drawButtons);
-    if (mine !== turn) return;
+    if (current !== generation) return;
     editor = opened;
-    put("text", editor.element);
-    drawHead();
+    setStage("text", editor.element);
+    drawHeader();
     editor.element.focus();
     editor.element.setSelectionRange(0, 0);
   } catch (error) {
-    if (mine === turn) put("none", nothing(`Cannot edit this file: ${error.message}`));
+    if (current === generation) setStage("none", placeholder(`Cannot edit this file: ${error.message}`));
   }
 }
 
 async function saveText() {
   const saved = await editor?.save();
   if (saved && saved.path !== entry.path) {
-    replaceAddress(pathAddress(saved.path));
+    replaceUrl(pathUrl(saved.path));
     await show(saved);
   } else if (saved) entry = saved;
   if (entry) drawButtons();
 }
 
 async function stopEditing() {
-  if (!await mayLeave()) return;
+  if (!await confirmLeave()) return;
   await show(entry);
   stage.focus();
 }
 
-/** Follow the list after a change: the file may be another one by now, or gone. */
-export function followList() {
+/** Update the viewer after the list has changed, because the file may have been replaced or deleted. */
+export function updateViewer() {
   if (!entry) return;
-  const files = list.files(), now = files.find(each => each.path === entry.path);
-  if (editor?.isChanged || (editor && now?.revision === editor.revision)) return; // saving finds out
+  const files = fileList.files(), now = files.find(each => each.path === entry.path);
+  if (editor?.isChanged || (editor && now?.revision === editor.revision)) return; // saving detects any conflict
   if (now && now.revision !== entry.revision) { editor ? (entry = now, startEditing()) : show(now); return; }
-  if (now || place < 0) drawHead(); else leaveIfGone();
+  if (now || index < 0) drawHeader(); else leaveIfGone();
 }
 
-/** Show the next file, or else the list, if this one is not there any more. A list that is read anew may lack it for a while. */
+/** If the file was deleted, show the next one or close. A list that is reloading may omit a file temporarily. */
 async function leaveIfGone() {
-  const mine = turn, isGone = await look(entry.path).then(() => false, ({status}) => status === 404);
-  if (!isGone || mine !== turn) return;
-  const files = list.files(), following = files[Math.min(place, files.length - 1)];
+  const current = generation, isGone = await statEntry(entry.path).then(() => false, ({status}) => status === 404);
+  if (!isGone || current !== generation) return;
+  const files = fileList.files(), following = files[Math.min(index, files.length - 1)];
   if (!following) { close(); return; }
-  replaceAddress(pathAddress(following.path));
+  replaceUrl(pathUrl(following.path));
   show(following);
 }
 
-function followName({changes = []}) {
+function followRename({changes = []}) {
   const {path} = changes.find(({change, from}) => entry && change === "renamed" && from === entry.path) ?? {};
   if (path) editor?.follow(path);
   if (!path || parent(path) !== parent(entry.path)) return;
-  entry = {...entry, path, name: nameIn(path)};
-  title.replaceChildren(nameOf(entry.name));
-  replaceAddress(pathAddress(path));
+  entry = {...entry, path, name: baseName(path)};
+  title.replaceChildren(nameElement(entry.name));
+  replaceUrl(pathUrl(path));
 }
 
-function act(event) {
+function onKeyDown(event) {
   const {key, target} = event, withControl = event.ctrlKey || event.metaKey;
-  const types = target.matches("textarea, audio, video"), action = actionsFor([entry]).find(each => each.key === key);
-  if (withControl && key === "z" && !types) return; // undoes the last step on the page
+  const isTyping = target.matches("textarea, audio, video"), action = actionsFor([entry]).find(each => each.key === key);
+  if (withControl && key === "z" && !isTyping) return; // the page's undo shortcut handles it
   event.stopPropagation();
   if (withControl && key === "s" && editor) saveText();
   else if (withControl || event.altKey) return;
   else if (key === "Escape") close();
-  else if (types || editor) return;
-  else if ((key === "ArrowLeft" || key === "ArrowRight") && !stage.classList.contains("zoomed")) step(key === "ArrowLeft" ? -1 : 1);
+  else if (isTyping || editor) return;
+  else if ((key === "ArrowLeft" || key === "ArrowRight") && !stage.classList.contains("zoomed")) stepBy(key === "ArrowLeft" ? -1 : 1);
   else if (action) action.run([entry]);
   else return;
   event.preventDefault();
 }
 
-/** The address leads elsewhere. If there is text that is not saved, the file stays until the user has decided. */
-function leave(event) {
-  if (!entry || location.hash === new URL(pathAddress(entry.path), location.href).hash) return;
+/** Close the viewer when the URL changes. If there are unsaved changes, it stays open until the user has decided. */
+function onHashChange(event) {
+  if (!entry || location.hash === new URL(pathUrl(entry.path), location.href).hash) return;
   if (!editor?.isChanged) { hide(); return; }
-  const wanted = location.hash;
+  const targetHash = location.hash;
   event.stopImmediatePropagation();
   history.pushState({over: true}, "");
-  replaceAddress(pathAddress(entry.path));
-  mayLeave().then(leaves => {
+  replaceUrl(pathUrl(entry.path));
+  confirmLeave().then(leaves => {
     if (!leaves) return;
     hide();
-    location.hash = wanted;
+    location.hash = targetHash;
   });
 }
 
-/** `given`: {files(), directory(), closed(entry), details(entry)}. They return the files of the list in their order and the path of the open
- *  directory, and are called when the viewer was closed, and to show the details of a file. Call this before startViews. */
-export function startViewer(given) {
-  list = given;
+/** `callbacks` is {files(), directory(), closed(entry), details(entry)}. They return the listed files in order and the
+ *  open directory's path, report that the viewer has closed, and show a file's details. Call this before startViews. */
+export function startViewer(callbacks) {
+  fileList = callbacks;
   document.querySelector("main").after(viewer);
-  viewer.addEventListener("keydown", act);
+  viewer.addEventListener("keydown", onKeyDown);
   stage.addEventListener("click", ({target}) => { if (target === stage && ["image", "video"].includes(viewer.dataset.kind)) close(); });
   startZoom(stage);
-  startSwiping(stage, by => { if (!editor) step(by); });
-  onEvent(followName);
-  addEventListener("hashchange", leave);
+  onSwipe(stage, by => { if (!editor) stepBy(by); });
+  onEvent(followRename);
+  addEventListener("hashchange", onHashChange);
   addEventListener("beforeunload", event => { if (editor?.isChanged) event.preventDefault(); });
 }

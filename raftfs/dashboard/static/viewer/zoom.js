@@ -1,6 +1,5 @@
-// A picture in a box that scrolls: a click enlarges it where it was clicked, and the pointer moves it.
+// Zooms an image in a scrolling box: a click enlarges it around that point, and dragging pans it.
 
-/** Let a picture be enlarged in `box`. */
 export function startZoom(box) {
   let dragged = false;
 
