@@ -1,7 +1,7 @@
 """``raftfs doctor``: diagnoses a cluster and suggests fixes, by querying every member at its own URL.
 
 ``probe_members`` queries the members. ``find_problems`` only evaluates their responses, so tests can pass it responses
-that no healthy cluster returns. Each problem is a ``Finding``; a healthy cluster has none.
+that no healthy cluster returns. Each problem is a ``HealthProblem``; a healthy cluster has none.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ _TRANSIENT_KINDS: Final = frozenset(
 
 
 @dataclass(frozen=True, slots=True)
-class Finding:
+class HealthProblem:
     """One problem. "critical": the cluster is unavailable or data is at risk. "warning": its safety margin is low."""
 
     severity: Severity
@@ -56,8 +56,8 @@ class FindingKind(NamedTuple):
     topic: str
     advice: str
 
-    def finding(self, where: str, what: str) -> Finding:
-        return Finding(self.severity, self.topic, where, what, self.advice)
+    def finding(self, where: str, what: str) -> HealthProblem:
+        return HealthProblem(self.severity, self.topic, where, what, self.advice)
 
 
 _ENDPOINT_DOWN: Final = FindingKind(
@@ -209,7 +209,7 @@ class Diagnosis:
     """The findings, most severe first, and the member probes on which they are based."""
 
     cluster_id: str
-    findings: tuple[Finding, ...]
+    findings: tuple[HealthProblem, ...]
     probes: tuple[MemberProbe, ...]
 
     def as_json(self) -> dict[str, Any]:
@@ -229,7 +229,7 @@ class Diagnosis:
         return {"cluster_id": self.cluster_id, "ok": not findings, "findings": findings, "members": members}
 
 
-async def diagnose(client: AsyncClient, extra: Sequence[Finding] = ()) -> Diagnosis:
+async def diagnose(client: AsyncClient, extra: Sequence[HealthProblem] = ()) -> Diagnosis:
     """Diagnose the client's cluster. ``extra`` are findings from other sources to include in the result.
 
     Repeat the diagnosis a few times if a finding may be transient. If the only transient finding is missing chunks,
@@ -247,7 +247,9 @@ async def diagnose(client: AsyncClient, extra: Sequence[Finding] = ()) -> Diagno
         await asyncio.sleep(limits.DOCTOR_LOOK_PAUSE_S)
 
 
-async def _diagnose_once(client: AsyncClient, goal: int | None, extra: Sequence[Finding]) -> tuple[Diagnosis, int]:
+async def _diagnose_once(
+    client: AsyncClient, goal: int | None, extra: Sequence[HealthProblem]
+) -> tuple[Diagnosis, int]:
     """Return one diagnosis, and the highest log index that a member has applied."""
     first = await client.cluster_status()
     probes = await probe_members(client, first.members)
@@ -259,7 +261,7 @@ async def _diagnose_once(client: AsyncClient, goal: int | None, extra: Sequence[
     return Diagnosis(first.cluster_id, tuple(findings), tuple(probes)), applied
 
 
-async def _check_replication(client: AsyncClient) -> list[Finding]:
+async def _check_replication(client: AsyncClient) -> list[HealthProblem]:
     """Return a finding for each standby whose replication has stopped because its source has lost changes."""
     try:
         status = await client._fetch_json(Request("GET", "/v1/follow", timeout_s=limits.DOCTOR_ASK_S_MAX), FollowStatus)
@@ -311,7 +313,7 @@ async def _probe_server(client: AsyncClient, name: str, url: str) -> MemberProbe
     return MemberProbe(name, url, status, error, requested_ms, time.time() * 1000)
 
 
-async def _check_endpoints(client: AsyncClient) -> list[Finding]:
+async def _check_endpoints(client: AsyncClient) -> list[HealthProblem]:
     """Return a finding for each unresponsive endpoint of the client, including frontends."""
     probes = await asyncio.gather(*(_probe_server(client, url, url) for url in client.options.endpoints))
     return [
@@ -321,7 +323,7 @@ async def _check_endpoints(client: AsyncClient) -> list[Finding]:
     ]
 
 
-def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | None = None) -> list[Finding]:
+def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | None = None) -> list[HealthProblem]:
     """Return the problems that the probes reveal. ``first`` is the status from the first server queried. ``goal`` is
     the log index up to which members must have every chunk; None means all currently referenced chunks."""
     if outdated := list(_check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
@@ -366,7 +368,7 @@ def _voters(status: ClusterStatus) -> list[Member]:
     return [member for member in status.members if member.role != "learner"]
 
 
-def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[Finding]:
+def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report unresponsive members, wrong addresses and a lost quorum."""
     voters = {member.id for member in _voters(first)}
     up = {view.id for view in probes if view.status is not None} & voters
@@ -406,7 +408,7 @@ def _describe_peer_port(probe: MemberProbe) -> str:
     )
 
 
-def _check_leader(probes: list[MemberProbe]) -> Iterator[Finding]:
+def _check_leader(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report a missing leader, two leaders, and members that have no contact with the leader. A member keeps naming an
     unresponsive leader, so the check relies on ``quorum``, which indicates recent contact."""
     claims = {
@@ -427,7 +429,7 @@ def _check_leader(probes: list[MemberProbe]) -> Iterator[Finding]:
             yield _NO_LEADER_CONTACT.finding(view.id, "is not in contact with the leader, although other members are")
 
 
-def _check_redundancy(first: ClusterStatus) -> Iterator[Finding]:
+def _check_redundancy(first: ClusterStatus) -> Iterator[HealthProblem]:
     """Report a single member (no replication) or an even number of voters (no gain in fault tolerance)."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
@@ -454,14 +456,16 @@ def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
     return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
 
 
-def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[Finding]:
+def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[HealthProblem]:
     """Report the problems of individual members, according to the most complete status."""
     responding, unheard = {view.id for view in probes if view.status is not None}, _unreachable_from(probes)
     for member in best.members:
         if member.id in responding and member.id in unheard and not member.refused:
             do = f"check that the other members can reach {member.peer} (address, firewall, certificates)"
             what = f"responds on its client port, but {', '.join(unheard[member.id])} cannot reach its peer port"
-            yield Finding("warning", "peer", member.id, "; ".join([what, *_peer_connect_errors(probes, member.id)]), do)
+            yield HealthProblem(
+                "warning", "peer", member.id, "; ".join([what, *_peer_connect_errors(probes, member.id)]), do
+            )
         if member.role == "learner":
             yield _LEARNER.finding(
                 member.id, "is a learner and does not vote yet: it is still receiving the Raft log and chunks"
@@ -500,7 +504,7 @@ def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     return goal <= member.complete_index < member.applied_index
 
 
-def _check_clones(probes: list[MemberProbe]) -> Iterator[Finding]:
+def _check_clones(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     members = [member for view in probes if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
         yield _CLONE.finding(
@@ -508,7 +512,7 @@ def _check_clones(probes: list[MemberProbe]) -> Iterator[Finding]:
         )
 
 
-def _check_member_list(report: NodeReport | None) -> Iterator[Finding]:
+def _check_member_list(report: NodeReport | None) -> Iterator[HealthProblem]:
     if report is not None:
         yield from (
             _STALE_MEMBER_LIST.finding(report.id, one.text)
@@ -517,7 +521,7 @@ def _check_member_list(report: NodeReport | None) -> Iterator[Finding]:
         )
 
 
-def _check_states(probes: list[MemberProbe]) -> Iterator[Finding]:
+def _check_states(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report members whose state databases differ. A member that differs from a majority detects that itself and
     rejoins, so a persistent difference means that there is no majority."""
     hashes: dict[int, dict[str, str]] = {}
@@ -541,7 +545,7 @@ def _check_states(probes: list[MemberProbe]) -> Iterator[Finding]:
         )
 
 
-def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
+def _check_formats(best: ClusterStatus) -> Iterator[HealthProblem]:
     """Report a cluster that is still bootstrapping or whose upgrade is unfinished."""
     understood = [member.formats for member in best.members if member.formats is not None]
     if not understood or best.format is None:
@@ -563,14 +567,14 @@ def _check_formats(best: ClusterStatus) -> Iterator[Finding]:
         )
 
 
-def _check_releases(probes: list[MemberProbe]) -> Iterator[Finding]:
+def _check_releases(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     versions = {view.id: view.report.version for view in probes if view.report is not None}
     if len(set(versions.values())) > 1:
         shown = ", ".join(f"{name} {version}" for name, version in versions.items())
         yield _MIXED_RELEASES.finding("cluster", f"the members run different releases: {shown}")
 
 
-def _check_clocks(probes: list[MemberProbe]) -> Iterator[Finding]:
+def _check_clocks(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report clocks that deviate from the median of all clocks by more than the request latency can explain. With fewer
     than three members, the local clock is included in the median."""
     spans = {view.id: span for view in probes if (span := view.clock_offset_ms) is not None}
@@ -585,7 +589,7 @@ def _check_clocks(probes: list[MemberProbe]) -> Iterator[Finding]:
             yield _CLOCK_SKEW.finding(name, f"its clock is {apart} {side} {others}")
 
 
-def _check_node(probe: MemberProbe) -> Iterator[Finding]:
+def _check_node(probe: MemberProbe) -> Iterator[HealthProblem]:
     """Report problems with a member's disk, certificates and readiness."""
     report = probe.report
     if report is None:
@@ -608,7 +612,7 @@ def _check_node(probe: MemberProbe) -> Iterator[Finding]:
             yield _NOT_READY.finding(probe.id, f"is not ready ({check.name}): {check.text}")
 
 
-def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[Finding]:
+def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[HealthProblem]:
     """Report a certificate that has expired or expires soon, according to the local clock."""
     if certificate.expires_ms is None:
         return

@@ -22,7 +22,7 @@ def _bound_uuid(leader: Node) -> str:
 
 
 def _rejection(leader: Node) -> str:
-    return leader.service.context.consensus.status().peers["n2"].refused or ""
+    return leader.service.context.consensus.status().peers["n2"].rejection or ""
 
 
 @pytest.mark.parametrize("holds_slots", [False, True])

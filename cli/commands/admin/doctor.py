@@ -14,7 +14,7 @@ from raftfs_cli.terminal import exit_codes, output
 
 if TYPE_CHECKING:
     from raftfs.client import AsyncClient
-    from raftfs.client.doctor import Diagnosis, Finding
+    from raftfs.client.doctor import Diagnosis, HealthProblem
 
 
 @connection.with_client_options
@@ -42,14 +42,14 @@ def doctor(
         raise typer.Exit(exit_codes.FAILURE)
 
 
-async def _diagnose(client: AsyncClient, local: list[Finding]) -> Diagnosis:
+async def _diagnose(client: AsyncClient, local: list[HealthProblem]) -> Diagnosis:
     from raftfs.client.doctor import diagnose
 
     return await diagnose(client, local)
 
 
-def _check_local_node_config(config: Path) -> list[Finding]:
-    from raftfs.client.doctor import Finding
+def _check_local_node_config(config: Path) -> list[HealthProblem]:
+    from raftfs.client.doctor import HealthProblem
     from raftfs.config import NodeConfig
     from raftfs.server.offline.check import check_files
 
@@ -60,9 +60,9 @@ def _check_local_node_config(config: Path) -> list[Finding]:
             "fix this before restarting the node, or it will fail to start; `raftfs node check --files` repeats only "
             "this check"
         )
-        return [Finding("critical", "config", str(config), error.detail, do)]
+        return [HealthProblem("critical", "config", str(config), error.detail, do)]
     return [
-        Finding("warning", "config", str(config), note, "change the configuration if this is not intended")
+        HealthProblem("warning", "config", str(config), note, "change the configuration if this is not intended")
         for note in notes
     ]
 
@@ -78,5 +78,5 @@ def _diagnosis_lines(found: Diagnosis) -> list[str]:
     ]
 
 
-def _finding_lines(finding: Finding) -> tuple[str, str]:
+def _finding_lines(finding: HealthProblem) -> tuple[str, str]:
     return f"{finding.severity}: {finding.where}: {finding.what}", f"  fix: {finding.do}"

@@ -557,8 +557,3 @@ def _logging_disabled() -> Iterator[None]:
         yield
     finally:
         logging.disable(before)
-
-
-def run_seeds(seeds: Sequence[int], *, plant: BugSpec | None = None) -> list[Report]:
-    """Run the seeds in order, and raise ``SimulationFailed`` for the first one that fails."""
-    return [Simulation(seed, plant=plant).run() for seed in seeds]

@@ -13,13 +13,14 @@ from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
 from raftfs.s3 import bucket_settings, cors
-from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, is_bucket_name, xml_response
+from raftfs.s3.call import OWNER_ELEMENT, PUBLIC_READ, S3Call, xml_response
 from raftfs.s3.notify import rules as notifications
 from raftfs.s3.operations import public_access
 from raftfs.s3.operations.listing import decode_token, encode_token
 from raftfs.s3.operations.objects import parse_tag_set, parse_tagging, tag_set_xml
 from raftfs.s3.operations.version_listing import has_versions
 from raftfs.s3.protocol.errors import S3Error, not_implemented, to_s3_error
+from raftfs.s3.protocol.request import is_bucket_name
 from raftfs.s3.protocol.xml import time_from_ms
 
 _NEW_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]|\.(?!\.)){1,61}[a-z0-9]")

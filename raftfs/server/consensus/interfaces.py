@@ -82,7 +82,7 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """whether this node can send Raft messages to the peer"""
     match_index: int | None
     """the index up to which its durable log matches the leader's; None unless this node leads and is connected to it"""
-    refused: str | None
+    rejection: str | None
     """the reason, if either side rejects the connection"""
     clone_host: str | None = None
     """the host of a rejected second process that uses a copy of the member's data directory"""

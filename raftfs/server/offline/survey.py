@@ -287,7 +287,7 @@ def _uses_of_corrupt_contents(reader: Reader) -> list[ChunkUse]:
     after: int | None = 0
     while after is not None:
         after, _, corruptions = reader.verify_contents(after)
-        lengths.update((damage.content, damage.length) for damage in corruptions)
+        lengths.update((corruption.content, corruption.length) for corruption in corruptions)
     uses = reader.content_uses(lengths) if lengths else {}
     return sorted(use._replace(chunks=0, chunk_bytes=lengths[content]) for content in uses for use in uses[content])
 

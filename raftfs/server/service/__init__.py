@@ -8,8 +8,8 @@ path as a local file system path.
 """
 
 from raftfs.server.service.files.operations import Files
-from raftfs.server.service.files.uploads import Progress, Uploads
+from raftfs.server.service.files.uploads import UploadProgress, UploadService
 from raftfs.server.service.options import ReadOptions, WriteOptions
 from raftfs.server.service.service import Service
 
-__all__ = ["Files", "Progress", "ReadOptions", "Service", "Uploads", "WriteOptions"]
+__all__ = ["Files", "ReadOptions", "Service", "UploadProgress", "UploadService", "WriteOptions"]

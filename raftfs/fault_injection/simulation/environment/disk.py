@@ -22,7 +22,7 @@ from raftfs.disk.space import Space, Volume
 from raftfs.fault_injection.simulation.environment.chunk_files import CHUNK_PSEUDO_SUFFIX, SimChunkFiles
 from raftfs.fault_injection.simulation.environment.durable_names import DurabilityTracker, SkipNamePredicate
 from raftfs.fault_injection.simulation.environment.event_loop import current_process
-from raftfs.server.consensus.log.journal import GroupCommit, Journal
+from raftfs.server.consensus.log.journal import Journal, RecordGroup
 
 SECTOR_BYTES = 64  # the unit of a torn write; smaller than on real disks, like the simulated log entries
 _DATABASE_FILE = "state.db"
@@ -254,7 +254,7 @@ class SimJournal(Journal):
         self.dirty = True
         super().setCurrentTerm(term, votedForNodeId)
 
-    def write(self, flush: GroupCommit) -> None:
+    def write(self, flush: RecordGroup) -> None:
         disk = _current_disk()
         if disk.free_bytes() < sum(len(data) for _, _, buffers in flush.parts for data in buffers):
             current_process().loop.event_counts["disk: full for the log"] += 1

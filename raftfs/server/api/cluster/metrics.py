@@ -30,7 +30,7 @@ class NodeMetrics(Collector):
             yield from _standby_metrics(self._service, shows_standbys=self.shows_standbys)
         chunks, scrub, report = self._replicas.counters, self._scrub, self._scrub.report()
         for name, text, value in (
-            ("chunks_damaged", "Chunks found corrupt on this node", chunks.damaged),
+            ("chunks_damaged", "Chunks found corrupt on this node", chunks.corrupt),
             ("chunks_repaired", "Corrupt chunks repaired from another member or by a new upload", chunks.repaired),
             ("chunks_fetched", "Missing chunks fetched from other members", chunks.fetched),
             ("chunks_fetched_bytes", "Bytes of missing chunks fetched from other members", chunks.fetched_bytes),

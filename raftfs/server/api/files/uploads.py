@@ -39,7 +39,7 @@ from raftfs.server.api.protocol.parameters import (
     WRITE_QUERY,
     int_schema,
 )
-from raftfs.server.service import Progress, WriteOptions
+from raftfs.server.service import UploadProgress, WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.state.commands import UploadPlan
 
@@ -291,7 +291,7 @@ def _parse_batch_sizes(name: str, offset: int, text: str) -> list[int]:
     return [int(size) for size in sizes]
 
 
-def _progress_headers(progress: Progress) -> dict[str, str]:
+def _progress_headers(progress: UploadProgress) -> dict[str, str]:
     """Return the headers with an upload's durable offset, and either its expiry or the file that it created."""
     headers = {"Upload-Offset": str(progress.offset)}
     if progress.file is not None:

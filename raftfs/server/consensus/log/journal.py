@@ -62,7 +62,7 @@ PySyncObjEntry = tuple[LazyEntryData, int, int]
 """(data, index, term)"""
 
 
-class GroupCommit(msgspec.Struct):
+class RecordGroup(msgspec.Struct):
     """Records that are written and fsynced together."""
 
     parts: list[tuple[int, int, list[bytes]]] = msgspec.field(default_factory=list)
@@ -122,8 +122,8 @@ class Journal:
         self._synced_offset = 0  # the active segment is known to be durable up to this offset
         self._written_end = (0, 0)  # segment and offset where the last write ended
         self._padding_end = 0  # offset where the zeros after the last write end
-        self._pending = GroupCommit()  # records that no writer has taken yet
-        self._writing: GroupCommit | None = None  # the write in progress
+        self._pending = RecordGroup()  # records that no writer has taken yet
+        self._writing: RecordGroup | None = None  # the write in progress
         self.durable_index = 0
         """entries up to this index survive a power failure; ``durable_index <= last_index``"""
         fresh = not any(directory.glob("*.segment"))
@@ -203,14 +203,14 @@ class Journal:
 
     # --- durability ----------------------------------------------------------------------------------------------
 
-    def take(self) -> GroupCommit | None:
+    def take(self) -> RecordGroup | None:
         """Return all unwritten records for ``write``, or None if there are none or a write is in progress."""
         if self._writing is not None or not self._pending.parts:
             return None
-        self._writing, self._pending = self._pending, GroupCommit(last_index=self._pending.last_index)
+        self._writing, self._pending = self._pending, RecordGroup(last_index=self._pending.last_index)
         return self._writing
 
-    def write(self, flush: GroupCommit) -> None:
+    def write(self, flush: RecordGroup) -> None:
         """Write and fsync the records (blocking; any thread). After an OSError, none is durable; retrying is safe."""
         for number, offset, buffers in flush.parts:
             path, data = segments.segment_path(self._directory, number), b"".join(buffers)
@@ -258,7 +258,7 @@ class Journal:
             fsync.write_durably(self._directory / BEGUN_FILE_NAME, b"")
             self._has_begun_file = True
 
-    def mark_durable(self, flush: GroupCommit) -> None:
+    def mark_durable(self, flush: RecordGroup) -> None:
         """Advance ``durable_index`` after ``write`` has succeeded for ``flush``."""
         assert flush is self._writing
         self._writing = None

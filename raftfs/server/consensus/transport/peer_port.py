@@ -116,7 +116,7 @@ class _Peer(msgspec.Struct):
     has_control: asyncio.Event = msgspec.field(default_factory=asyncio.Event)
     """set while the bulk connection shows that the member's release accepts a control connection"""
     outage: OutageTracker = msgspec.field(default_factory=OutageTracker)
-    refused: str | None = None
+    rejection: str | None = None
     """why either side rejected the last connection attempt; None if it was not rejected"""
     incoming: dict[Channel, PacedConnection] = msgspec.field(default_factory=dict)
     """the newest incoming connection of each channel"""
@@ -262,7 +262,7 @@ class PeerTransport:
     def rejection_reason(self, peer: str) -> str | None:
         """Return why either side rejected the last attempt to connect to ``peer``, or None."""
         found = self._peers.get(peer)
-        return None if found is None else found.refused
+        return None if found is None else found.rejection
 
     def clone_host(self, peer: str) -> str | None:
         """Return the host of a running clone of ``peer`` that this node rejects, or None."""
@@ -303,7 +303,7 @@ class PeerTransport:
         found = self._peers.get(peer)
         if found is None or (found.raft is not None and found.bulk is not None):
             return None
-        return found.refused or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
+        return found.rejection or found.outage.reason or f"still resolving or connecting to {found.address[0]}"
 
     def set_handler(self, kind: str, handler: RequestHandler) -> None:
         """Register ``handler(peer, payload)`` for requests of ``kind``. Its RaftfsErrors reach the requester."""
@@ -500,7 +500,7 @@ class PeerTransport:
             frames: _FrameQueue = asyncio.Queue()
             connection = await self._dial(peer, peer.address, channel, frames)
             other = self._configured_addresses.get(peer.id, peer.address)
-            if connection is None and peer.refused is None and other != peer.address:
+            if connection is None and peer.rejection is None and other != peer.address:
                 frames = asyncio.Queue()
                 connection = await self._dial(peer, other, channel, frames)
             if connection is not None:
@@ -512,7 +512,7 @@ class PeerTransport:
                 finally:
                     self._on_outgoing_lost(peer, channel)
                     connection.abort()
-            if peer.refused is not None:
+            if peer.rejection is not None:
                 delay_s = _REJECTED_REDIAL_S
             with suppress(TimeoutError):
                 async with asyncio.timeout(delay_s * (0.5 + random.random())):
@@ -522,7 +522,7 @@ class PeerTransport:
     async def _dial(
         self, peer: _Peer, address: tuple[str, int], channel: Channel, frames: _FrameQueue
     ) -> PacedConnection | None:
-        """Connect to a member at ``address`` and perform the handshake. Return None on failure, with ``peer.refused``
+        """Connect to a member at ``address`` and perform the handshake. Return None on failure, with ``peer.rejection``
         set if either side rejected the connection."""
         connection, started_s = None, asyncio.get_running_loop().time()
         try:
@@ -541,9 +541,9 @@ class PeerTransport:
         if reason is not None and address != peer.address:  # another member may have taken over an old address
             connection.abort()
             return None
-        if reason is not None and peer.refused != reason:
+        if reason is not None and peer.rejection != reason:
             log.error("member %s %s: %s", peer.id, side, reason)
-        peer.refused = reason
+        peer.rejection = reason
         if reason is not None or self._peers.get(peer.id) is not peer:
             connection.abort()
             return None
@@ -615,9 +615,9 @@ class PeerTransport:
         if reason is None:
             peer.outage.record_failure(peer.id, peer.address, error, started_s)
         else:
-            if peer.refused != reason:
+            if peer.rejection != reason:
                 log.error("cannot connect to member %s at %s:%d: %s", peer.id, host, port, reason)
-            peer.refused = reason
+            peer.rejection = reason
 
     def _on_outgoing_opened(self, peer: _Peer, channel: Channel, connection: PacedConnection) -> None:
         peer.outage.record_success(peer.id)

@@ -35,7 +35,7 @@ class CorruptChunkTracker:
 
     def record_corruption(self, digest: bytes) -> None:
         """Record that a local replica is corrupt or missing, so that it is fetched from a peer."""
-        self.counters.damaged += 1
+        self.counters.corrupt += 1
         self._unrepaired_digests.add(digest)
         lru_put(self.recent_corruptions, digest, None, limits.DAMAGES_SHOWN_MAX)
         self.on_corruption(digest)

@@ -12,5 +12,5 @@ class ReplicationCounters(msgspec.Struct):
     skipped: int = 0  # replicas beyond the write quorum that were left to backfill
     fetched: int = 0  # chunks fetched from a peer
     fetched_bytes: int = 0
-    damaged: int = 0  # local replicas found corrupt or missing
+    corrupt: int = 0  # local replicas found corrupt or missing
     repaired: int = 0

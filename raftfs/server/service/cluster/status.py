@@ -190,7 +190,7 @@ class ClusterView:
             reachable=status is not None,
             lag=None if status is None else max(commit - status.applied_index, 0),
             formats=None if status is None else models.FormatRange(min=status.format_min, max=status.format_max),
-            refused=None if peer is None else peer.refused,
+            refused=None if peer is None else peer.rejection,
             clone_host=None if peer is None else peer.clone_host,
             traffic=None if traffic is None else models.TrafficReport(**msgspec.structs.asdict(traffic)),
             uuid=member.uuid or None,

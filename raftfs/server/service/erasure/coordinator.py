@@ -22,7 +22,7 @@ from raftfs.server.service.cluster.status import ClusterView
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.patch_compaction import PatchCompactor
-from raftfs.server.service.files.uploads import Uploads
+from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import Reader, Result
 from raftfs.server.state.commands import Command, Erase, ReplaceChunk, TruncateContent
@@ -44,7 +44,7 @@ class ErasureCoordinator:
         cluster: ClusterView,
         copier: RangeCopier,
         compactor: PatchCompactor,
-        uploads: Uploads,
+        uploads: UploadService,
     ) -> None:
         self._consensus, self._reader, self._housekeeping = context.consensus, context.reader, context.housekeeping
         self._cluster, self._copier, self._compactor, self._uploads = cluster, copier, compactor, uploads

@@ -19,7 +19,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.authorization import require_role
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
 from raftfs.server.service.files.patch_compaction import PatchCompactor, patch_fill_ratio
-from raftfs.server.service.files.uploads import Uploads
+from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import (
     Command,
@@ -62,14 +62,14 @@ CompleteCommand: TypeAlias = CommitFile | PatchFile
 class Composer:
     """Builds files from parts, on the leader."""
 
-    def __init__(self, copier: RangeCopier, compactor: PatchCompactor, uploads: Uploads) -> None:
+    def __init__(self, copier: RangeCopier, compactor: PatchCompactor, uploads: UploadService) -> None:
         self._reader, self._proposer, self._sender = copier.reader, copier.proposer, copier.sender
         self._copier, self._compactor, self._uploads = copier, compactor, uploads
 
     async def compose(self, command: CommitFile, parts: Sequence[ComposePart], write: WriteOptions) -> Result:
         """Commit the file that ``command`` describes, with these parts as its content. Raises the errors of
-        ``Uploads.put``; NotFound or UploadNotFound for a missing part; InvalidRequest for a range outside its file; and
-        Conflict if the source files keep changing."""
+        ``UploadService.put``; NotFound or UploadNotFound for a missing part; InvalidRequest for a range outside its
+        file; and Conflict if the source files keep changing."""
         request_hash = hash_chunk(msgspec.msgpack.encode((command, parts), order="deterministic")) if write.key else b""
         result = await self.propose([(command, parts)], lambda ready: ready[0], request_hash, write)
         await self._proposer.await_ack(write, result)

@@ -14,7 +14,7 @@ from raftfs import limits, paths
 from raftfs.errors import Conflict, DeadlineExceeded, NotFound, Pruned, RaftfsError, Unavailable, UnknownOutcome
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.copy_ranges import RangeCopier, SourceRange
-from raftfs.server.service.files.uploads import Uploads
+from raftfs.server.service.files.uploads import UploadService
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.state import CompactPatches
 from raftfs.server.state.storage.patches import PatchedContent
@@ -40,7 +40,7 @@ def _is_compaction_due(patched: PatchedContent) -> bool:
 class PatchCompactor:
     """Compacts patches into chunks, on the leader. A new leader resumes unfinished work."""
 
-    def __init__(self, context: ServiceContext, copier: RangeCopier, uploads: Uploads) -> None:
+    def __init__(self, context: ServiceContext, copier: RangeCopier, uploads: UploadService) -> None:
         self._reader, self._consensus, self._background = context.reader, context.consensus, context.background
         self._copier, self._proposer, self._sender, self._uploads = copier, copier.proposer, copier.sender, uploads
         self._compactions: dict[int, asyncio.Task[None]] = {}  # by patch series

@@ -56,7 +56,7 @@ CommitCommand: TypeAlias = CommitFile | Append
 """The commands that make uploaded bytes visible."""
 
 
-class Progress(msgspec.Struct, frozen=True):
+class UploadProgress(msgspec.Struct, frozen=True):
     name: str
     offset: int  # number of durable bytes
     size: int | None  # of the whole file; None if unknown until the last request
@@ -65,7 +65,7 @@ class Progress(msgspec.Struct, frozen=True):
     file: Stat | None = None  # the resulting file
 
 
-class Uploads:
+class UploadService:
     """Receives file data, on the leader. After an error nothing is visible, unless the outcome is unknown. Methods
     raise the errors of ``put``, and UploadNotFound for an aborted or expired upload."""
 
@@ -89,7 +89,7 @@ class Uploads:
         self._hashes: dict[int, tuple[int, hashlib._Hash]] = {}
 
     def __repr__(self) -> str:
-        return f"<Uploads, {len(self._requests)} under way, {self._waiting} waiting>"
+        return f"<UploadService, {len(self._requests)} under way, {self._waiting} waiting>"
 
     async def start(
         self, path: str, write: WriteOptions, name: str | None = None, existing: UploadState | None = None
@@ -289,7 +289,7 @@ class Uploads:
 
     # Staged uploads: data for a later transaction, which may commit them to other paths.
 
-    async def stage(self, name: str, path: str, body: UploadBody, write: WriteOptions) -> Progress:
+    async def stage(self, name: str, path: str, body: UploadBody, write: WriteOptions) -> UploadProgress:
         """Write a body, or the rest of one, to the named upload. Only a transaction turns it into a file."""
         write = msgspec.structs.replace(write, key=None)  # the key belongs to the transaction
         await self.put(CommitFile(paths.normalize(path), 0), body, write, name=name, more=True)
@@ -321,7 +321,7 @@ class Uploads:
     # idempotency key derived from the upload's name, so a client that missed the response can retry. If the commit is
     # rejected, the upload ends and every later request for it gets the same rejection.
 
-    async def create(self, path: str, plan: UploadPlan, name: str, write: WriteOptions) -> Progress:
+    async def create(self, path: str, plan: UploadPlan, name: str, write: WriteOptions) -> UploadProgress:
         """Start an upload of ``plan.size`` bytes to the path. ``name`` must be unguessable, because any client that
         knows it may write to the upload. If the idempotency key was used before, return the earlier upload."""
         self._proposer.require_leader()
@@ -337,7 +337,7 @@ class Uploads:
 
     async def append(
         self, name: str, body: UploadBody, write: WriteOptions, *, algorithm: str = "", digest: bytes = b""
-    ) -> Progress:
+    ) -> UploadProgress:
         """Append a body, which must start at the upload's offset (Conflict). If the body is interrupted, the received
         bytes are retained. With a ``digest`` (of a hashlib ``algorithm``), either all bytes are accepted or none."""
         async with self.take_over(name, body):
@@ -367,7 +367,7 @@ class Uploads:
                 ).run()
             return await self._commit_if_complete(self._reader.find_upload(name) or upload, write)
 
-    async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> Progress:
+    async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> UploadProgress:
         """Commit the upload if it is complete, and return its progress."""
         plan, name = upload.plan, upload.name or ""
         if plan is None or upload.offset != plan.size:
@@ -390,13 +390,13 @@ class Uploads:
 
     # All named uploads.
 
-    async def progress(self, name: str, write: WriteOptions) -> Progress:
+    async def progress(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress after ending any running request for it. If the upload is complete but its last
         request failed to commit the file, commit it now."""
         async with self.take_over(name):
             return await self._current_progress(name, write)
 
-    def peek_progress(self, name: str) -> Progress:
+    def peek_progress(self, name: str) -> UploadProgress:
         """Return a lower bound of an upload's progress, without interrupting a request that is writing to it."""
         self._proposer.require_leader()
         return _pending_progress(self._get_upload(name))
@@ -416,7 +416,7 @@ class Uploads:
             aborts = (UploadAbort(one.id) for one in found or [self._get_upload(name)])
             await asyncio.gather(*(self._proposer.propose(abort, timeout_s=write.timeout_s) for abort in aborts))
 
-    async def _current_progress(self, name: str, write: WriteOptions) -> Progress:
+    async def _current_progress(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress, or its resulting file, after a read barrier."""
         await self._proposer.leader_barrier(write)
         outcome = self._reader.stored_result(_commit_key(name))
@@ -489,7 +489,7 @@ def is_permanent_error(error: BaseException) -> bool:
     return isinstance(error, errors.RaftfsError) and error.status < 500 and not isinstance(error, errors.IncompleteBody)
 
 
-def require_offset(upload: UploadState | Progress | None, body: UploadBody) -> None:
+def require_offset(upload: UploadState | UploadProgress | None, body: UploadBody) -> None:
     """Raise Conflict (not applied) unless the body starts at the upload's offset."""
     offset = 0 if upload is None else upload.offset
     if offset != body.start:
@@ -525,13 +525,13 @@ def _with_planned_ack(upload: UploadState, write: WriteOptions) -> WriteOptions:
     return msgspec.structs.replace(write, ack="all") if ack_all else write
 
 
-def _pending_progress(upload: UploadState) -> Progress:
+def _pending_progress(upload: UploadState) -> UploadProgress:
     size, note = (None, "") if upload.plan is None else (upload.plan.size, upload.plan.note)
-    return Progress(upload.name or "", upload.offset, size, note, upload.expires_at_ms)
+    return UploadProgress(upload.name or "", upload.offset, size, note, upload.expires_at_ms)
 
 
-def _final_progress(name: str, result: Result) -> Progress:
+def _final_progress(name: str, result: Result) -> UploadProgress:
     """Return the progress of a committed upload. Raises Forbidden if the caller may not write to its path."""
     assert result.stat is not None, "the state machine answers this command with a stat"
     require_upload_access(result.stat.path)
-    return Progress(name, result.stat.size, result.stat.size, file=result.stat)
+    return UploadProgress(name, result.stat.size, result.stat.size, file=result.stat)

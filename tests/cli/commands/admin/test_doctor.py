@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from raftfs import limits
-from raftfs.client.doctor import Finding, MemberProbe, find_problems
+from raftfs.client.doctor import HealthProblem, MemberProbe, find_problems
 from raftfs.fault_injection.nemesis import clock
 from raftfs.fault_injection.nemesis.machine import CannotRun, find_libfaketime
 from raftfs.models import ClusterStatus
@@ -232,7 +232,7 @@ def fake_status(me: str, **changes: Any) -> ClusterStatus:
 TOMORROW_MS = int(time.time() * 1000) + 86_400_000
 
 
-def findings_for(n1: dict[str, Any] | None = None, n2: dict[str, Any] | None = None) -> list[Finding]:
+def findings_for(n1: dict[str, Any] | None = None, n2: dict[str, Any] | None = None) -> list[HealthProblem]:
     """Return the findings for three responding members, with changes to the status of the first two."""
     views = [
         MemberProbe(name, f"http://{name}", fake_status(name, **changes or {}), "", 999_990.0, 1_000_010.0)

@@ -175,7 +175,7 @@ async def test_corrupt_chunk_is_repaired_during_a_read(three: FakeCluster) -> No
     three.chunk_file("n2", FIRST).write_bytes(BIG[: CHUNK - 1] + b"?")
     assert await three.read("n2", "/f") == BIG
     assert three.stores["n2"].get(FIRST) == BIG[:CHUNK]
-    assert three.services["n2"].replicas.counters.damaged == 1
+    assert three.services["n2"].replicas.counters.corrupt == 1
 
 
 async def test_corrupt_chunk_is_not_served_to_a_peer_and_both_replicas_are_repaired(three: FakeCluster) -> None:

@@ -15,7 +15,7 @@ from raftfs.server.chunks import hash_chunk
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.files.compose import StagedUpload
-from raftfs.server.service.files.uploads import Progress
+from raftfs.server.service.files.uploads import UploadProgress
 from raftfs.server.state.commands import CommitFile, Remove, Stat, Transaction, UploadPlan
 from tests.support.three_services import LINEAR, FakeCluster, pieces, until
 
@@ -31,12 +31,14 @@ async def interrupted_body(data: bytes, length: int) -> AsyncIterator[bytes]:
     raise errors.IncompleteBody("the connection broke", outcome="not_applied")
 
 
-async def create(three: FakeCluster, size: int = len(BIG), path: str = "/f", name: str = NAME, **plan: Any) -> Progress:
+async def create(
+    three: FakeCluster, size: int = len(BIG), path: str = "/f", name: str = NAME, **plan: Any
+) -> UploadProgress:
     options = {"content_type": "text/plain", **plan}
     return await three.leader.uploads.create(path, UploadPlan(size, **options), name, WRITE)
 
 
-async def append(three: FakeCluster, data: bytes, offset: int, **options: Any) -> Progress:
+async def append(three: FakeCluster, data: bytes, offset: int, **options: Any) -> UploadProgress:
     return await three.leader.uploads.append(NAME, UploadBody(pieces(data), len(data), start=offset), WRITE, **options)
 
 
@@ -203,7 +205,7 @@ async def test_terminated_upload_leaves_no_data(three: FakeCluster) -> None:
 
 
 async def test_an_upload_expires_a_day_after_its_last_byte(three: FakeCluster) -> None:
-    async def progress_after(hours: float) -> Progress:
+    async def progress_after(hours: float) -> UploadProgress:
         three.clock.advance(hours * 3600)
         await three.services["n1"].retention.expire_uploads()
         return await three.leader.uploads.progress(NAME, WRITE)

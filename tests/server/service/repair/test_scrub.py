@@ -48,7 +48,7 @@ async def test_corrupt_and_deleted_chunks_are_repaired_from_a_peer(
     for found in service.scrub.report().damages:
         assert found.repaired_from in ("n1", "n3")
         assert f"repaired the corrupt {found.what} from {found.repaired_from}" in caplog.text
-    assert (service.replicas.counters.damaged, service.replicas.counters.repaired) == (2, 2)
+    assert (service.replicas.counters.corrupt, service.replicas.counters.repaired) == (2, 2)
 
 
 async def test_chunk_without_an_intact_replica_is_reported_as_lost(three: FakeCluster) -> None:
