@@ -1,41 +1,19 @@
-"""Shared by the dashboard tests: a browser, a cluster with access control, and helpers to sign in and use the page."""
+"""Shared by the dashboard tests: helpers to sign in and use the page."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-import pytest
 from selenium.webdriver.common.keys import Keys
 
-from raftfs.client import Client
 from raftfs.testing import LocalCluster
-from tests.dashboard.browser import Browser, chromium
-from tests.support.clusters import run_cluster
+from tests.dashboard.browser import Browser
 from tests.support.host_resources import skip_unsupported
 from tests.support.repository import ROOT
 
 AXE = ROOT / ".venv/node_modules/axe-core/axe.min.js"
 ROW = "#rows [role=row]"
-
-
-@pytest.fixture(scope="module")
-def browser(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Browser]:
-    with chromium(tmp_path_factory.mktemp("browser")) as browser:
-        yield browser
-
-
-@pytest.fixture(scope="module")
-def cluster(browser: Browser) -> Iterator[LocalCluster]:
-    with run_cluster(auth=True) as cluster:
-        yield cluster
-
-
-@pytest.fixture(scope="module")
-def client(cluster: LocalCluster) -> Iterator[Client]:
-    with cluster.client() as client:
-        yield client
 
 
 def log_in(browser: Browser, cluster: LocalCluster, address: str = "/", token: str = "") -> None:

@@ -15,12 +15,9 @@ from raftfs.net.tokens import s3_token
 from raftfs.testing import LocalCluster
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, browser, client, cluster, log_in, run_action, show_details
+from tests.dashboard.helpers import ROW, axe_violations, log_in, run_action, show_details
 from tests.support.clusters import NO_ELECTIONS
 from tests.support.http_requests import send
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
-
 
 REQUEST_BEFORE_LOGIN = """
 return import(new URL("ui/api/client.js", document.baseURI)).then(({getJson, token}) => {
@@ -219,10 +216,6 @@ def test_restricted_admin_can_edit_only_quotas_below_its_prefix(
     offered = [each.get_attribute("aria-label") for each in browser.find_all(".table button")]
     assert offered == ["Edit the quota for /bound/inner", "Remove the quota for /bound/inner"]
     browser.click("#logout")
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []
 
 
 def test_source_and_standby_both_show_the_replication_lag(

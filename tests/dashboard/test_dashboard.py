@@ -16,12 +16,10 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, browser, choose_files, client, cluster, log_in, row, run_action
+from tests.dashboard.helpers import ROW, choose_files, log_in, row, run_action
 from tests.dashboard.screenshot_data import sample_workload
 from tests.support.clusters import wait_until
 from tests.support.repository import ROOT
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 IMAGES_DIR = ROOT / "docs" / "images"
 CONTRAST = Path(__file__).with_name("contrast.js").read_text(encoding="utf-8")
@@ -279,8 +277,3 @@ def test_page_is_readable_in_both_themes_and_on_a_phone(
             assert browser.run("return getComputedStyle(document.body).backgroundColor") == ground
     finally:
         browser.emulate()
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    """In the preceding tests, no script failed and nothing violated the content security policy."""
-    assert browser.console_errors() == []

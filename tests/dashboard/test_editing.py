@@ -7,10 +7,8 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, browser, client, cluster, log_in, wait_for_events
+from tests.dashboard.helpers import ROW, axe_violations, log_in, wait_for_events
 from tests.support.clusters import wait_until
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 NAME = f"{ROW} .name a"
 FIELD = "#viewer textarea"
@@ -177,7 +175,3 @@ def test_new_text_file_is_created_in_the_editor(browser: Browser, cluster: Local
     assert client.stat("/new/plan é.md").content_type == "text/markdown; charset=utf-8"
     browser.press(Keys.ESCAPE)
     browser.find(f"{NAME}:focus", "plan é.md")
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

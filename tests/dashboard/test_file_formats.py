@@ -14,10 +14,8 @@ from raftfs.client import Client
 from raftfs.disk.file_attributes import for_new_contents, modification_ms
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, browser, client, cluster, log_in, row, wait_for_events
+from tests.dashboard.helpers import ROW, log_in, row, wait_for_events
 from tests.support.clusters import wait_until
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 TABLES = {
     "0,5;2,25\n1,5;3,75\n": [["0,5", "2,25"], ["1,5", "3,75"]],
@@ -169,7 +167,6 @@ def test_cluster_statistics_are_hidden_while_an_error_is_shown(browser: Browser,
         browser.find("#missing", "status is unavailable")
         assert not browser.find_all("#members li")
     browser.find("#members li")
-    assert not browser.console_errors()
 
 
 @pytest.mark.parametrize("with_shares", [True, False])

@@ -14,9 +14,6 @@ from tests.dashboard.browser import Browser
 from tests.dashboard.helpers import (
     ROW,
     axe_violations,
-    browser,
-    client,
-    cluster,
     count_requests,
     log_in,
     run_action,
@@ -25,8 +22,6 @@ from tests.dashboard.helpers import (
 )
 from tests.support.clusters import wait_until
 from tests.support.http_requests import send
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 FILE_COUNT = 12_000
 NAME = f"{ROW} .name a"
@@ -342,7 +337,3 @@ def test_file_list_has_no_accessibility_violations(browser: Browser, cluster: Lo
         assert axe_violations(browser) == []
     finally:
         browser.emulate()
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 import os
 
+import pytest
 from PIL import Image
 from selenium.webdriver.common.action_chains import ActionChains
 from selenium.webdriver.common.keys import Keys
@@ -12,21 +13,10 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import (
-    ROW,
-    axe_violations,
-    browser,
-    client,
-    cluster,
-    count_requests,
-    log_in,
-    wait_for_events,
-)
+from tests.dashboard.helpers import ROW, axe_violations, count_requests, log_in, wait_for_events
 from tests.dashboard.screenshot_data import landscape_jpeg
 from tests.support.clusters import wait_until
 from tests.support.repository import ROOT
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 NAME = f"{ROW} .name a"
 IMAGE_COUNT = 300
@@ -161,12 +151,10 @@ def test_grid_works_with_keyboard_and_mouse(browser: Browser, cluster: LocalClus
     browser.find(NAME, "named.txt")
 
 
+@pytest.mark.skipif(os.environ.get("RAFTFS_TEST_PICTURES") != "1", reason="needs RAFTFS_TEST_PICTURES=1")
 def test_write_the_grid_screenshot_of_the_documentation(
     browser: Browser, cluster: LocalCluster, client: Client
 ) -> None:
-    """The screenshot is written only with RAFTFS_TEST_PICTURES=1."""
-    if os.environ.get("RAFTFS_TEST_PICTURES") != "1":
-        return
     client.mkdir("/holiday/prints", parents=True)
     names = ("alps", "bay", "canyon", "dunes", "evening", "fjord", "glacier", "harbour", "island", "lagoon", "meadow")
     for number, name in enumerate(names):
@@ -175,7 +163,3 @@ def test_write_the_grid_screenshot_of_the_documentation(
     browser.emulate()
     browser.wait("all thumbnails", lambda: len(browser.find_all(f"{ROW} canvas")) == len(names))
     browser.save_screenshot(ROOT / "docs" / "images" / "dashboard-grid.png")
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

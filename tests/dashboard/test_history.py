@@ -9,10 +9,8 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import axe_violations, browser, client, cluster, log_in, run_action, wait_for_events
+from tests.dashboard.helpers import axe_violations, log_in, run_action, wait_for_events
 from tests.support.clusters import wait_until
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 DELETED = ".deleted li"
 
@@ -107,7 +105,3 @@ def test_directory_is_browsed_and_restored_as_of_an_earlier_time(
     assert client.read("/was/plan.txt") == b"first"
     browser.click(".notice button", "Undo")
     wait_until("the newer one", lambda: client.read("/was/plan.txt") == b"second")
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

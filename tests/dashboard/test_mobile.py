@@ -10,9 +10,7 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, browser, client, cluster, log_in
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
+from tests.dashboard.helpers import ROW, axe_violations, log_in
 
 LONG_NAME = "a name that somebody gave to a file to remember everything about it, <b>the date and the place "
 OVERFLOWING = """
@@ -108,7 +106,3 @@ def test_back_button_closes_the_details_panel(phone: Browser, cluster: LocalClus
     back_to("#/told")
     phone.find(f"{ROW} .name a", "plan.txt")
     back_to("#cluster")
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

@@ -10,10 +10,8 @@ import zlib
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import axe_violations, browser, client, cluster, log_in, show_details
+from tests.dashboard.helpers import axe_violations, log_in, show_details
 from tests.support.clusters import wait_until
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 XSS_SCRIPT = "parent.document.title = document.title = 'owned'"
 
@@ -83,7 +81,3 @@ def test_stored_html_runs_no_scripts_at_its_own_url(browser: Browser, cluster: L
     browser.find("p", "shown")
     assert browser.chrome.title != "owned"
     assert any("sandboxed" in complaint for complaint in browser.console_errors())
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

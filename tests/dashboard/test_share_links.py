@@ -14,11 +14,6 @@ from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
 from tests.dashboard.helpers import axe_violations
-from tests.dashboard.helpers import browser as browser
-from tests.dashboard.helpers import client as client
-from tests.dashboard.helpers import cluster as cluster
-
-pytestmark = pytest.mark.cluster
 
 SVG_IMAGE = (
     b'<svg xmlns="http://www.w3.org/2000/svg" width="600" height="300"><rect width="600" height="300" fill="teal"/>'

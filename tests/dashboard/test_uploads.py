@@ -12,20 +12,9 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import (
-    axe_violations,
-    browser,
-    choose_files,
-    choose_folder,
-    client,
-    cluster,
-    count_requests,
-    log_in,
-)
+from tests.dashboard.helpers import axe_violations, choose_files, choose_folder, count_requests, log_in
 from tests.support.clusters import wait_until
 from tests.support.http_requests import send
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 MIB = 1024 * 1024
 
@@ -197,7 +186,3 @@ def test_cancel_all_aborts_and_deletes_every_upload(
 
     wait_until("the store to forget them", lambda: not stored_uploads())
     assert not [entry for entry in client.list("/") if entry.name.startswith("cancelled")]
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []

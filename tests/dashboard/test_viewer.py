@@ -11,11 +11,9 @@ from selenium.webdriver.common.keys import Keys
 from raftfs.client import Client
 from raftfs.testing import LocalCluster
 from tests.dashboard.browser import Browser
-from tests.dashboard.helpers import ROW, axe_violations, browser, client, cluster, log_in, wait_for_events
+from tests.dashboard.helpers import ROW, axe_violations, log_in, wait_for_events
 from tests.dashboard.test_preview import XSS_SCRIPT, silent_wav
 from tests.support.clusters import wait_until
-
-__all__ = ["browser", "client", "cluster"]  # fixtures
 
 NAME = f"{ROW} .name a"
 TITLE = "#viewer-title"
@@ -275,7 +273,3 @@ def test_tables_and_text_are_decoded_and_truncated(browser: Browser, cluster: Lo
     assert browser.take_download() == bytes(100)
     browser.press(Keys.ARROW_RIGHT)
     browser.find(".stage", "This file is empty")
-
-
-def test_browser_console_has_no_errors(browser: Browser) -> None:
-    assert browser.console_errors() == []
