@@ -11,6 +11,7 @@ import tomli_w
 
 from raftfs.testing.ports import free_ports
 from tests.cli.conftest import Raftfs
+from tests.support.clusters import SMALL_RESERVE_BYTES
 
 SLOW_IMPORTS = {
     "aiohttp", "asyncio", "blake3", "cryptography", "dataclasses", "google_crc32c", "inspect", "msgspec", "multidict",
@@ -73,6 +74,7 @@ def test_node_starts_without_unneeded_imports(tmp_path: Path) -> None:
     http, peer = free_ports(2)
     member = {"id": "n1", "peer": f"127.0.0.1:{peer}", "url": f"http://127.0.0.1:{http}"}
     config = {"id": "n1", "cluster_id": "c", "data_dir": str(tmp_path / "data"), "members": [member]}
+    config["reserve_bytes"] = SMALL_RESERVE_BYTES
     assert SLOW_IMPORTS - slow_imports_of_server(tmp_path, "node", config) == {
         "cryptography", "raftfs.backup", "raftfs.client.doctor", "raftfs.testing", "rich", "tomli_w", "typer",
     }  # fmt: skip

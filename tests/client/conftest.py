@@ -54,13 +54,13 @@ def _run_single_node(directory: Path) -> Iterator[str]:
         thread.stop()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")  # not the session: an idle node would use CPU time during all later tests
 def server_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     with _run_single_node(tmp_path_factory.mktemp("node")) as url:
         yield url
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def other_url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     """The URL of a second, independent cluster."""
     with _run_single_node(tmp_path_factory.mktemp("other")) as url:

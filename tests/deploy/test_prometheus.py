@@ -17,6 +17,7 @@ import urllib.request
 from pathlib import Path
 from typing import Any
 
+import pytest
 import yaml
 
 from raftfs import AsyncClient
@@ -236,6 +237,7 @@ def input_series(series: dict[str, str]) -> list[dict[str, str]]:
     ]
 
 
+@pytest.mark.cluster
 def test_each_alert_fires_on_its_condition_and_none_on_a_healthy_cluster(tmp_path: Path) -> None:
     assert UNHEALTHY.keys() == EXPRESSIONS.keys()
     cases = {"healthy": HEALTHY, **{alert: HEALTHY | series for alert, series in UNHEALTHY.items()}}

@@ -16,10 +16,15 @@ from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.follow import Rate
 from raftfs.follow.bucket import Bucket, follow_to_bucket, promote_bucket, read_record
 from tests.follow.standby_checker import EXPECTED_ERRORS, add_random_operation, read_tree
-from tests.s3.conftest import bucket, endpoint, s3  # noqa: F401
+from tests.s3.conftest import bucket, run_endpoint, s3  # noqa: F401
 
 CHUNK = limits.CHUNK_BYTES
 ONE_CHUNK_ONLY = [Rate(10)]  # the first chunk is sent immediately; a second would wait for days
+
+
+@pytest.fixture(scope="module")
+def endpoint(tmp_path_factory):
+    yield from run_endpoint(tmp_path_factory)
 
 
 @pytest.fixture
@@ -28,7 +33,7 @@ async def source(tmp_path) -> AsyncIterator[AsyncClient]:
         yield client
 
 
-def connect(endpoint, url: str) -> Bucket:  # noqa: F811
+def connect(endpoint, url: str) -> Bucket:
     keys = {"aws_access_key_id": endpoint.key, "aws_secret_access_key": endpoint.secret}
     return Bucket(url, endpoint_url=endpoint.url, region_name="us-east-1", **keys)
 
@@ -131,7 +136,7 @@ async def test_unusual_names_and_metadata_are_replicated_or_reported_as_skipped(
     assert (await read_objects(target)).keys() == {"/a b+c%20/ü?#&.txt", "/labelled"}
 
 
-async def test_unrelated_or_promoted_bucket_is_not_overwritten(source, target, endpoint):  # noqa: F811
+async def test_unrelated_or_promoted_bucket_is_not_overwritten(source, target, endpoint):
     await target.call("put_object", Key="copy/own", Body=b"only copy")
     with pytest.raises(errors.Conflict, match="copy/own, which replication would destroy"):
         await catch_up(source, target)

@@ -41,8 +41,12 @@ class Endpoint(NamedTuple):
         )  # fmt: skip
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")  # not the session: an idle node would use CPU time during all later tests
 def endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
+    yield from run_endpoint(tmp_path_factory)
+
+
+def run_endpoint(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Endpoint]:
     http, peer = free_ports(2)
     root = make_token()
     digest = digest_of(root)

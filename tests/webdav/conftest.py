@@ -88,7 +88,7 @@ class DavCluster(NamedTuple):
     urls: tuple[str, str]
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")  # not the session: an idle node would use CPU time during all later tests
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DavCluster]:
     http_port, peer = free_ports(2)
     root = make_token()

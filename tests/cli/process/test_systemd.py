@@ -22,6 +22,8 @@ from raftfs_cli.process.systemd import SystemdNotifier
 from tests.support.clusters import SMALL_RESERVE_BYTES
 from tests.support.ports import free_address
 
+pytestmark = pytest.mark.cluster
+
 WAIT_S_MAX = 60.0
 SILENCE_S = 1.0  # ten times the ping interval of a healthy server in these tests
 

@@ -15,6 +15,8 @@ from aiohttp import web
 from raftfs.testing.processes import raftfs_command, raftfs_environment
 from tests.support.scripted_server import ScriptedServer, never_respond
 
+pytestmark = pytest.mark.cluster
+
 
 async def serve_half_a_file(request: web.BaseRequest) -> web.StreamResponse:
     """Respond to HEAD normally, but stall halfway through a GET, and also on a range request for the rest."""

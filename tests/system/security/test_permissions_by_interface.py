@@ -353,6 +353,7 @@ def test_every_interface_enforces_the_permission_rule(way: str, enter: Callable[
     _assert_follows_rule({right: enter(way, right) for right in GRANTS})
 
 
+@pytest.mark.cluster
 def test_mount_enforces_the_permission_rule(servers: Servers, tmp_path: Path) -> None:
     """Checks fewer kinds of token, because each needs its own mount."""
     skip_unless_mountable()
