@@ -35,13 +35,13 @@ def test_every_configuration_key_is_documented() -> None:
 
 
 def test_generated_parts_of_the_documentation_are_up_to_date() -> None:
-    found = list(references.pages())
+    found = list(references.generated_pages())
     assert {path.name for path, text, new in found if text != new} == set(), (
         "make them anew: .venv/bin/python -m docs.references"
     )
     assert sum(text.count("<!-- made by ") for _, text, _ in found) == len(references.PARTS)
     limits = next(text for path, text, _ in found if path.name == "limits.md")
-    assert references.renewed(limits.replace("| 4 KiB |", "| 5 KiB |")) == limits
+    assert references.regenerate(limits.replace("| 4 KiB |", "| 5 KiB |")) == limits
 
 
 def test_limits_are_formatted_in_the_unit_of_their_name() -> None:

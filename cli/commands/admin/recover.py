@@ -254,8 +254,8 @@ def _caution_lines(survey: Survey) -> list[str]:
         "unknown: this node cannot detect writes that the other members acknowledged after its last log entry. "
         f"If it was partitioned or stopped before the others failed, all writes after {_utc_str(survey.last_entry_ms)} "
         "are lost",
-        f"(last term, last index) of this node: {survey.log_rank}. If several members survived, use --compare to choose "
-        "one: "
+        f"(last term, last index) of this node: {survey.log_rank}. If several members survived, use --compare to "
+        "choose one: "
         "the node with the highest values may be missing entries that another knows to be committed",
     ]
 

@@ -100,8 +100,8 @@ class Upstream:
                 finally:
                     self._load_shedder.record_wait(since_s, loop.time())
         raise Overloaded(
-            f"this server is already waiting for {self._in_flight_max} responses from nodes, which is the limit; try again "
-            "later",
+            f"this server is already waiting for {self._in_flight_max} responses from nodes, which is the limit; try "
+            "again later",
             outcome="not_applied",
             retry_after_s=limits.BACKLOG_S_MIN,
         )

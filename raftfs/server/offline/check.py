@@ -58,8 +58,8 @@ def _check_data_dir(config: NodeConfig) -> list[str]:
         if not directory.exists():
             near = next(parent for parent in directory.parents if parent.exists())
             return [
-                f"{directory} does not exist yet; the node creates it at its first start, which requires write access to "
-                f"{near}"
+                f"{directory} does not exist yet; the node creates it at its first start, which requires write access "
+                f"to {near}"
             ]
         if not directory.is_dir():
             raise ConfigError(f"data_dir {directory} is not a directory")

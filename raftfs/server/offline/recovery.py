@@ -196,8 +196,8 @@ def _append_recovery_entry(journal: Journal, recovery: Recovery, pending_file: P
         return
     if (journal.last_index, journal.last_term) != (recovery.index - 1, recovery.last_term):
         raise CorruptData(
-            f"{pending_file} expects the Raft log to end at index {recovery.index - 1} of term {recovery.last_term}, but it "
-            f"ends at index {journal.last_index} of term {journal.last_term}"
+            f"{pending_file} expects the Raft log to end at index {recovery.index - 1} of term {recovery.last_term}, "
+            f"but it ends at index {journal.last_index} of term {journal.last_term}"
         )
     # The entry counts as written by this term's leader, which can only be this node, as it has voted for itself.
     journal.setCurrentTerm(recovery.term, recovery.id)

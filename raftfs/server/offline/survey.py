@@ -325,7 +325,7 @@ def choose(surveys: Sequence[Survey]) -> Survey:
     surviving_voters = [survey.id for survey in surveys if survey.uuid in voter_uuids]
     if len(surveys) > 1 and len(surviving_voters) > len(best.voters) // 2:
         raise Conflict(
-            f"{', '.join(sorted(surviving_voters))} form a majority of {', '.join(best.voters)}, so no recovery is needed: start "
-            "them, and no data will be lost"
+            f"{', '.join(sorted(surviving_voters))} form a majority of {', '.join(best.voters)}, so no recovery is "
+            "needed: start them, and no data will be lost"
         )
     return best

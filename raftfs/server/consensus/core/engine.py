@@ -185,6 +185,7 @@ def _check_pysyncobj() -> None:
     missing = [name for name in PRIVATE_NAMES if name not in _INSTANCE_ATTRIBUTES and not hasattr(SyncObj, name)]
     if version.VERSION != PYSYNCOBJ_VERSION or missing:
         raise ConfigError(
-            f"raftfs needs pysyncobj {PYSYNCOBJ_VERSION}, found {version.VERSION}{f' without {missing}' if missing else ''}; "
-            f"run: pip install pysyncobj=={PYSYNCOBJ_VERSION}"
+            f"raftfs needs pysyncobj {PYSYNCOBJ_VERSION}, found "
+            f"{version.VERSION}{f' without {missing}' if missing else ''}; run: pip install "
+            f"pysyncobj=={PYSYNCOBJ_VERSION}"
         )

@@ -257,10 +257,10 @@ def test_raftfs_reads_only_the_log_entries_that_it_sends(guarded: GuardedFactory
         cluster.put("a", f"{number}")
     cluster.run(0.2)
     journal = cluster.nodes["a"].journal
-    before = journal.read
+    before = journal.data_reads
     assert len(journal[0:]) > 400
-    assert journal.read == before  # PySyncObj gets entries whose data is read lazily
+    assert journal.data_reads == before  # PySyncObj gets entries whose data is read lazily
     cluster.network.connect("a", "c")
     cluster.run(0.5)
     assert cluster.values("c") == cluster.values("a")
-    assert journal.read - before == 400
+    assert journal.data_reads - before == 400
