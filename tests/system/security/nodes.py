@@ -10,7 +10,6 @@ from pathlib import Path
 from typing import Any
 
 import aiohttp
-from msgspec.structs import asdict
 
 from raftfs import Node
 from raftfs.config import FrontendConfig, FrontendTLS, MemberConfig, NodeConfig, NodesTLS
@@ -59,7 +58,7 @@ async def tls_cluster(folder: Path, **settings: Any) -> AsyncIterator[TlsCluster
     ]
     nodes = {}
     for member in members:
-        files = asdict(valid_certificate(ca, member.id))
+        files = valid_certificate(ca, member.id).model_dump()
         values = {"peer_tls": files, "client_tls": files, "auth": AUTH, **settings}
         nodes[member.id] = Node(
             NodeConfig(
