@@ -1,0 +1,62 @@
+"""Neither modules nor packages import each other in a cycle.
+
+Unlike the contracts in pyproject.toml, this counts imports under ``TYPE_CHECKING``. To remove a cycle, move the shared
+type down, or describe what the lower module needs with a small protocol.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable
+from graphlib import CycleError, TopologicalSorter
+
+import grimp
+import pytest
+
+EXCEPTIONS = {
+    # An alias for users, which is imported on first use.
+    ("raftfs.testing", "raftfs.fault_injection.simulation"),
+    # For one annotation: an inode and its content refer to each other, and a protocol would repeat the whole class.
+    ("raftfs.mount.cache.inodes", "raftfs.mount.content.file_content"),
+}
+
+
+def find_cycle(imports: Iterable[tuple[str, str]]) -> list[str]:
+    """Return a cycle of modules, or of the children of one package, or an empty list."""
+    modules, siblings = defaultdict(set), defaultdict(set)
+    for importer, imported in imports:
+        modules[importer].add(imported)
+        one, other = importer.split("."), imported.split(".")
+        for length in range(1, min(len(one), len(other)) + 1):
+            if one[:length] != other[:length]:
+                siblings[".".join(one[:length])].add(".".join(other[:length]))
+                break
+    try:
+        TopologicalSorter(modules).prepare()
+        TopologicalSorter(siblings).prepare()
+    except CycleError as error:
+        return error.args[1][::-1]
+    return []
+
+
+def test_source_has_no_import_cycles() -> None:
+    graph = grimp.build_graph("raftfs", "raftfs_cli", cache_dir=None)
+    imports = {
+        (module, imported)
+        for module in graph.modules - {"raftfs"}  # it imports its exports on first use
+        for imported in graph.find_modules_directly_imported_by(module)
+    }
+    assert not EXCEPTIONS - imports, "remove the exceptions that are no longer needed"
+    assert find_cycle(imports - EXCEPTIONS) == []
+
+
+@pytest.mark.parametrize(
+    ("imports", "expected"),
+    [
+        ([("p", "p.a"), ("p.a", "p")], {"p", "p.a"}),
+        ([("p.a.x", "p.b.x"), ("p.b.y", "p.a.y")], {"p.a", "p.b"}),
+        ([("p", "p.a.x"), ("p.a.x", "p.b.x"), ("p.a.y", "p.b.y")], set()),
+    ],
+)
+def test_cycles_of_modules_and_of_packages_are_found(imports: list[tuple[str, str]], expected: set[str]) -> None:
+    assert set(find_cycle(imports)) == expected
