@@ -19,13 +19,10 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from time import time
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias
+from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
 from raftfs.errors import ConfigError
 from raftfs.limits import CERTIFICATE_WARNING_S, PEM_BYTES_MAX, TLS_LOOK_S, TLS_WARN_S
-
-if TYPE_CHECKING:
-    from raftfs.config import ClientTLS, FrontendTLS, NodesTLS, PeerTLS
 
 log = logging.getLogger(__name__)
 
@@ -290,7 +287,26 @@ def explain_certificate_error(error: OSError, cert: Path | None, key: Path | Non
     return f"certificate files cannot be used: {error}; check {files}"
 
 
-def peer_credentials(files: PeerTLS) -> Credentials:
+_OwnFile = TypeVar("_OwnFile", bound=Path | None, covariant=True)
+
+
+class CertificateFiles(Protocol[_OwnFile]):
+    """A TLS section of the configuration. Only a client may lack its own certificate and key."""
+
+    @property
+    def cert(self) -> _OwnFile: ...
+    @property
+    def key(self) -> _OwnFile: ...
+    @property
+    def ca(self) -> Path | None: ...
+
+
+class ClientPortFiles(CertificateFiles[Path], Protocol):
+    @property
+    def require_client_cert(self) -> bool: ...
+
+
+def peer_credentials(files: CertificateFiles[Path]) -> Credentials:
     """Return the credentials for both directions of the peer port: mutual TLS 1.3 with a single CA."""
     cert, key, ca, lowest = files.cert, files.key, files.ca, ssl.TLSVersion.TLSv1_3
     return Credentials("peer", "peer_tls", (cert, key, ca), lambda: LoadedContexts(
@@ -299,7 +315,7 @@ def peer_credentials(files: PeerTLS) -> Credentials:
     ))  # fmt: skip
 
 
-def node_credentials(files: ClientTLS, *, ask: bool = False) -> Credentials:
+def node_credentials(files: ClientPortFiles, *, ask: bool = False) -> Credentials:
     """Return the credentials for a node's client port and for forwarding. ``ask`` allows client certificates."""
     cert, key, ca, need = files.cert, files.key, files.ca, files.require_client_cert
     return Credentials("client", "client_tls", (cert, key, ca), lambda: LoadedContexts(
@@ -308,7 +324,7 @@ def node_credentials(files: ClientTLS, *, ask: bool = False) -> Credentials:
     ))  # fmt: skip
 
 
-def frontend_credentials(files: FrontendTLS) -> Credentials:
+def frontend_credentials(files: ClientPortFiles) -> Credentials:
     """Return the server-only credentials for a frontend's port. With a CA, clients may present a certificate."""
     cert, key, ca = files.cert, files.key, files.ca
     return Credentials("frontend", "tls", (cert, key, ca), lambda: LoadedContexts(
@@ -316,7 +332,7 @@ def frontend_credentials(files: FrontendTLS) -> Credentials:
     ))  # fmt: skip
 
 
-def dialing_credentials(files: NodesTLS) -> Credentials:
+def dialing_credentials(files: CertificateFiles[Path | None]) -> Credentials:
     """Return the client-only credentials with which a frontend connects to nodes."""
     cert, key, ca = files.cert, files.key, files.ca
     return Credentials("nodes", "nodes_tls", (cert, key, ca), lambda: LoadedContexts(

@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from raftfs.fault_injection.checkers.invariants import Violation
-
-if TYPE_CHECKING:
-    from raftfs.fault_injection.simulation.environment.node import SimNode
-
-EPOCH_MS: Final = 1_700_000_000_000
-"""The true time at loop time 0, in milliseconds since the Unix epoch."""
+from raftfs.fault_injection.simulation.environment.node import EPOCH_MS, SimNode
 
 _TOLERANCE_MS: Final = 5_000  # clocks run up to 5 % fast, and messages take time
 

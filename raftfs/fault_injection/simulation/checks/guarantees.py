@@ -100,6 +100,12 @@ class Oracle:
         self._checked_commits.pop(name, None)
         self.invariants.record_restart(name, state.applied_index)
 
+    def record_disk_loss(self, node: SimNode) -> None:
+        self.chunks.record_replica_loss(node, node.machine.disk.chunks.digests())
+
+    def record_clock_offsets(self) -> None:
+        self.cluster_time.record_clock_offsets()
+
     def reset_raft_history(self) -> None:
         """Start over with a new cluster. The previous cluster must never have applied an entry."""
         self.invariants = Checker()

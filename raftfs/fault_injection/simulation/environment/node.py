@@ -17,15 +17,14 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Any, Literal
+from typing import Any, Final, Literal, Protocol
 
 from raftfs.config import MemberConfig, NodeConfig
 from raftfs.disk import fsync
 from raftfs.disk.space import Space
 from raftfs.errors import CorruptData, StorageFull
+from raftfs.fault_injection.checkers.invariants import Checker
 from raftfs.fault_injection.overrides import override
-from raftfs.fault_injection.simulation.checks.cluster_time import EPOCH_MS
-from raftfs.fault_injection.simulation.checks.guarantees import Oracle
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.fault_injection.simulation.environment.disk import (
     DISK_SIZE_SCALE,
@@ -48,9 +47,12 @@ from raftfs.server.node import StateApplier
 from raftfs.server.service.cluster.membership import initial_configuration
 from raftfs.server.service.repair.state_transfer import install_state_snapshot
 from raftfs.server.service.service import Service
-from raftfs.server.state import Reader, ReclaimResult, StateMachine
+from raftfs.server.state import Reader, ReclaimResult, Result, StateMachine
 from raftfs.server.state.storage.pack_writer import PackSizes, PackWriter
 from raftfs.server.state.storage.repacking import DiskPressure
+
+EPOCH_MS: Final = 1_700_000_000_000
+"""The true time at loop time 0, in milliseconds since the Unix epoch."""
 
 _INSTALL_CRASH_PROBABILITY = 0.5
 _SYNCS_PER_INSTALL = 8
@@ -173,14 +175,30 @@ class FlowLimits:
     in_flight_bytes: int
 
 
+class NodeObserver(Protocol):
+    """Receives the events of a node. ``checks.guarantees.Oracle`` implements it."""
+
+    invariants: Checker
+
+    def record_restart(self, name: str, state: StateMachine) -> None: ...
+    def record_disk_loss(self, node: SimNode) -> None: ...
+    def record_clock_offsets(self) -> None: ...
+    def report_node_failure(self, name: str, error: BaseException) -> None: ...
+    def check_node(self, node: SimNode) -> None: ...
+    def check_applied_entry(
+        self, node: SimNode, index: int, term: int, commands: Sequence[bytes], results: Sequence[Result],
+        state_hash: bytes,
+    ) -> None: ...  # fmt: skip
+
+
 class SimNode:
     """A simulated node. ``up`` is True while its process is running and has completed startup."""
 
     def __init__(
-        self, config: NodeConfig, machine: SimMachine, network: SimNetwork, oracle: Oracle, parts: MemberComponents,
-        sizes: LogSizes, flows: FlowLimits, trace: Callable[..., None], *, roster: type[Roster], checks_uuids: bool,
-        patch_state: Callable[[StateMachine], None], store: type[SimChunkStore],
-        patch_service: Callable[[Service], None],
+        self, config: NodeConfig, machine: SimMachine, network: SimNetwork, oracle: NodeObserver,
+        parts: MemberComponents, sizes: LogSizes, flows: FlowLimits, trace: Callable[..., None], *,
+        roster: type[Roster], checks_uuids: bool, patch_state: Callable[[StateMachine], None],
+        store: type[SimChunkStore], patch_service: Callable[[Service], None],
     ) -> None:  # fmt: skip
         """``roster`` decides which members may connect. Without ``checks_uuids``, the membership is fixed and the
         identities of data directories are not compared."""
@@ -214,7 +232,7 @@ class SimNode:
 
     def wipe_disk(self) -> None:
         self.crash(power=True)
-        self.oracle.chunks.record_replica_loss(self, self.machine.disk.chunks.digests())
+        self.oracle.record_disk_loss(self)
         self.machine.disk.wipe()
         self._wipe_count += 1
         self.uuid, self.log_positions, self.rollback_status = "", KnownPositions(self.name), None

@@ -231,7 +231,7 @@ class FaultScheduler:
 
     def _set_wall_offset(self, node: SimNode, ahead_ms: int) -> None:
         node.machine.wall_offset_ms = ahead_ms
-        node.oracle.cluster_time.record_clock_offsets()
+        node.oracle.record_clock_offsets()
 
     def _drift(self) -> None:
         node = self._pick_node()
