@@ -71,6 +71,7 @@ def test_shared_directory_is_browsed_previewed_and_downloaded(
     browser.open(browser.chrome.current_url + "?view")
     assert browser.texts("h1") == ["stored"]
     assert browser.chrome.title != "run"
+    assert ["sandboxed" in error for error in browser.console_errors()] == [True]
 
 
 def test_password_is_requested_only_once(browser: Browser, client: Client) -> None:
