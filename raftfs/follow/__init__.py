@@ -27,3 +27,5 @@ __all__ = [
     "read_status",
     "switch_over",
 ]
+
+change_sites, go_back = switch_over, fail_back  # the names in release 0.1.2
