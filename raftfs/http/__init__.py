@@ -1,6 +1,6 @@
 """The HTTP server that nodes, frontends and gateways share, with the API's routes and header names.
 
-It parses a connection's bytes into a ``Request``, then sends the response and records its metrics. Every error, even
+``connections`` parses bytes into a ``Request`` and sends the response, and ``monitoring`` records it. Every error, even
 one of the HTTP parser, becomes an RFC 9457 problem. The package must never send an error as plain text or a traceback,
 normalise a path instead of rejecting it, or accept headers or buffers of unbounded size. It knows nothing of clusters,
 Raft or files. Start reading at ``server``; docs/design/requests.md has a diagram of the paths through it.
