@@ -159,7 +159,7 @@ EXEMPT_CONSTANTS = {
     "storage/namespace": {"PRUNED_INODE"},  # a reserved value in the tables, like ROOT_INODE
     # Results do not depend on packs.
     "storage/pack_writer": {"PACKED_BYTES_MIN", "PACK_BYTES_MAX", "UNREPAIRED_CONTENTS_MAX"},
-    "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_FIRST_READ_BYTES", "NO_PACK"},
+    "storage/packs": {"_ALIGNMENT", "_LENGTH_BITS", "_OFFSET_BITS", "_FILES_OPEN_MAX", "_READ_BYTES", "NO_PACK"},
     "queries/path_history": {"PAGE_SCAN_ENTRIES_MAX", "_ROWS_PER_QUERY"},
     "storage/pieces": {"CHUNK_BYTES"},
     "queries/deleted_entries": {"PAGE_SCAN_ENTRIES_MAX"},
