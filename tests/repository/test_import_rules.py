@@ -5,8 +5,11 @@ The contracts run over a skeleton of the package with planted imports; ``make te
 
 from __future__ import annotations
 
+import os
+import re
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -31,37 +34,52 @@ FORBIDDEN = [
     ("raftfs/server/state/x.py", "import asyncio", "state-is-pure"),
     ("raftfs/server/state/x.py", "from raftfs.models import Entry", "state-is-pure"),
     ("raftfs/http/x.py", "import raftfs.outgoing", "layers"),
-    ("raftfs/client/x.py", "from raftfs.server.state import commands", "client"),
-    ("raftfs/outgoing/x.py", "import raftfs.server.frontend", "client"),
-    ("raftfs/client/x.py", "from raftfs.server.service import Files", "client"),
-    ("raftfs/backup/x.py", "from raftfs.server.state import Reader", "client"),
-    ("raftfs/s3/x.py", "from raftfs.server.service import Files", "client"),
-    ("raftfs/webdav/x.py", "from raftfs.server.service import Files", "client"),
+    ("raftfs/client/x.py", "from raftfs.server.state import commands", "no-server"),
+    ("raftfs/outgoing/x.py", "import raftfs.server.frontend", "no-server"),
+    ("raftfs/client/x.py", "from raftfs.server.service import Files", "no-server"),
+    ("raftfs/backup/x.py", "from raftfs.server.state import Reader", "no-server"),
+    ("raftfs/s3/x.py", "from raftfs.server.service import Files", "no-server"),
+    ("raftfs/webdav/x.py", "from raftfs.server.service import Files", "no-server"),
     ("raftfs/server/frontend/x.py", "import raftfs.server.state", "frontend"),
     ("raftfs/server/frontend/x.py", "import raftfs.server.data_directory", "frontend"),
     ("cli/x.py", "from raftfs.server.service import Files", "command-line"),
     ("cli/x.py", "import raftfs.server.state", "command-line"),
     ("cli/x.py", "import raftfs.server.consensus", "command-line"),
     ("raftfs/testing/x.py", "import raftfs_cli", "no-command-line"),
+    ("raftfs/client/x.py", "import fsspec", "fsspec"),
+    ("raftfs/testing/x.py", "import raftfs.fault_injection.nemesis", "no-fault-injection"),
+    ("cli/x.py", "import raftfs.fault_injection.simulation", "no-fault-injection"),
+    ("raftfs/server/api/protocol/x.py", "import raftfs.server.api.files", "server.api"),
+    ("raftfs/server/service/chunk_replication/x.py", "import raftfs.server.service.files", "server.service"),
+    ("raftfs/server/state/storage/x.py", "import raftfs.server.state.files", "server.state"),
+    ("raftfs/server/consensus/core/x.py", "import raftfs.server.consensus.transport", "server.consensus"),
+    ("raftfs/client/http/x.py", "import raftfs.client.api", "client"),
+    ("raftfs/client/synchronization/deletion_limit.py", "from . import two_way", "client.synchronization"),
+    ("raftfs/mount/kernel/x.py", "import raftfs.mount.cache", "mount"),
+    ("raftfs/s3/protocol/x.py", "import raftfs.s3.operations", "s3"),
+    ("raftfs/fault_injection/checkers/x.py", "import raftfs.fault_injection.nemesis", "fault_injection"),
+    ("raftfs/fault_injection/simulation/environment/x.py", "from .. import faults", "fault_injection.simulation"),
+    ("cli/terminal/x.py", "import raftfs_cli.commands", "cli"),
+    ("cli/commands/files/x.py", "import raftfs_cli.commands.admin", "cli.commands"),
 ]
 
 ALLOWED = [
-    ("raftfs/server/api/x.py", "import raftfs.server.service, raftfs.server.frontend, raftfs.server.state"),
+    ("raftfs/server/api/files/x.py", "import raftfs.server.service, raftfs.server.frontend, raftfs.server.state"),
     ("raftfs/server/node.py", "import raftfs.server.api, raftfs.server.frontend"),
-    ("raftfs/server/state/x.py", "import raftfs.paths, raftfs.errors, sqlite3"),
-    ("raftfs/client/x.py", "import raftfs.models, raftfs.outgoing, asyncio, time"),
+    ("raftfs/server/state/files/x.py", "import raftfs.paths, raftfs.errors, sqlite3"),
+    ("raftfs/client/api/x.py", "import raftfs.models, raftfs.outgoing, asyncio, time"),
     ("raftfs/server/frontend/x.py", "import raftfs.outgoing"),
     ("raftfs/backup/x.py", "import raftfs.client, raftfs.disk.fsync, sqlite3"),
-    ("cli/x.py", "from raftfs.server.node import Node"),
-    ("cli/x.py", "from raftfs.server.offline.recovery import survivor"),
-    ("cli/x.py", "from raftfs.server.data_directory import lock"),
+    ("cli/commands/admin/x.py", "from raftfs.server.node import Node"),
+    ("cli/commands/admin/x.py", "from raftfs.server.offline.recovery import survivor"),
+    ("cli/commands/admin/x.py", "from raftfs.server.data_directory import lock"),
 ]
 
 
 @pytest.fixture
 def skeleton(tmp_path: Path) -> Path:
     (tmp_path / "pyproject.toml").write_text((ROOT / "pyproject.toml").read_text())
-    for name in ("cli/__init__.py", *(found.relative_to(ROOT) for found in (ROOT / "raftfs").rglob("*.py"))):
+    for name in (found.relative_to(ROOT) for top in ("cli", "raftfs") for found in (ROOT / top).rglob("*.py")):
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).touch()
     (tmp_path / "raftfs/models/__init__.py").write_text("import pydantic\n")
@@ -71,9 +89,10 @@ def skeleton(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def lint_imports(folder: Path, *arguments: str) -> tuple[int, str]:
-    command = [str(Path(sys.executable).parent / "lint-imports"), "--no-cache", *arguments]
-    done = subprocess.run(command, cwd=folder, capture_output=True, text=True, timeout=60, check=False)
+def lint_imports(folder: Path) -> tuple[int, str]:
+    command = [str(Path(sys.executable).parent / "lint-imports"), "--no-cache"]
+    env = {**os.environ, "COLUMNS": "500"}  # no wrapped lines
+    done = subprocess.run(command, cwd=folder, env=env, capture_output=True, text=True, timeout=60, check=False)
     return done.returncode, done.stdout + done.stderr
 
 
@@ -87,13 +106,27 @@ def plant_imports(folder: Path, imports: list[tuple[str, str]]) -> list[str]:
     return modules
 
 
-@pytest.mark.parametrize("contract", sorted({contract for _, _, contract in FORBIDDEN}))
-def test_forbidden_imports_break_their_contract(skeleton: Path, contract: str) -> None:
-    modules = plant_imports(skeleton, [(name, line) for name, line, broken in FORBIDDEN if broken == contract])
-    code, output = lint_imports(skeleton, "--contract", contract)
+def test_forbidden_imports_break_their_contract(skeleton: Path) -> None:
+    contracts = tomllib.loads((skeleton / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
+    names = {contract["id"]: contract["name"] for contract in contracts}
+    assert set(names) == {contract for _, _, contract in FORBIDDEN}
+    modules = plant_imports(skeleton, [(name, line) for name, line, _ in FORBIDDEN])
+    code, output = lint_imports(skeleton)
     assert code == 1, output
-    assert "0 kept, 1 broken" in output
-    assert not [module for module in modules if f"{module} -> " not in output], output
+    _, *sections = re.split(r"\n(.+)\n-{3,}\n", output)  # the name of each broken contract is an underlined heading
+    reports = dict(zip(sections[::2], sections[1::2], strict=True))
+    for module, (_, line, contract) in zip(modules, FORBIDDEN, strict=True):
+        assert f"{module} -> " in reports.get(names[contract], ""), f"{contract} accepts {line!r} in {module}"
+
+
+def test_module_without_a_layer_breaks_each_layers_contract(skeleton: Path) -> None:
+    contracts = tomllib.loads((skeleton / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
+    packages = [package for contract in contracts for package in contract.get("containers", ())]
+    for package in packages:
+        (skeleton / package.replace(".", "/") / "unlisted.py").touch()
+    code, output = lint_imports(skeleton)
+    assert code == 1, output
+    assert [package for package in packages if f"- {package}.unlisted\n" not in output] == []
 
 
 def test_allowed_imports_break_no_contract(skeleton: Path) -> None:
