@@ -23,7 +23,6 @@ _COMPARE_INTERVAL_S: Final = 0.01  # how long a leader extrapolates before it co
 
 
 def wall_ms() -> int:
-    """Return the machine's wall clock in Unix milliseconds."""
     return time.time_ns() // 1_000_000
 
 

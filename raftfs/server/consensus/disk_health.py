@@ -13,8 +13,6 @@ from raftfs.server.consensus.raft_state import RaftContext
 
 
 class DiskHealth:
-    """Tracks the durable index on this node's disk and, on the leader, compares it with the other members'."""
-
     def __init__(self, context: RaftContext, journal: Journal) -> None:
         self._journal, self._clock, self._context = journal, context.clock, context
         self.is_full = False
@@ -33,8 +31,7 @@ class DiskHealth:
         return DISK_HANG_TIMEOUTS_MAX * self._context.contact_timeout_s
 
     def tick(self, others_durable_index: int) -> None:
-        """Compare this disk with ``others_durable_index``: on a leader, the index that is durable on a majority that
-        excludes it; 0 on other members."""
+        """``others_durable_index``: on a leader, the index that is durable on a majority without it; otherwise 0."""
         now_s, durable = self._clock(), self._journal.durable_index
         if durable != self._durable_index or durable == self._journal.last_index:
             self._durable_index, self._last_progress_s = durable, now_s

@@ -32,8 +32,6 @@ class _Message(msgspec.Struct, frozen=True, array_like=True):
 
 
 class WireEntry(msgspec.Struct, frozen=True, array_like=True):
-    """A log entry in an ``Append``."""
-
     term: Count
     data: bytes
 
@@ -134,8 +132,7 @@ class ReadIndexRequest(_Message, frozen=True, tag="ReadIndexRequest"):
 
 
 class ReadIndexAnswer(_Message, frozen=True, tag="ReadIndexAnswer"):
-    """Response to ``ReadIndexRequest``. A read is linearizable once the entry ``index`` is applied. ``index`` is None
-    if the sender is not the leader."""
+    """Response to ``ReadIndexRequest``. A read is linearizable once ``index`` is applied; a non-leader sends None."""
 
     number: Count
     index: Count | None

@@ -20,7 +20,6 @@ class RaftState(msgspec.Struct):
     last_index`` always holds. ``last_index`` may exceed the durable index."""
 
     me: str
-    """id of this member"""
     peers: frozenset[str]
     """the other voters in the newest configuration in this member's log"""
     term: int = 0
@@ -29,7 +28,6 @@ class RaftState(msgspec.Struct):
     """the leader of ``term``, even if it has become silent; None if unknown"""
     commit_index: int = 0
     last_term: int = 0
-    """term of the last log entry"""
     last_index: int = 0
     leads_with_committed_term: bool = False
     """whether this node leads and has committed an entry of its own term; only then is its commit index known to be up
@@ -37,8 +35,7 @@ class RaftState(msgspec.Struct):
     leader_heard_s: float = float("-inf")
     """when this node last heard from the leader of its term"""
     is_participating: bool = True
-    """whether this member votes, leads, confirms reads and counts in majorities; False in the first two rejoin
-    stages"""
+    """whether this member votes, leads, confirms reads and counts in majorities; False in rejoin stages 1 and 2"""
 
     @property
     def last_entry(self) -> tuple[int, int]:

@@ -13,8 +13,6 @@ from raftfs.server.consensus.leader_tracker import LEADERLESS_S_MAX, LeaderTrack
 
 
 class ReadBarrier:
-    """Holds linearizable reads until this node has applied their read index."""
-
     def __init__(
         self, read_index: ReadIndex, leader_tracker: LeaderTracker, *, request_tick: Callable[[], None],
         applied_index: Callable[[], int], has_leader_contact: Callable[[], bool],

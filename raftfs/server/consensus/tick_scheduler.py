@@ -28,7 +28,6 @@ class TickScheduler:
         self._timer_due_s = float("inf")
 
     def request_tick(self) -> None:
-        """Request a tick at the end of this iteration."""
         self._needs_tick = True
         self.request_work()
 

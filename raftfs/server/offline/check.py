@@ -21,8 +21,7 @@ from raftfs.server.state import reject_newer_format
 
 _SQLITE_MAGIC: Final = b"SQLite format 3\0"
 _USER_VERSION: Final = slice(60, 64)
-"""The location of SQLite's ``user_version`` in the first page, which holds the data format (SQLite file format,
-1.3.16)."""
+"""The offset of ``user_version``, which holds the data format, in the first page (SQLite file format, 1.3.16)."""
 
 
 def check_files(config: NodeConfig) -> list[str]:

@@ -26,8 +26,6 @@ _PREFIX_BYTES: Final = 6  # of a digest: enough to distinguish millions of chunk
 
 
 class SurveyMember(msgspec.Struct, frozen=True):
-    """A member, according to this node's log."""
-
     id: str
     peer: str
     url: str
@@ -168,7 +166,6 @@ def take_survey(
 
 
 def newest_configuration(data_dir: Path, journal: Journal) -> tuple[int, Configuration]:
-    """Return the index and value of the newest membership configuration in the state and the log."""
     with closing(Reader(data_dir / "state.db")) as reader:
         applied = reader.configuration()
     found = max((c for c in (applied, journal.configuration) if c is not None), default=None, key=lambda c: c[0])

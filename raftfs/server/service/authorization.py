@@ -52,7 +52,6 @@ class Caller(msgspec.Struct):
             self.touched[path] = None
 
     def has_role(self, role: str, path: str) -> bool:
-        """Return True if the caller has ``role`` for the path and everything below it."""
         return grants_allow(self.grants, role, path)
 
     def has_access_below(self, path: str) -> bool:
@@ -81,14 +80,12 @@ def current_caller() -> Caller | None:
 
 
 def require_role(role: str, path: str) -> None:
-    """Raise Forbidden unless the current caller has ``role`` for the normalized path and everything below it."""
     caller = _caller.get()
     if caller is not None:
         caller.require_role(role, path)
 
 
 def has_role(role: str, path: str) -> bool:
-    """Return True if the current caller has ``role`` for the normalized path and everything below it."""
     caller = _caller.get()
     return caller is None or caller.has_role(role, path)
 
@@ -107,7 +104,6 @@ def is_share_visitor() -> bool:
 
 
 def require_history_access() -> None:
-    """Raise Forbidden if the current caller has read access only through a share."""
     if is_share_visitor():
         raise Forbidden("a share gives access only to the current state: reading earlier revisions requires a token")
 
@@ -168,8 +164,6 @@ def _may_have_existed(reader: Reader, path: str, revision: int) -> bool:
 
 
 class AccessControl:
-    """Authenticates callers against this node's state, and checks their permissions for commands and reads."""
-
     def __init__(self, context: ServiceContext) -> None:
         self._reader, self._consensus, self._clock = context.reader, context.consensus, context.clock
         self._rates = RateLimiter(limits.TOKENS_MAX)

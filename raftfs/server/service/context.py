@@ -132,8 +132,6 @@ class SystemClock:
 
 
 class ServiceContext(msgspec.Struct, frozen=True, eq=False):
-    """The dependencies that all components of a node's service share."""
-
     config: NodeConfig
     consensus: ConsensusPort
     transport: TransportPort

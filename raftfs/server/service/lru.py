@@ -9,7 +9,6 @@ V = TypeVar("V")
 
 
 def lru_put(cache: dict[K, V], key: K, value: V, max_entries: int) -> None:
-    """Insert a value as the newest entry, and evict the oldest entry if there are more than ``max_entries``."""
     cache.pop(key, None)
     cache[key] = value
     if len(cache) > max_entries:

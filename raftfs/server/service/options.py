@@ -26,8 +26,6 @@ class ReadOptions(Struct, frozen=True):
 
 
 class ReadInfo(Struct, frozen=True):
-    """The revision that a read returned, and its staleness."""
-
     revision: int  # of the whole tree
     stale: bool  # True if the read did not pass a read barrier
     age_ms: int | None  # if stale: time since the local state was last up to date; None if unknown

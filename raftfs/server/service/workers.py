@@ -26,7 +26,7 @@ class WorkerPool:
         self._pool = ThreadPoolExecutor(threads, thread_name_prefix=name)
 
     async def run(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-        """Call a blocking function in a thread. A call that has started runs to completion even if it is cancelled."""
+        """Call a blocking function in a thread. Once started, it runs to completion even if the caller is cancelled."""
         call = functools.partial(function, *args, **kwargs)
         return await asyncio.get_running_loop().run_in_executor(self._pool, call)
 

@@ -39,7 +39,6 @@ def copy_database(source: Path, target: Path) -> bool:
 
 
 def max_copy_bytes(source: Path) -> int:
-    """Return an upper bound on the size of a copy of the database."""
     return source.stat().st_size + sum(path.stat().st_size for path in PackReader(source).directory.glob("*.pack"))
 
 

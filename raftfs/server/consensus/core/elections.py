@@ -102,7 +102,6 @@ class Elections:
             self._request_pre_votes(now_s)
 
     def _delay_next_pre_vote(self, now_s: float) -> None:
-        """Give an election that may be in progress time to finish before requesting pre-votes again."""
         self._next_pre_vote_s = now_s + _PRE_VOTE_RETRY_S * (1 + self._rng.random())
 
     @property

@@ -48,11 +48,10 @@ logging.getLogger("pysyncobj.serializer").setLevel(logging.CRITICAL)
 
 
 class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
-    """PySyncObj without its network, timers and files.
+    """PySyncObj without its network, timers and files. Raises ConfigError if another PySyncObj release is installed.
 
     Every call copies PySyncObj's term, leader, last entry and commit index to ``context.state``. During a call,
-    ``send(peer, message)`` receives each outgoing message. Raises ConfigError if another PySyncObj release is
-    installed.
+    ``send(peer, message)`` receives each outgoing message.
     """
 
     ready = True
@@ -119,7 +118,6 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         self._onMessageReceived(self._raft._getLeader(), {"type": "timeout_now", "term": self._state.term})
 
     def change_peers(self, peers: frozenset[str]) -> None:
-        """Set the other voting members."""
         for removed in self._state.peers - peers:
             self._raft._SyncObj__doChangeCluster(("rem", removed, Node(removed)))
             self._onNodeDisconnected(Node(removed))

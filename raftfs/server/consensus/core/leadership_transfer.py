@@ -13,8 +13,7 @@ from raftfs.server.consensus.raft_state import RaftContext
 
 
 class LeadershipTransfer:
-    """One leadership transfer, which may try several voters. Each attempt pauses proposals for at most the minimum
-    election timeout.
+    """A transfer, which may try several voters. Each attempt pauses proposals for at most the minimum election timeout.
 
     ``successors(index)`` returns the voters whose log is durable up to ``index``, best first. ``notify`` tells a voter
     to start an election immediately. ``to`` is the desired leader, or None for the best successor.

@@ -33,15 +33,12 @@ class FollowerProgress(msgspec.Struct):
     waits_for_leader: bool = False
     """whether ``match_index`` exceeds the leader's durable index; the excess counts once it is durable on the leader"""
     commit_sent: int = 0
-    """the commit index in the last append"""
     sent_at_s: float = float("-inf")
-    """when the last append was sent"""
     reset_floor: int = 0
     """resets in response to an append with a lower ``seq`` than this are stale"""
     first_seq: int = 0
     """``seq`` of the last append that probed whether the peer has the first entry of the leader's log"""
     snapshot_notified_s: float = float("-inf")
-    """when the peer was last notified that it needs a state snapshot"""
     _unacked: deque[tuple[int, int]] = msgspec.field(default_factory=deque)
     """(index, size in bytes) of each unacknowledged entry, in order"""
     _unacked_bytes: int = 0
@@ -80,7 +77,6 @@ class FollowerProgress(msgspec.Struct):
         self._unacked_bytes += size
 
     def record_ack(self, match_index: int) -> None:
-        """Record that the peer's durable log matches the leader's up to ``match_index``."""
         self.state = "replicate"
         self.match_index = max(self.match_index, match_index)
         self.sent_index = max(self.sent_index, match_index)

@@ -35,8 +35,7 @@ class _Proposal(msgspec.Struct, eq=False):
 
 
 class ProposalQueue:
-    """This node's unresolved proposals. ``append(data)`` appends a log entry and returns its (index, term), or None if
-    this node is not the leader."""
+    """Unresolved proposals. ``append(data)`` appends a log entry and returns (index, term), or None on a non-leader."""
 
     def __init__(self, append: Callable[[bytes], tuple[int, int] | None]) -> None:
         self._append = append
@@ -61,11 +60,8 @@ class ProposalQueue:
         return bool(self._waiting)
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
-        """Propose a command and return its result once it is applied. ``wake`` is called when the command is queued and
-        must trigger ``append_waiting``.
-
-        Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome.
-        """
+        """Queue a command, call ``wake`` (which must trigger ``append_waiting``), and return the result once applied.
+        Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome."""
         return await self.begin(command, wake, timeout_s=timeout_s)
 
     def begin(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> asyncio.Future[Any]:
@@ -179,7 +175,6 @@ class ProposalQueue:
         _fail_batch(batch, NotLeader, "this node is not the leader", "not_applied")
 
     def close(self) -> None:
-        """Fail all proposals because the node is stopping."""
         self.reject_waiting()
         self.abandon_in_flight("the node stopped")
         if self._timer is not None:

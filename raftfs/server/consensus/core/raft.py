@@ -63,8 +63,7 @@ class RaftHooks(msgspec.Struct, frozen=True):
     commit_index_heard: Callable[[int, int], None] = lambda _term, _commit_index: None
     """called with the term and commit index of each append from the leader"""
     known_voters: Callable[[], frozenset[str]] = frozenset
-    """returns the other known voters, including those reported by peers: the local log may lack the newest
-    configuration"""
+    """returns the other known voters, including those that peers report: the local configuration may be outdated"""
     entry_budget_bytes: Callable[[str], int] = lambda _peer: APPEND_MESSAGE_BYTES_MAX
     """returns how many more bytes of entries the connection to a peer can deliver soon"""
 
@@ -347,7 +346,6 @@ class Raft:
             self._pending_ack = None
 
     def _record_position(self, peer: str) -> None:
-        """As leader, record the log position that ``peer`` has acknowledged."""
         if self.state.is_leader:
             self.rollback.record_match(peer, self.match_index(peer) or 0)
 

@@ -82,7 +82,6 @@ class ReadIndex:
         self._waiting, self._round, self._pending_request = [], None, None
 
     def step(self, peer: str, message: m.Message) -> None:
-        """Process one of the four ReadIndex messages."""
         match message:
             case m.Probe():
                 self.receive_probe(peer, message)

@@ -33,7 +33,7 @@ class CommittedEntry(msgspec.Struct, frozen=True):
 
 
 def decode_entry(journal: Journal, index: int) -> CommittedEntry:
-    """Read and decode the entry at ``index``. Raises CorruptData if it is corrupt on disk."""
+    """Raises CorruptData if the entry is corrupt on disk."""
     data = journal.data(index)
     if data[0] == CONFIGURATION_TYPE:
         return CommittedEntry(index, journal.term(index), [], data)
@@ -62,8 +62,7 @@ def decode_batch(data: bytes | memoryview) -> list[bytes]:
 
 
 def check_entries(message: m.Append) -> None:
-    """Raise ProtocolViolation if the terms of an append's entries decrease or exceed the leader's term, or if an entry
-    has a type that raftfs does not write."""
+    """Raise ProtocolViolation if an entry's type is unknown, or the terms decrease or exceed the leader's term."""
     if message.prev_index < 1 or message.commit_index < 0:
         raise m.ProtocolViolation(
             f"invalid append request: previous index {message.prev_index}, commit index {message.commit_index}"

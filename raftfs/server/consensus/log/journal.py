@@ -174,7 +174,6 @@ class Journal:
 
     @property
     def segment_count(self) -> int:
-        """Number of segments from the oldest to the active one."""
         return self._active_segment - self._segments[0] + 1 if self._segments else 0
 
     @property
@@ -229,9 +228,8 @@ class Journal:
         self._create_begun_file()
 
     def _write_padding(self, fd: int, end: int, *, is_small: bool) -> None:
-        """After a small write, preallocate zeros from ``end`` on for the next records to overwrite. An fsync of
-        overwritten bytes costs one write, whereas an fsync of a grown file also costs a file system transaction, which
-        serializes concurrent fsyncs."""
+        """After a small write, preallocate zeros from ``end`` on for the next records. An fsync after an overwrite
+        costs one write; after growth it also costs a file system transaction, which serializes concurrent fsyncs."""
         if end <= self._padding_end:
             return
         self._padding_end = end
@@ -304,7 +302,6 @@ class Journal:
         return [segments.segment_path(self._directory, number) for number in range(oldest, self._segments[0])]
 
     def can_compact(self, *, keep_segments: int, below: int) -> bool:
-        """Return True if ``compact`` with these arguments would drop a segment."""
         return self._segments[0] < self._oldest_retained_segment(keep_segments, below)
 
     def _oldest_retained_segment(self, keep_segments: int, below: int) -> int:
@@ -319,8 +316,7 @@ class Journal:
             self._append_offset = max(self._append_offset, self._segment_bytes)
 
     def seal_segment_of(self, index: int) -> int | None:
-        """Stop appending to the segment that holds the entry ``index``. Return the first index in a later segment, or
-        None if there is none yet."""
+        """Stop appending to the segment with the entry ``index``. Return the first index of a later one, if any."""
         at = bisect_right(self._segment_starts, index)
         if self._segments[at - 1] == self._active_segment:
             self.seal_segment(0)
@@ -441,7 +437,6 @@ class Journal:
     # --- the in-memory index, and loading ------------------------------------------------------------------------
 
     def _buffer_write(self, data: bytes) -> None:
-        """Append bytes to the pending write, at the end of the active segment."""
         parts = self._pending.parts
         if not parts or parts[-1][0] != self._active_segment:
             parts.append((self._active_segment, self._append_offset, []))
@@ -449,7 +444,6 @@ class Journal:
         self._append_offset += len(data)
 
     def _segment_of(self, index: int) -> int:
-        """Return the number of the segment that holds the entry at ``index``."""
         return self._segments[bisect_right(self._segment_starts, index) - 1]
 
     def _add_to_index(self, index: int, term: int, segment: int, offset: int, data: bytes | memoryview) -> None:
@@ -489,13 +483,11 @@ class Journal:
         self._tail_first += 1
 
     def _shrink_tail(self) -> None:
-        """Evict the oldest durable entries from the cache while it exceeds its limit."""
         limit = max(self._tail_bytes_max // 4, self._tail_bytes_max - _INDEX_ENTRY_BYTES * len(self._offsets))
         while self._tail_bytes > limit and self._tail_first <= self.durable_index:
             self._evict_oldest()
 
     def _segment_fd(self, number: int) -> int:
-        """Return a segment's file descriptor, opening or creating the file if necessary."""
         with self._fds_lock:
             fd = self._fds.get(number)
             if fd is None:

@@ -67,7 +67,6 @@ _decoder = msgspec.msgpack.Decoder(Configuration)
 
 
 def encode_configuration(configuration: Configuration) -> bytes:
-    """Return the data of a log entry that holds ``configuration``."""
     return bytes([CONFIGURATION_TYPE]) + msgspec.msgpack.encode(configuration)
 
 

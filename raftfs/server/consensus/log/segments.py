@@ -79,7 +79,6 @@ def is_base_segment(path: Path) -> bool:
 
 
 def encode_record(number: int, offset: int, index: int, term: int, data: bytes, synced: int) -> bytes:
-    """Encode a record that will be written at ``offset`` in segment ``number``."""
     return _RECORD_HEADER.pack(len(data), _crc(number, offset, index, term, synced, data), index, term, synced) + data
 
 
@@ -89,8 +88,7 @@ def _crc(number: int, offset: int, index: int, term: int, synced: int, data: byt
 
 
 def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0) -> SegmentRecord | None:
-    """Decode the record at ``offset`` in segment ``number`` from ``raw[at:]``. Return None if it is incomplete, corrupt
-    or was written for another location."""
+    """Decode ``raw[at:]`` as the record at ``offset`` in segment ``number``; None if torn, corrupt or misplaced."""
     view = memoryview(raw)
     if at + RECORD_HEADER_BYTES > len(view):
         return None
@@ -107,7 +105,6 @@ def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0
 
 
 def read_record(fd: int, number: int, offset: int) -> SegmentRecord | None:
-    """Read and decode a record from an open segment. Return None if it is invalid."""
     raw = os.pread(fd, _FIRST_READ_BYTES, offset)
     length = int.from_bytes(raw[:4], "little")
     if len(raw) - RECORD_HEADER_BYTES < length <= ENTRY_DATA_BYTES_MAX:
@@ -156,11 +153,8 @@ def rewrite_records(fd: int, path: Path, start: int, end: int) -> None:
 
 
 def verify_segment(path: Path, last: int | None) -> int:
-    """Verify a segment up to the record at offset ``last`` (None: the whole file), bypassing the page cache. Return the
-    number of bytes verified.
-
-    Raises CorruptData with file and offset, FileNotFoundError if the segment was deleted, or another OSError.
-    """
+    """Verify a segment up to the record at offset ``last`` (None: all), bypassing the page cache; return the bytes
+    verified. Raises CorruptData with file and offset, FileNotFoundError if it was deleted, or another OSError."""
     with path.open("rb") as file:
         portability.drop_page_cache(file.fileno())
         if last is None:
@@ -179,7 +173,6 @@ def verify_segment(path: Path, last: int | None) -> int:
 
 
 def _read_bytes(path: Path, file: BinaryIO, size: int) -> bytes:
-    """Read ``size`` bytes, or fewer at the end of the file."""
     with guard_read(path, file.tell()):
         return file.read(size)
 

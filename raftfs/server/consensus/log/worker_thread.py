@@ -31,7 +31,6 @@ class WorkerThread:
         return result
 
     def close(self) -> None:
-        """Wait for all calls to finish, and stop the thread."""
         if self._thread.ident is not None:
             self._calls.put(None)
             self._thread.join()

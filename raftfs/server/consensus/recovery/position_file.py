@@ -60,7 +60,6 @@ class PositionFile:
         return stored.content if stored == _ChecksummedContent.from_content(stored.content) else _PositionsContent()
 
     def encode(self) -> bytes:
-        """Return the current content for ``write``."""
         return msgspec.json.encode(
             _ChecksummedContent.from_content(_PositionsContent(self.known.all(), self.known.rollback_ms))
         ).ljust(_FILE_BYTES)

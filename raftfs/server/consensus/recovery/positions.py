@@ -61,7 +61,6 @@ class KnownPositions:
         self.on_change()
 
     def merge(self, positions: Iterable[LogPosition]) -> None:
-        """Record the positions that another member reports."""
         for position in positions:
             if position.directory == self.own_key:
                 self.on_own_position(position)

@@ -106,7 +106,6 @@ class Rejoin:
 
     @property
     def stage(self) -> RejoinStage | None:
-        """The current stage, or None if this member is not rejoining."""
         return self._mark.stage
 
     @property
@@ -331,7 +330,6 @@ class Rejoin:
     # --- responses to other members' requests --------------------------------------------------------------------
 
     def receive_request(self, peer: str, message: m.RejoinQuestion) -> None:
-        """Respond to a rejoining member."""
         state = self._state
         last = state.last_index if state.is_leader else None
         commit = state.commit_index if state.leads_with_committed_term else None

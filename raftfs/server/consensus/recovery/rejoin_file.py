@@ -42,8 +42,7 @@ class RejoinRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class _ChecksummedRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The file's format. ``crc`` is the CRC32C of the content's JSON: a corrupt stage could let a member vote too
-    early."""
+    """The file's format. ``crc`` is the CRC32C of the content's JSON: a corrupt stage could allow a premature vote."""
 
     content: RejoinRecord
     crc: int

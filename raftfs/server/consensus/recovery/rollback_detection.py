@@ -37,7 +37,6 @@ class RollbackDetector:
         self.known_positions.prune(self._directories.values())
 
     def record_vote(self, peer: str) -> None:
-        """Record that ``peer`` has voted in the current term."""
         if (directory := self._directories.get(peer)) is not None:
             self.known_positions.advance(LogPosition(directory, self._state.term))
 

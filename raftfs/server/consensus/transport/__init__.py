@@ -1,3 +1,2 @@
-"""The network between members: the peer port, its handshake, and the connections for Raft messages and bulk requests.
-The handshake checks cluster, release compatibility, membership and data directory, and detects cloned members. Start
-reading at ``peer_port``."""
+"""The network between members: the peer port and its connections for Raft messages and bulk requests. The handshake
+checks cluster, release, membership and data directory, and detects clones. Start reading at ``peer_port``."""

@@ -34,8 +34,6 @@ class ProcessInstance(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LocalInstance:
-    """The instance id and uptime of this process."""
-
     def __init__(self) -> None:
         self._id, self._started_s = os.urandom(8).hex(), time.monotonic()
 

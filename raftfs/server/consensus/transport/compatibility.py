@@ -25,16 +25,12 @@ class SupportedVersions(msgspec.Struct, frozen=True):
 
 
 def local_versions(format: int = UNDECIDED) -> SupportedVersions:
-    """Return the versions that this release supports, with ``format`` as the active data format."""
     return SupportedVersions(PROTOCOL_VERSION_MIN, PROTOCOL_VERSION, FORMAT_VERSION_MIN, FORMAT_VERSION, format)
 
 
 def find_incompatibility(me: str, mine: SupportedVersions, other: str, theirs: SupportedVersions) -> str | None:
-    """Return why two members are incompatible and which one must be upgraded, or None if they are compatible.
-
-    The cluster's format is the newer of the two databases' formats: a database can lag behind the cluster, but is never
-    ahead of it.
-    """
+    """Return why two members are incompatible and which one must be upgraded, or None. The cluster's format is the
+    newer of the two databases' formats: a database can lag behind the cluster, but is never ahead of it."""
     if mine.protocol_min > theirs.protocol_max or theirs.protocol_min > mine.protocol_max:
         return (
             f"{me} supports peer protocol {_format_range(mine.protocol_min, mine.protocol_max)}, but {other} supports "

@@ -71,7 +71,6 @@ class PeerHello(msgspec.Struct, frozen=True):
     fresh: bool = False
     """whether that directory has no data yet"""
     instance: ProcessInstance | None = None
-    """the sender's process"""
     configuration_index: m.Count = 0
     receiver_uuid: str = ""
     """UUID of the receiver's data directory according to the sender's configuration at ``configuration_index``"""
@@ -142,12 +141,11 @@ class PeerCallbacks(msgspec.Struct):
 class PeerTransport:
     """This node's peer port and its connections to the other members.
 
-    ``roster`` lists the members to dial and to accept. ``listen`` is the ``host:port`` of the peer port. ``tls`` is
-    None for plain TCP; otherwise each handshake uses its current contexts, which must check host names (client) and
-    require certificates (server). ``redial_s`` is the initial and maximum reconnect backoff, which ends early if the
-    peer connects to this node. ``configured`` holds addresses from the configuration file. They are tried if the
-    roster's fail, so that members find each other after all addresses have changed; the handshake verifies the data
-    directory.
+    ``roster`` lists the members to dial and to accept. ``listen`` is the peer port's ``host:port``. ``tls`` is None for
+    plain TCP; otherwise each handshake uses its current contexts, which must check host names (client) and require
+    certificates (server). ``redial_s`` is the initial and maximum reconnect backoff, which ends early if the peer
+    connects to this node. ``configured`` holds the configuration file's addresses. They are tried if the roster's fail,
+    so that members find each other after all addresses have changed; the handshake verifies the data directory.
     """
 
     def __init__(
@@ -201,7 +199,6 @@ class PeerTransport:
         self._update_peers()
 
     def _update_peers(self) -> None:
-        """Connect to the members that are now in the roster, and disconnect from all others."""
         members = self._roster.other_members
         for peer in list(self._peers.values()):
             record = members.get(peer.id)
@@ -255,17 +252,14 @@ class PeerTransport:
         await asyncio.sleep(0)  # let the transports report that they are closed
 
     def connected(self, peer: str) -> bool:
-        """Return True if this node has a connection for Raft messages to ``peer``."""
         found = self._peers.get(peer)
         return found is not None and found.raft is not None
 
     def rejection_reason(self, peer: str) -> str | None:
-        """Return why either side rejected the last attempt to connect to ``peer``, or None."""
         found = self._peers.get(peer)
         return None if found is None else found.rejection
 
     def clone_host(self, peer: str) -> str | None:
-        """Return the host of a running clone of ``peer`` that this node rejects, or None."""
         found = self._peers.get(peer)
         return None if found is None else found.guard.clone_host
 
@@ -290,7 +284,6 @@ class PeerTransport:
         return max(2 * found.raft.window.size_bytes, _QUEUED_ENTRY_BYTES_MIN) - found.raft.queued_bytes
 
     def link_state(self, peer: str) -> LinkState:
-        """Return the progress of bulk transfers between this node and ``peer``."""
         found = self._peers.get(peer)
         if found is None or found.bulk is None:
             return LinkState()
@@ -299,7 +292,6 @@ class PeerTransport:
         )
 
     def outage_reason(self, peer: str) -> str | None:
-        """Return why this node has no connection to ``peer``, or None if it is connected."""
         found = self._peers.get(peer)
         if found is None or (found.raft is not None and found.bulk is not None):
             return None
@@ -350,7 +342,7 @@ class PeerTransport:
             self._awaiting_hello.remove(connection)
 
     def _on_admitted_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
-        """Handle the loss of an admitted incoming connection. Only the newest connection of a channel matters."""
+        """Only the loss of a channel's newest connection matters."""
         self._on_incoming_lost(connection)
         if peer.incoming.get(channel) is connection:
             del peer.incoming[channel]
@@ -358,7 +350,6 @@ class PeerTransport:
                 self.on.lost(peer.id)
 
     def _on_hello(self, connection: PacedConnection, frame: memoryview) -> None:
-        """Check the first frame of an incoming connection, and respond to it."""
         try:
             hello = msgspec.msgpack.decode(frame, type=PeerHello)
         except UNDECODABLE:

@@ -7,8 +7,7 @@ that connects under it. A disconnected learner's name can pass to an empty direc
 may merely have started before its disk was mounted.
 
 An empty node cannot know whether it had data before. It votes only if its log has a configuration, or if it is a
-*founder*: it has heard from all members of its bootstrap configuration, and all were empty. See
-docs/design/membership.md.
+*founder*: it has seen all members of its bootstrap configuration empty. See docs/design/membership.md.
 """
 
 from __future__ import annotations

@@ -101,8 +101,6 @@ class BulkClient:
 
 
 class BulkServer:
-    """Dispatches the requests of all incoming connections to their handlers."""
-
     def __init__(self) -> None:
         self.handlers: dict[str, RequestHandler] = {}
         self._tasks: set[asyncio.Task[None]] = set()

@@ -25,8 +25,6 @@ _log = logging.getLogger(__name__)
 
 
 class MissingTotals(NamedTuple):
-    """The number of missing chunks and their total size."""
-
     chunks: int
     bytes: int
 
@@ -47,8 +45,7 @@ class _MissingChunk(NamedTuple):
 
 
 class Backfill:
-    """Finds missing chunks and fetches them, in rounds. Handles the peer requests ``chunk.reclaim`` and
-    ``chunk.search``.
+    """Finds missing chunks and fetches them, in rounds. Serves ``chunk.reclaim`` and ``chunk.search`` to peers.
 
     The first round compares all chunk file names with the state. Later rounds follow the state's list of newly
     referenced chunks, and add local replicas that were found corrupt. A chunk is fetched only if it is missing in two
@@ -256,7 +253,6 @@ class Backfill:
         return [ref for ref, have in zip(refs, present, strict=True) if not have]
 
     async def _query_peers_for_lost(self) -> None:
-        """Query the members that have joined or reconnected for all lost chunks."""
         directories = self._replicas.peer_directories()
         if not self._lost_chunks:
             self._queried_peers, self._disconnected_peers = directories, set()

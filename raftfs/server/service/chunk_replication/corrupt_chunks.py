@@ -34,7 +34,6 @@ class CorruptChunkTracker:
         return f"<CorruptChunkTracker, {len(self._unrepaired_digests)} not repaired>"
 
     def record_corruption(self, digest: bytes) -> None:
-        """Record that a local replica is corrupt or missing, so that it is fetched from a peer."""
         self.counters.corrupt += 1
         self._unrepaired_digests.add(digest)
         lru_put(self.recent_corruptions, digest, None, limits.DAMAGES_SHOWN_MAX)

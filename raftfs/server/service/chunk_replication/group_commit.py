@@ -66,7 +66,6 @@ class GroupCommit:
         return group
 
     def close_group(self) -> None:
-        """Close the open group, so that its chunks are fsynced without waiting for more."""
         if self._open_group is not None:
             self._open_group.closed.set()
             self._open_group = None

@@ -77,7 +77,6 @@ class ChunkRequestHandlers:
         return b""
 
     async def _on_put_batch(self, peer: str, payload: memoryview) -> bytes:
-        """Like ``_on_put``, for several small chunks."""
         try:
             chunks = _chunks_decoder.decode(payload)
         except UNDECODABLE as error:

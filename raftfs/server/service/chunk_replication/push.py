@@ -35,8 +35,6 @@ class PushResult(msgspec.Struct, frozen=True, eq=False):
 
 
 class _Push(msgspec.Struct, eq=False):
-    """The state of one call to ``ChunkPusher.put``."""
-
     chunks: ChunksByDigest
     quorum: WriteQuorum
     retry: Callable[[], bool]  # whether to retry a peer after a failure

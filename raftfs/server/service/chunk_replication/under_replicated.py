@@ -40,7 +40,6 @@ class UnderReplicatedChunks:
         lru_put(self._chunks, digest, (length, until_s), limits.SHORT_CHUNKS_MAX)
 
     async def run_round(self) -> None:
-        """Check one page of the queue, and add replicas of the chunks that are still under-replicated."""
         now_s = asyncio.get_running_loop().time()
         due = takewhile(lambda digest: self._chunks[digest][1] <= now_s, self._chunks)
         page = [*islice(due, limits.BACKFILL_FETCH_CHUNKS)]

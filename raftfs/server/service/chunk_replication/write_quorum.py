@@ -106,7 +106,6 @@ class WriteQuorum:
         )
 
     def is_reachable_without(self, full: Collection[str]) -> bool:
-        """Return True if the members that are not ``full`` can form a quorum for every chunk."""
         return all(len(chunk.counted.difference(full)) >= chunk.size for chunk in self._chunks.values())
 
     def oldest_send_time_s(self) -> float:

@@ -18,8 +18,6 @@ log = logging.getLogger(__name__)
 
 
 class ClockMonitor:
-    """Periodically compares the local clock and, on the leader, the state's time with the cluster time."""
-
     def __init__(self, context: ServiceContext, cluster: ClusterView, proposer: Proposer) -> None:
         self._consensus, self._cluster, self._clock = context.consensus, cluster, context.clock
         self._reader, self._housekeeping, self._proposer = context.reader, context.housekeeping, proposer

@@ -62,7 +62,6 @@ def _is_needed_for_promotion(command: Command) -> bool:
 
 
 def _inline_bytes(command: Command) -> int:
-    """Return the number of file bytes embedded in a command."""
     if isinstance(command, commands.CommitFile | commands.Append):
         return len(command.data or b"")
     if isinstance(command, commands.PatchFile):
@@ -71,8 +70,6 @@ def _inline_bytes(command: Command) -> int:
 
 
 class DiskCapacity:
-    """Monitors the members' disks, and rejects writes or transfers the leadership when they are full."""
-
     def __init__(self, context: ServiceContext, cluster: ClusterView) -> None:
         self._space, self._consensus, self._cluster = context.space, context.consensus, cluster
         self._workers, self._clock = context.workers, context.clock

@@ -43,7 +43,6 @@ class FormatUpgrader:
         self._polling_since_s: float | None = None  # monotonic time of this leader's first status query
 
     async def run(self) -> None:
-        """Check the format periodically until the newest one is active."""
         present = UNDECIDED
         while present < self._newest_format:
             try:
@@ -56,7 +55,6 @@ class FormatUpgrader:
             await asyncio.sleep(limits.FORMING_POLL_S if present == UNDECIDED else limits.UPGRADE_POLL_S)
 
     async def run_round(self, present: int) -> None:
-        """Propose an upgrade from the active format ``present`` if all members support a newer one."""
         if present == self._newest_format or not self._consensus.is_leader:
             self._polling_since_s = None
             return

@@ -41,7 +41,6 @@ class _ConcurrentChange(Exception):
 
 
 def initial_configuration(members: Iterable[MemberConfig]) -> Configuration:
-    """Return a new cluster's Raft configuration, from the members in the configuration file."""
     return Configuration(tuple(MemberRecord(member.id, member.peer, member.url) for member in members))
 
 

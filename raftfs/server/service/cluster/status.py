@@ -67,8 +67,6 @@ _MEMBER_MODEL_FIELDS: Final = (
 
 
 class ClusterView:
-    """Reports the leader, each member's progress, and whether this node is ready for traffic."""
-
     def __init__(
         self, context: ServiceContext, backfill: Backfill, certificates: Sequence[Credentials],
         hashes: Callable[[], tuple[tuple[int, bytes], ...]],
@@ -147,7 +145,6 @@ class ClusterView:
         return ahead_ms if ahead_ms > limits.CLOCK_WRONG_MS else 0
 
     def node_report(self) -> models.NodeReport:
-        """Return this node's local information: its disk, readiness checks and certificates."""
         fsync_s = fsync.latencies.median_s()
         return models.NodeReport(
             id=self.node_id,
@@ -165,7 +162,6 @@ class ClusterView:
         )
 
     def owns_slots(self, member: str) -> bool:
-        """Return True if a placement table is active and assigns at least one slot to the member."""
         return any(member in owners for owners in self._reader.placement().slots)
 
     async def query_statuses(self) -> dict[str, NodeStatus | None]:
@@ -272,7 +268,6 @@ class ClusterView:
         )
 
     def _check_quorum_contact(self, quorum: bool) -> tuple[bool, str]:
-        """Return (passed, explanation) for the readiness check "quorum"."""
         contact_s = self._consensus.last_contact_s()
         limit_s = 2 * self._config.times.election_timeout_ms_max / 1000
         heard = "never" if contact_s is None else f"{contact_s:.1f} s ago"

@@ -15,10 +15,7 @@ BodySource: TypeAlias = bytes | AsyncIterator[bytes]
 
 class UploadBody:
     """A request body that carries a file's bytes from offset ``start``. ``length`` is its declared length, if known.
-
-    ``size`` and ``position`` are file offsets: where the body will end (None if unknown; at most ``size_max``), and how
-    far it has been read.
-    """
+    ``size`` (None if unknown; at most ``size_max``) is the file offset of its end, ``position`` of the next read."""
 
     def __init__(
         self, content: BodySource, length: int | None, *, start: int = 0, size_max: int = limits.FILE_BYTES_MAX
@@ -77,7 +74,6 @@ class UploadBody:
         return self.filled
 
     async def expect_end(self) -> None:
-        """Raise an error if any byte follows the declared length."""
         if not self.ended and (self._unread or await self._receive_piece()):
             self._advance_position(len(self._unread))
 

@@ -30,7 +30,6 @@ ChunkAtOffset = tuple[int, ChunkRef]
 
 
 Resend = Callable[[], Awaitable[PushResult]]
-"""A callback that sends a chunk to the members again."""
 
 
 class TooFewReplicas(Exception):

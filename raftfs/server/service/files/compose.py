@@ -1,7 +1,6 @@
 """Composition: builds a new file version from ranges of existing versions, staged uploads and new bytes.
 
-Overwriting a few bytes of a file produces patches, which need one command and no chunk. Any other file is assembled in
-an upload (``copy_ranges``).
+Small overwrites become patches (one command, no chunk). Any other file is assembled in an upload (``copy_ranges``).
 """
 
 from __future__ import annotations

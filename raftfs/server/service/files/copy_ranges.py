@@ -38,8 +38,6 @@ class SourceRange(msgspec.Struct, frozen=True):
 
 
 class RangeCopier:
-    """Reads byte ranges and copies them into uploads, on the leader."""
-
     def __init__(
         self, reader: Reader, proposer: Proposer, replicas: Replicas, sender: ChunkSender, repair: ContentRepair
     ) -> None:

@@ -28,8 +28,6 @@ _RESPONSE_DECODER: Final = msgspec.msgpack.Decoder(list[int])
 
 
 class LockService:
-    """Sets and lists file locks, and reports to delegates which of their files other clients are waiting for."""
-
     def __init__(self, context: ServiceContext, proposer: Proposer) -> None:
         self._reader, self._consensus, self._transport = context.reader, context.consensus, context.transport
         self._proposer, self._access = proposer, proposer.access
@@ -47,7 +45,7 @@ class LockService:
         return await self._proposer.write(command, write)
 
     async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
-        """Delegate the locks of a file, on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
+        """Runs on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
         self._proposer.require_leader()
         self._access.authorize(command)
         self._check_inode("writer", command.path, command.inode, revision)

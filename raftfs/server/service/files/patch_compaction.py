@@ -49,7 +49,6 @@ class PatchCompactor:
         self._last_seen_series = 0  # the newest series that the previous round saw
 
     def on_patch(self, path: str) -> None:
-        """Start a compaction if one is due after the file at this path was patched."""
         version = self._reader.open(path)
         patched = None if version is None else self._reader.patched_content(version.content)
         if (

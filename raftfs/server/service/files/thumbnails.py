@@ -27,8 +27,6 @@ _WORKER_ARGUMENTS: Final = (
 
 
 class Thumbnails:
-    """Generates thumbnails with limited concurrency, and keeps them in an LRU cache."""
-
     def __init__(self) -> None:
         # (inode, content revision) → the thumbnail, or the reason why there is none
         self._cache: OrderedDict[tuple[int, int], bytes | str] = OrderedDict()

@@ -508,7 +508,6 @@ def check_digest(algorithm: str, actual: bytes, declared: bytes) -> None:
 
 
 def _commit_key(name: str) -> str:
-    """Return the idempotency key with which a planned upload is committed."""
     return f"upload {name}"
 
 

@@ -99,11 +99,9 @@ class WatchRegistry:
         return await self._read_events(revision)
 
     def check_credentials(self, caller: Caller | None) -> None:
-        """Raise Unauthorized if the caller's token is no longer valid."""
         self._access.check_credentials(self._reader, caller)
 
     def has_leader_contact(self) -> bool:
-        """Return True if this node has recently heard from a leader, and therefore receives changes."""
         contact_s = self._consensus.last_contact_s()
         return (
             self._consensus.rejoin_reason is None and contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX

@@ -36,8 +36,6 @@ _decode_state_size = msgspec.msgpack.Decoder(_StateSize).decode
 
 
 def serve_snapshot_size(context: ServiceContext) -> None:
-    """Register the handler for the peer request ``snapshot.size``."""
-
     async def on_size(_peer: str, _payload: memoryview) -> bytes:
         if context.consensus.rejoin_reason is not None:
             raise Unavailable(context.consensus.rejoin_reason)
@@ -49,8 +47,6 @@ def serve_snapshot_size(context: ServiceContext) -> None:
 
 
 class PackEvictor:
-    """Decides whether a state snapshot can fit on this member's disk, and deletes the packs to free space for it."""
-
     def __init__(self, context: ServiceContext) -> None:
         self._node_id, self._database = context.config.id, context.config.data_dir / "state.db"
         self._consensus, self._transport, self._space = context.consensus, context.transport, context.space

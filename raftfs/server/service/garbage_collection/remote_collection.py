@@ -15,8 +15,6 @@ from raftfs.server.service.context import ServiceContext
 
 
 class RemoteCollector:
-    """Deletes the chunks that the leader's state does not reference, and serves ``chunk.referenced`` to peers."""
-
     def __init__(self, context: ServiceContext, store: ChunkStore, cluster: ClusterView) -> None:
         self._consensus, self._transport, self._space = context.consensus, context.transport, context.space
         self._thread, self._store, self._cluster = context.housekeeping, store, cluster

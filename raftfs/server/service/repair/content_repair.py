@@ -83,8 +83,7 @@ class ContentRepair:
     # --- reads ---------------------------------------------------------------------------------------------------
 
     async def read_with_repair(self, read: Callable[[], Awaitable[T]], what: str, lost: set[int] | None = None) -> T:
-        """Return the result of ``read``, repairing any corrupt contents that it hits. ``what`` names the data in
-        errors.
+        """Return the result of ``read``, repairing any corrupt contents that it hits. Errors call the data ``what``.
 
         Raise CorruptData if no member has an intact replica, unless ``lost`` is given: such contents are then added to
         it, and ``read`` must skip them. Raise ChunkUnavailable if a member may have a replica but none was received.
@@ -132,7 +131,6 @@ class ContentRepair:
     # --- background work -----------------------------------------------------------------------------------------
 
     def record_corruption(self, corruption: CorruptContent) -> None:
-        """Queue a corrupt content for the next round."""
         if corruption.content in self._unrepaired:
             return
         if len(self._unrepaired) >= limits.UNREPAIRED_CONTENTS_MAX:
@@ -251,7 +249,6 @@ class ContentRepair:
     # --- reports -------------------------------------------------------------------------------------------------
 
     async def _log_affected_files(self) -> None:
-        """Look up and log the files of the contents whose repair has failed for the first time."""
         new = {content: one for content, one in self._unrepaired.items() if one.is_tried and one.files is None}
         if not new:
             return

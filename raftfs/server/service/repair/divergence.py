@@ -20,8 +20,6 @@ log = logging.getLogger(__name__)
 
 
 class StateComparison(NamedTuple):
-    """The result of comparing a member's state hashes with those of the other members."""
-
     # The members of a majority that agrees on a different state; empty if this member's state may be correct.
     opposing_majority: tuple[str, ...] = ()
     disputed_with: tuple[str, ...] = ()  # members with a different state, where no majority decides

@@ -77,8 +77,6 @@ def request_scrub_at_startup(data_dir: Path, now_ms: int) -> None:
 
 
 class Scrub:
-    """Reads all of this node's data once per period, and triggers the repair of any corruption."""
-
     def __init__(
         self, context: ServiceContext, replicas: Replicas, backfill: Backfill, snapshots: StateSnapshotFetcher,
         repair: ContentRepair, cluster: ClusterView, proposer: Proposer,
@@ -251,8 +249,7 @@ class Scrub:
         return None
 
     async def _fetch_or_correct_state(self, error: CorruptData) -> str:
-        """Fetch a state snapshot or, if no member can provide one, try to correct the corruption in place. Return the
-        member that had the correct data."""
+        """Fetch a state snapshot, or else correct the corruption in place. Return the member with the correct data."""
         copying = self._background.spawn(
             self._snapshot_fetcher.fetch_replacement(self._intact_voters), "copy of the state"
         )

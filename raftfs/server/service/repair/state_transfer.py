@@ -37,8 +37,6 @@ log = logging.getLogger(__name__)
 
 
 class _SnapshotInfo(msgspec.Struct, frozen=True, array_like=True):
-    """The metadata of a state snapshot that other members can fetch."""
-
     number: int  # sequence number on the providing node
     index: int  # index and term of the last applied entry
     term: int
@@ -100,8 +98,7 @@ class StateSnapshotSource:
         return f"<StateSnapshotSource, {self._snapshot}, for {sorted(self._recipients)}>"
 
     async def _on_open(self, peer: str, payload: memoryview) -> bytes:
-        """Respond with the snapshot's metadata, or with ``_NOT_READY`` after a while: creating a large snapshot can
-        outlast any fixed timeout."""
+        """Respond with the snapshot's metadata, or ``_NOT_READY`` after a while: creation can outlast any timeout."""
         opening = self._open_tasks.get(peer)
         if opening is None:
             opening = self._open_tasks[peer] = self._background.spawn(
@@ -183,7 +180,6 @@ class StateSnapshotSource:
         return await self._workers.run(_read_piece, self._directory / f"{piece.number}.db", piece.offset)
 
     async def _delete_when_idle(self, number: int) -> None:
-        """Delete the snapshot once no member has requested it for SNAPSHOT_IDLE_S_MAX."""
         while self._snapshot is not None and self._snapshot.number == number:
             idle_s = self._clock.monotonic() - self._last_request_s
             for (
@@ -352,14 +348,12 @@ class StateSnapshotFetcher:
 
 
 def write_ready_file(path: Path, index: int, term: int, digest: bytes, *, renews: bool = False) -> None:
-    """Durably record in the file ``path`` that the snapshot next to it is complete and verified."""
     fsync.write_durably(path, msgspec.json.encode(_ReadyFile(index, term, digest, renews)))
 
 
 def install_state_snapshot(data_dir: Path) -> bool:
-    """Replace the state and the log with a fetched snapshot, and return True if there was one. Call this at startup,
-    before anything is opened. Every step is idempotent and ``ready.json`` is deleted last, so an installation that a
-    crash interrupted is resumed."""
+    """Replace the state and the log with a fetched snapshot; return True if there was one. Call at startup, before
+    anything is opened. Resumes after a crash: every step is idempotent, and ``ready.json`` is deleted last."""
     directory = data_dir / "snapshot"
     ready = _load_ready_file(directory)
     if ready is None:

@@ -19,7 +19,6 @@ from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 SHARES_SINCE: Final = COMMANDS_SINCE[ShareCreate]
-"""The data format in which the table was added."""
 
 _COLUMNS: Final = "id, name, path, digest, password, maker, created_ms, expires_at_ms, revision"
 
@@ -68,7 +67,6 @@ def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
 
 
 def _contents_revision(db: sqlite3.Connection, path: str) -> int | None:
-    """Return the revision at which the file at ``path`` got its contents; None if there is no file."""
     found = namespace.find(db, path)
     return None if found is None or found.is_directory else namespace.to_stat(path, found).contents_revision
 
@@ -117,7 +115,6 @@ class Shares:
         return Result(Code.OK, self._meta.revision)
 
     def _expiry_ms(self, command: ShareCreate) -> int | None:
-        """Return when a new share expires; None for never."""
         ends = [] if command.expires_ms is None else [self._meta.clock_ms + command.expires_ms]
         if self._meta.format >= OWNERS_SINCE:
             query = "SELECT expires_at_ms FROM token WHERE id = ? AND expires_at_ms IS NOT NULL"

@@ -17,7 +17,6 @@ from raftfs.server.state.rules import Rules
 from raftfs.server.state.storage.schema import StateMeta
 
 PLACEMENT_SINCE: Final = COMMANDS_SINCE[SetPlacement]
-"""The data format in which the table was added."""
 
 FULL_REPLICATION: Final = Placement()
 """The placement in effect while there is no table."""

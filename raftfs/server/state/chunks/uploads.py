@@ -47,8 +47,7 @@ def find_upload(db: sqlite3.Connection, name: str) -> UploadState | None:
 
 
 def list_uploads(db: sqlite3.Connection, path: str, prefix: str, after: str, limit: int) -> list[UploadState]:
-    """Return up to ``limit`` uploads at or below ``path`` whose names start with ``prefix`` and sort after ``after``,
-    ordered by name."""
+    """Return a page of the uploads at or below ``path`` whose names start with ``prefix``, sorted by name."""
     above = "" if path == paths.ROOT else path
     found = db.execute(
         f"{_SELECT_UPLOAD} WHERE name > ? AND name >= ? AND name < ? AND (path = ? OR substr(path, 1, ?) = ?)"
@@ -224,7 +223,6 @@ class Uploads:
         return found.fetchone() is not None
 
     def add_chunk_reference(self, chunk: ChunkRef) -> None:
-        """Increment a chunk's reference count, inserting its row on the first reference."""
         held = self._db.execute("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", (chunk.digest,))
         if held.rowcount == 0:
             self._meta.last_chunk += 1

@@ -22,7 +22,6 @@ from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 ERASURE_SINCE: Final = COMMANDS_SINCE[Erase]
-"""The data format in which the tables were added."""
 
 _IN_SNAPSHOT: Final = (
     "EXISTS (SELECT 1 FROM snapshot s WHERE s.revision >= q.revision AND s.revision < q.until AND s.name NOT LIKE '/%')"
@@ -109,8 +108,6 @@ def without_metadata(result: Result) -> Result:
 
 
 class Erasure:
-    """Applies ``TruncateContent``, ``ReplaceChunk`` and ``Erase``."""
-
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, contents: ContentRefCounts, uploads: Uploads) -> None:
         self._db, self._meta, self._contents, self._uploads = db, meta, contents, uploads
 

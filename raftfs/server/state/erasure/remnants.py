@@ -130,5 +130,4 @@ def _has_ended_with_metadata(db: sqlite3.Connection, upload: UploadState) -> boo
 
 
 def has_freed_contents(db: sqlite3.Connection) -> bool:
-    """Return True if deleted contents still have pieces or patches."""
     return db.execute("SELECT 1 FROM content_freed").fetchone() is not None

@@ -147,7 +147,6 @@ class Appends:
         return content
 
     def compact(self, command: CompactAppends) -> Result:
-        """Replace inline bytes of a content with a chunk that holds the same bytes."""
         chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
         self._uploads.check_chunk(chunk)
         self._uploads.placement.check_replicas(command.held_by)

@@ -86,7 +86,6 @@ class Quotas:
         return load_usage(self._db, inode).plus(self._changes.get(inode, NO_USAGE))
 
     def add(self, chain: Sequence[int], amount: Usage) -> None:
-        """Add ``amount`` to the usage of each directory in ``chain``."""
         files, size = amount
         for inode in chain:
             before = self._changes.get(inode, NO_USAGE)

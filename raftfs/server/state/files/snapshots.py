@@ -27,7 +27,6 @@ def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
 
 
 def load_read_holds(db: sqlite3.Connection) -> set[str]:
-    """Return the names of the snapshots that protect slow reads."""
     return {name for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{READ_HOLD_PREFIX}*",))}
 
 

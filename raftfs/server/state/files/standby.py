@@ -31,7 +31,6 @@ from raftfs.server.state.storage.schema import StateMeta
 from raftfs.server.state.storage.timelines import TIMELINES_SINCE
 
 STANDBY_SINCE: Final = COMMANDS_SINCE[ReportLag]
-"""The data format in which the tables were added."""
 
 FORGET_ADVICE: Final = ". To delete an old version here, an administrator can use --forget with --as-replicator"
 """Appended to the rejection of ``Forget`` on a standby, because ``Forget`` at the source is not replicated."""
@@ -93,14 +92,11 @@ def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool =
 
 
 class StandbyState:
-    """Updates the standby marker and the lag reports, and rejects client writes to replicated paths."""
-
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
         self.reload()
 
     def reload(self) -> None:
-        """Reload the standby marker after it was changed or rolled back."""
         self._stored = load_marker(self._db) if self._meta.format >= STANDBY_SINCE else None
         self.is_read_only = self._stored is not None and is_read_only(self._db, self._stored.marker)
         self._is_hidden = self.is_read_only and shown_revision(self._db) is not None

@@ -94,7 +94,6 @@ class Transactions:
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} is a {kind}")
 
     def _roll_back(self, before: StateMeta) -> None:
-        """Roll back all operations so far, in the database and in all caches."""
         self._rows.discard()
         self._db.execute("ROLLBACK TO before_operations")
         self._db.execute("RELEASE before_operations")

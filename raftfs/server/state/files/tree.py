@@ -107,7 +107,6 @@ class Tree:
         return self.commit(command, self.check_commit(command), self.take_content(command))
 
     def check_commit(self, command: CommitFile) -> ResolvedPath:
-        """Validate a write against the current tree, and return its resolved path."""
         _reject_root(command.path)
         resolved = self.resolve(command.path, command.parents)
         old = resolved.present
@@ -211,7 +210,6 @@ class Tree:
         return self.add_inline_content(command.data)
 
     def add_inline_content(self, data: bytes) -> int:
-        """Store a small content and return its id."""
         content = self.meta.next_content()
         self._rows.add("content", (content, self.contents.packs.add(content, data)))
         return content
@@ -369,7 +367,6 @@ def require_existing(path: str, present: VersionRow | None) -> VersionRow:
 
 
 def check_match(path: str, present: VersionRow | None, revision: int) -> None:
-    """Reject the command unless the entry at ``path`` has this ``revision``."""
     if present is None:
         raise Rejected(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
     if present.rev_from != revision:

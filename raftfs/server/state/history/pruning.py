@@ -136,8 +136,6 @@ class Pruner:
 
 
 class _PruneStep:
-    """The work of one ``Prune`` command."""
-
     def __init__(
         self, db: sqlite3.Connection, version: int, contents: ContentRefCounts, quotas: Quotas, rules: Rules
     ) -> None:
@@ -224,7 +222,6 @@ class _PruneStep:
             self.rows_done += 1
 
     def _is_in_snapshot(self, rev_from: int, rev_to: int) -> bool:
-        """Return True if there is a snapshot of a revision in [``rev_from``, ``rev_to``)."""
         at = bisect_left(self._snapshot_revisions, rev_from)
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 

@@ -14,7 +14,6 @@ from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.locking.lock_keys import parse_lock_key
 
 DELEGATIONS_SINCE: Final = COMMANDS_SINCE[Delegate]
-"""The data format in which the table was added."""
 
 _SELECT_ACTIVE: Final = (
     "SELECT path, token, number, holder FROM delegation JOIN lease USING (token) WHERE expires_at_ms > ?"

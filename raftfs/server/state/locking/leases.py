@@ -44,7 +44,6 @@ class Leases:
         self._meta = meta
 
     def extend_all(self, ms: int) -> None:
-        """Extend all leases that have not expired."""
         self._db.execute(
             "UPDATE lease SET expires_at_ms = expires_at_ms + ? WHERE expires_at_ms > ?", (ms, self._meta.clock_ms)
         )

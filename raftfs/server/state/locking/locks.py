@@ -1,6 +1,5 @@
-"""Advisory POSIX-style byte-range locks: one writer or many readers. A lock belongs to a lease and ends with it, so
-that a crashed program leaves no lock behind. Clients that do not request locks can still read and write the file, which
-need not even exist."""
+"""Advisory POSIX-style byte-range locks: one writer or many readers. A lock ends with its lease, so a crashed program
+leaves none behind. Clients that request no locks can still read and write the file, which need not even exist."""
 
 from __future__ import annotations
 
@@ -16,7 +15,6 @@ from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage.schema import INTEGER_MAX, StateMeta
 
 LOCKS_SINCE: Final = COMMANDS_SINCE[LockSet]
-"""The data format in which the table was added."""
 
 _KINDS: Final = ("none", "read", "write")
 _COLUMNS: Final = "start, stop, is_write, lock.token, owner, lease.name, lease.holder"
@@ -123,7 +121,6 @@ class Locks:
         return Rejected(Code.LEASE_HELD, f"{holder} has locked bytes {lock.start} to {lock.stop} of {path}")
 
     def _delete_expired(self, table: str) -> None:
-        """Delete the rows whose leases have expired or were released."""
         self._db.execute(
             f"DELETE FROM {table} WHERE token NOT IN (SELECT token FROM lease WHERE expires_at_ms > ?)",
             (self._meta.clock_ms,),

@@ -1,3 +1,2 @@
 """The paginated queries behind ``Reader``: directory listings, glob matching, the version history of paths, deleted
-entries, watch events, the export for backups, and the reverse lookup from chunks to files. Start reading at
-``listing``."""
+entries, watch events, the export for backups, and the lookup of files by chunk. Start reading at ``listing``."""

@@ -1,7 +1,6 @@
 """Finds the files, old versions and uploads that use given chunks or contents, to show an operator what a loss affects.
 
-No index leads from chunks back to paths, so this scans whole tables, once per directory level. It is meant for a
-stopped node.
+No index leads from chunks to paths, so this scans whole tables, once per directory level. Meant for a stopped node.
 """
 
 from __future__ import annotations

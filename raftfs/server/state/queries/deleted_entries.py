@@ -17,7 +17,6 @@ from raftfs.server.state.storage.cancellation import check_cancelled
 from raftfs.server.state.storage.schema import INTEGER_MAX
 
 REMOVALS_SINCE: Final = COMMANDS_SINCE[SetClock]
-"""The first data format with the table ``removal``."""
 
 
 def list_deleted_entries(
@@ -36,9 +35,8 @@ def list_deleted_entries(
 
 
 def _past_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
-    """Yield each past name in a directory, and whether its last entry was deleted and the name is still unused. Skip
-    names from when the directory had another path: they are not part of this path's history, and a page that ended at
-    such a name would leak it."""
+    """Yield each past name in a directory, and whether it was deleted and is still unused. Skip names from when the
+    directory had another path: they are not in this path's history, and a page that ended at one would leak it."""
     bindings = (
         [binding for binding in name_bindings(db, path) if binding and binding.inode == directory]
         if path != paths.ROOT

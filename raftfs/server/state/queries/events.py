@@ -156,15 +156,12 @@ def read_events(db: sqlite3.Connection, since: int, current: int) -> list[Event]
 
 
 def stored_events(db: sqlite3.Connection) -> Iterator[Event]:
-    """Yield all retained events, oldest first."""
     with closing(db.execute("SELECT revision, since, time_ms, changes FROM event ORDER BY revision")) as rows:
         for revision, since, time_ms, changes in rows:
             yield Event(revision, since, time_ms, _decode(changes))
 
 
 class EventLog:
-    """Appends to the ``event`` table and prunes it."""
-
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, rows: InsertBuffer) -> None:
         self._db, self._meta, self._rows = db, meta, rows
         self.reset_cache()

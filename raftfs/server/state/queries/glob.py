@@ -35,7 +35,6 @@ class Glob:
 
     @property
     def depth(self) -> int:
-        """The number of components in the pattern."""
         return len(self._parts)
 
     def start(self) -> frozenset[int]:

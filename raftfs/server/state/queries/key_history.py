@@ -52,7 +52,6 @@ class _HistoricalTree:
         self._directories: list[list[_InodeSpan]] = []  # indexed by synthetic number
 
     def add_directory(self, spans: list[_InodeSpan]) -> VersionRow:
-        """Return a new synthetic directory that represents all of ``spans``."""
         self._directories.append(spans)
         return _DIRECTORY_STUB._replace(inode=len(self._directories) - 1)
 

@@ -294,8 +294,7 @@ class KeyWalk:
         self._tree, self._recursive = tree, recursive
 
     def entries(self, directory: int, prefix: str, after: str) -> Iterator[tuple[str, VersionRow]]:
-        """Yield (key, version) for each entry after the key ``after``, which need not exist. ``prefix`` restricts the
-        keys and must not contain a slash."""
+        """Yield (key, version) for keys with ``prefix`` (no slashes) after the key ``after``, which need not exist."""
         stack = self._rebuild_stack(directory, prefix, after)
         while stack:
             level = stack[-1]

@@ -1,8 +1,7 @@
 """The history of a path: all versions of the files and directories that were ever there, newest first.
 
 A path refers to different inodes over time, because any of its ancestors may have been replaced or moved. So each
-component is looked up once for each *binding* of its parent: a range of revisions in which a path referred to one
-inode.
+component is looked up once per *binding* of its parent: a range of revisions in which a path referred to one inode.
 """
 
 from __future__ import annotations
@@ -38,8 +37,7 @@ class NameBinding(NamedTuple):
 
 class PastVersion(msgspec.Struct, frozen=True):
     """A version that was at a path during the revisions [``since``, ``until``); ``until`` is None if it is current.
-    ``ended_ms``: the time of ``until``. ``removed``: it ended by deletion, not replacement. ``at``: a revision at which
-    it can be read."""
+    ``ended_ms``: the time of ``until``. ``removed``: it was deleted, not replaced. ``at``: a revision to read it at."""
 
     stat: Stat
     since: int
@@ -132,7 +130,6 @@ def _bindings_of(db: sqlite3.Connection, name: str, directory: NameBinding) -> I
 
 
 def _clip_binding(binding: NameBinding, outer: NameBinding) -> NameBinding:
-    """Return the part of a binding that lies within ``outer``."""
     since = max(binding.since, outer.since)
     if binding.until <= outer.until:
         return binding._replace(since=since)
@@ -213,8 +210,7 @@ class PathHistory:
             return False
 
     def _last_readable_revision(self, since: int, until: int) -> int | None:
-        """Return the last readable revision in [since, until), or None if none of them was ever visible, or all are
-        pruned or about to be."""
+        """Return the last revision in [since, until) that was ever visible and is not pruned or about to be, if any."""
         last = self._current if until > self._current else last_visible_before(self._db, until)
         if last >= self._oldest_revision:
             return last if last >= since else None

@@ -44,7 +44,6 @@ class InsertBuffer:
         self._clear_lookups()
 
     def discard(self) -> None:
-        """Drop the buffered rows, because their commands were rolled back."""
         for rows in self._rows.values():
             rows.clear()
         self._clear_lookups()

@@ -15,8 +15,6 @@ from raftfs.server.state.storage.patches import PatchedContent, find_patched, su
 
 
 class ContentRefCounts:
-    """Counts the versions that reference each content, and deletes unreferenced contents."""
-
     def __init__(self, db: sqlite3.Connection, packs: PackWriter) -> None:
         self._db = db
         self.packs = packs

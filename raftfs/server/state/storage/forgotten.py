@@ -15,7 +15,6 @@ from raftfs.server.state.commands import Forget
 from raftfs.server.state.formats import COMMANDS_SINCE
 
 FORGOTTEN_SINCE: Final = COMMANDS_SINCE[Forget]
-"""The first data format with the ``forgotten`` table."""
 
 
 def has_forgotten_rows(db: sqlite3.Connection) -> bool:

@@ -27,8 +27,6 @@ def load_stored_result(db: sqlite3.Connection, key: str) -> tuple[bytes, Result]
 
 
 class IdempotencyStore:
-    """Stores, replays and prunes the results of commands that have an idempotency key."""
-
     def __init__(self, db: sqlite3.Connection, meta: StateMeta, rows: InsertBuffer) -> None:
         self._db, self._meta, self._rows = db, meta, rows
         self.reset_cache()
@@ -68,8 +66,7 @@ class IdempotencyStore:
 
     def prune(self) -> None:
         """Delete all results beyond the maximum count, and a bounded number of expired ones. Called once per entry. The
-        newest results stay regardless of age: a clock that jumps a day ahead would expire all of them while clients may
-        still retry."""
+        newest stay regardless of age: a forward clock step would expire them all while clients may still retry."""
         rules, last = self._meta.rules, self._meta.last_outcome
         if not last:
             return

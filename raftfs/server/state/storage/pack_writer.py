@@ -128,7 +128,6 @@ class PackWriter(PackReader):
         return self._packs[-1].number
 
     def start_new_pack(self) -> int:
-        """Direct further contents to a new pack, and return its number."""
         self._packs.append(_PendingPack(self._packs[-1].number + 1))
         return self._packs[-1].number
 
@@ -137,7 +136,6 @@ class PackWriter(PackReader):
         self._db.execute("INSERT INTO pack VALUES (?, 0, 0, 0, 0)", (self.start_new_pack(),))
 
     def savepoint(self) -> Counter[int]:
-        """Return a savepoint for ``roll_back_to``."""
         return self._live_deltas.copy()
 
     def roll_back_to(self, savepoint: Counter[int]) -> None:

@@ -28,7 +28,6 @@ from raftfs.errors import CorruptData
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, sidecar_path
 
 PACKS_SINCE: Final = 4
-"""The first data format with the ``pack`` table."""
 
 _CHECKSUM: Final = struct.Struct("<I")
 _CONTENT_ID: Final = struct.Struct("<Q")
@@ -59,7 +58,6 @@ class PackLocation(NamedTuple):
 
 
 def encode_location(number: int, offset: int, length: int) -> int:
-    """Encode a ``PackLocation`` as the integer that is stored in a ``content`` row."""
     return (number << _OFFSET_BITS | offset // _ALIGNMENT) << _LENGTH_BITS | length
 
 
@@ -170,7 +168,6 @@ class PackReader:
         return data
 
     def missing_content_error(self, content: int, stored: int) -> CorruptContent:
-        """Return the error for a content whose location is ``NO_PACK``."""
         detail = f"content {content} is missing from {self.directory}, because it was copied from corrupt data"
         return CorruptContent.at_location(detail, content, PackLocation.decode(stored))
 
@@ -179,8 +176,7 @@ class PackReader:
 
     @contextmanager
     def tolerating_corruption(self) -> Iterator[list[CorruptContent]]:
-        """Make ``read`` return zeros for a corrupt content, and no bytes for a placeholder. Yield the list in which
-        their errors are collected."""
+        """Make ``read`` return zeros for a corrupt content and b"" for a placeholder. Yield a list of their errors."""
         self._tolerated_errors = found = list[CorruptContent]()
         try:
             yield found
@@ -273,7 +269,6 @@ def read_parts(path: Path, start: int, stop: int) -> Iterator[tuple[int, bytes]]
 
 
 def truncate_pack(path: Path, size: int) -> None:
-    """Shorten a pack to ``size`` bytes if it is longer."""
     with suppress(FileNotFoundError):
         if path.stat().st_size > size:
             os.truncate(path, size)

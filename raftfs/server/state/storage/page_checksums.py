@@ -50,8 +50,6 @@ _PAGES_PER_READ: Final = 256
 
 
 class CorruptPage(CorruptData):
-    """A page of an open database does not match its checksum."""
-
     page = 0
 
 
@@ -182,7 +180,6 @@ class PageChecksums:
         return False
 
     def read(self, first: int, count: int) -> tuple[int, ...]:
-        """Return the stored checksums of ``count`` pages, from page ``first`` on."""
         with self.path.open("rb") as file:
             return _read_checksums(file, first, count)
 

@@ -20,7 +20,6 @@ from raftfs.server.state.storage.packs import StateConnection
 from raftfs.server.state.storage.pieces import Piece, content_size, read_pieces, whole_chunks
 
 PATCHES_SINCE: Final = COMMANDS_SINCE[PatchFile]
-"""The first data format with the tables for patches."""
 
 PATCH_ROW_BYTES_MAX: Final = RULES[PATCHES_SINCE].inline_bytes_max
 """A longer patch is split into several rows, which bounds how far back a search for overlapping patches must look."""
@@ -33,8 +32,7 @@ _OVERLAPPING_SQL: Final = (
 
 class PatchedContent(NamedTuple):
     """A patched content and its series. ``newest``: the only content of the series that may get more patches, if any.
-    ``patches``, ``bytes``, ``chunks``: the series' number of patches, their total length, and the number of chunks that
-    they touch."""
+    ``patches``, ``bytes``, ``chunks``: the series' patch count, total patch length, and number of touched chunks."""
 
     content: int
     last: int
@@ -56,7 +54,6 @@ def supports_patches(db: sqlite3.Connection) -> bool:
 
 
 def find_patched(db: sqlite3.Connection, content: int) -> PatchedContent | None:
-    """Return the patch state of a content, or None if it has no patches."""
     if not supports_patches(db):
         return None
     row = db.execute(

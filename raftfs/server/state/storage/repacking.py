@@ -32,8 +32,6 @@ _IN_ROWS_SQL: Final = (
 
 
 class DiskPressure(Enum):
-    """How short of free space the disk is."""
-
     NONE = auto()
     LOW = auto()
     FULL = auto()

@@ -28,7 +28,6 @@ def last_visible_before(db: sqlite3.Connection, revision: int) -> int:
 
 
 def span_start(db: sqlite3.Connection, revision: int) -> int:
-    """Return the first revision of the command that used ``revision``."""
     row = db.execute(
         "SELECT first, last FROM jump WHERE first <= ? ORDER BY first DESC LIMIT 1", (revision,)
     ).fetchone()

@@ -285,9 +285,8 @@ def _verify_pages(path: Path, sums: PageChecksums) -> None:
 
 
 def wal_references_lost_bytes(path: Path) -> bool:
-    """Return True if the WAL references pack bytes that a power failure lost before they were synced. No part of such a
-    WAL was checkpointed, so it can be deleted. Other corruption in packs affects individual contents, which the running
-    node repairs."""
+    """Return True if the WAL references unsynced pack bytes that a power failure lost. Such a WAL was never
+    checkpointed and can be deleted. Other pack corruption affects single contents, which the running node repairs."""
     sums = PageChecksums(path)
     if not sums.path.exists() or sums.is_empty() or not sidecar_path(path, "-wal").exists():
         return False  # packs are used only after the first checkpoint
@@ -461,7 +460,6 @@ def _prepare_writer(db: sqlite3.Connection, version: int) -> None:
 
 
 def reject_newer_format(path: Path, version: int) -> None:
-    """Raise DataTooNew if ``version``, the format of the database at ``path``, is too new for this release."""
     if version > FORMAT_VERSION:
         raise DataTooNew(
             f"{path} has data format {version}, but this release supports formats up to {FORMAT_VERSION}: install a "

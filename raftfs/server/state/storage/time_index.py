@@ -16,7 +16,6 @@ from raftfs.server.state.formats import COMMANDS_SINCE
 from raftfs.server.state.rules import Rules
 
 MINUTES_SINCE: Final = COMMANDS_SINCE[SetClock]
-"""The first data format with the table ``minute``."""
 
 _MINUTE_MS: Final = 60_000
 

@@ -17,7 +17,6 @@ from typing import Final
 from raftfs.server.state.storage.schema import StateMeta
 
 TIMELINES_SINCE: Final = 5
-"""The first data format with the table ``timeline``."""
 
 _ID_BYTES: Final = 16
 _ENDED_TERM: Final = -1  # stored in place of a term: the next change starts a new timeline
@@ -37,14 +36,11 @@ def load_identity(db: sqlite3.Connection) -> str | None:
 
 
 class Timelines:
-    """Starts, ends and prunes the timelines in the ``timeline`` table."""
-
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
         self._current_term: int | None = None  # cached so that a write needs no query
 
     def reset_cache(self) -> None:
-        """Drop the cached term, because an entry was rolled back."""
         self._current_term = None
 
     def end_current(self) -> None:
