@@ -127,8 +127,6 @@ async def create_tar_file(
 
 @dataclass(frozen=True, slots=True)
 class _MissingChunk:
-    """A chunk that the backup target does not have yet."""
-
     digest: str
     length: int
     path: str  # a file that contains the chunk
@@ -151,8 +149,7 @@ class _BackupRun:
         self._new_objects = self._new_bytes = 0
 
     async def run(self, cluster_id: str, file: BinaryIO, earlier: list[HeaderLine]) -> Created:
-        """Write all data to the target and the manifest to ``file``. ``earlier`` is the result of
-        ``newest_headers``."""
+        """Write the data to the target and the manifest to ``file``. ``earlier`` comes from ``newest_headers``."""
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.bookmark()
             base = await find_base_backup(self._client, earlier)
@@ -229,7 +226,6 @@ class _BackupRun:
         await asyncio.to_thread(self._store_object, part.digest, data)
 
     async def _bundle_next_chunks(self, small: list[_MissingChunk]) -> None:
-        """Pop enough chunks from ``small`` to fill one bundle, then download and store them."""
         taken: list[_MissingChunk] = []
         size = 0
         while small and size < limits.BACKUP_BUNDLE_BYTES:

@@ -30,7 +30,6 @@ class BackupChunk(NamedTuple):
 
     @property
     def object_digest(self) -> str:
-        """The digest of the object that contains the chunk."""
         return self.bundle or self.digest
 
 
@@ -39,9 +38,8 @@ class _Line(msgspec.Struct, frozen=True, tag_field="type", omit_defaults=True):
 
 
 class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
-    """The first line of a manifest. ``created_ms`` is by the clock of the machine that ran the backup. For ``history``,
-    see ``Info``. ``bookmark`` is the store's revision and timeline just after ``revision`` was chosen; older releases
-    omit it."""
+    """The first line of a manifest. ``created_ms`` and ``history`` are as in ``Info``. ``bookmark`` is the store's
+    revision and timeline just after ``revision`` was chosen; older releases omit it."""
 
     format: int
     cluster_id: str
@@ -178,7 +176,6 @@ class ManifestWriter:
         self._file.write(data)
 
     def finish(self) -> None:
-        """Write the buffered lines and the trailer."""
         self.flush()
         self._file.write(encode_line(TrailerLine(self.files, self.directories, self.size, self._hash.hexdigest())))
 

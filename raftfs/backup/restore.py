@@ -174,7 +174,6 @@ class _RestoreRun:
         return cluster.revision
 
     async def _describe_conflict(self, pair: EntryPair, cluster: ClusterTree) -> str | None:
-        """Return the reason why an existing entry prevents the restore, or None."""
         item, existing = pair.in_backup, pair.in_cluster
         if existing is None:
             return None
@@ -255,8 +254,7 @@ class _RestoreRun:
     # Verification
 
     async def _verify_tree(self, top: str, target: str) -> int:
-        """Compare the restored subtree with the backup, and return the revision at which they match. Raises
-        Conflict."""
+        """Return the revision at which the restored subtree matches the backup. Raises Conflict."""
         cluster = ClusterTree(self._client, target)
         mismatches: list[str] = []
         async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:

@@ -122,7 +122,6 @@ def verify(source: Source, moved: Callable[[int], object] | None = None) -> Repo
 
 
 def _check_manifest(source: Source, name: str, references: ObjectReferences, report: Report) -> None:
-    """Validate a manifest, and add the objects that it references to ``references``."""
     try:
         with source.open_manifest(name) as file:
             reader = manifest.ManifestReader(file, name)

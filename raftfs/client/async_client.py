@@ -363,6 +363,5 @@ class AsyncClient(TransferCalls):
 
 
 def _download_destination(local: StrPath, remote: str) -> Path:
-    """Return ``local``, or the path of the downloaded file inside ``local`` if that is a directory."""
     path = Path(local)
     return local_names.local_path(path, paths.split(remote)[1]) if path.is_dir() else path

@@ -182,8 +182,6 @@ _CERT_EXPIRY: Final = FindingKind(
 
 @dataclass(frozen=True, slots=True)
 class MemberProbe:
-    """The result of querying one member at its own URL."""
-
     id: str
     url: str
     status: ClusterStatus | None  # None if the member did not respond
@@ -213,7 +211,6 @@ class Diagnosis:
     probes: tuple[MemberProbe, ...]
 
     def as_json(self) -> dict[str, Any]:
-        """Return the output of ``raftfs doctor --json``."""
         members = [
             {
                 "id": view.id,
@@ -369,7 +366,6 @@ def _voters(status: ClusterStatus) -> list[Member]:
 
 
 def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterator[HealthProblem]:
-    """Report unresponsive members, wrong addresses and a lost quorum."""
     voters = {member.id for member in _voters(first)}
     up = {view.id for view in probes if view.status is not None} & voters
     majority = len(voters) // 2 + 1
@@ -451,7 +447,6 @@ def _unreachable_from(probes: list[MemberProbe]) -> dict[str, list[str]]:
 
 
 def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
-    """Return the errors that the responding members report for their connections to ``target``."""
     own = (member for view in probes if view.status for member in view.status.members if member.id == view.id)
     return [f"{one.id}: {reason}" for one in own if (reason := (one.cannot_connect or {}).get(target))]
 
@@ -590,7 +585,6 @@ def _check_clocks(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
 
 
 def _check_node(probe: MemberProbe) -> Iterator[HealthProblem]:
-    """Report problems with a member's disk, certificates and readiness."""
     report = probe.report
     if report is None:
         return

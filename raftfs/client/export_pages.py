@@ -30,8 +30,6 @@ class TreeEntry(msgspec.Struct):
 
 
 class TreePage(msgspec.Struct):
-    """The msgspec equivalent of ``raftfs.models.ExportPage``."""
-
     entries: list[TreeEntry]
     next: str | None
     revision: int

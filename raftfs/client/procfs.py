@@ -25,7 +25,6 @@ class Stat(NamedTuple):
 
     @classmethod
     def read(cls, pid: int) -> Self | None:
-        """Return the status of a process, or None if it does not exist."""
         if sys.platform == "darwin":
             state, parent, started = ask_ps(pid, "state=,ppid=,lstart=").split(maxsplit=2) or ("", "0", "")
             return cls(state[0], int(parent), 1, calendar.timegm(time.strptime(started))) if state else None

@@ -56,11 +56,9 @@ class Tally:
         return on_bytes
 
     def add_resumed_bytes(self, found_bytes: int) -> None:
-        """Record that the store already has ``found_bytes`` of a file that is being uploaded."""
         self._progress = replace(self._progress, resumed_bytes=self._progress.resumed_bytes + found_bytes)
 
     def add(self, path: str, step_bytes: int, step_files: int) -> None:
-        """Add transferred bytes and completed files to the total, and report it with ``path`` as the current file."""
         now = self._progress
         done_files = now.done_files + step_files
         self._progress = replace(now, path=path, done_bytes=now.done_bytes + step_bytes, done_files=done_files)

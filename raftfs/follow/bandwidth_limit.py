@@ -28,7 +28,6 @@ class BandwidthLimiter:
         self._rates, self._next_start_s = rates, 0.0
 
     async def wait(self, size: int) -> None:
-        """Sleep until ``size`` bytes may be transferred."""
         now = datetime.datetime.now().astimezone().time()
         if rates := [rate.bytes_per_s for rate in self._rates if rate.applies_at(now)]:
             now_s = asyncio.get_running_loop().time()

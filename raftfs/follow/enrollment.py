@@ -29,8 +29,6 @@ def origin_check_for(target: Standby) -> OriginCheck | None:
 
 
 class Enrollment:
-    """Sets up and verifies the replication of the paths ``roots`` from ``source`` to the standby ``target``."""
-
     def __init__(self, source: AsyncClient, target: Standby, roots: Sequence[str]) -> None:
         self._source, self._target, self._roots = source, target, [*roots]
         self.request = advice.FollowArgs.from_clients(source, target.client, roots)

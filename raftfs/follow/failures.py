@@ -28,7 +28,6 @@ _BACKOFF_DURATION_RATIO: Final = 20  # the backoff after a retry is at least thi
 
 
 def path_length_error(path: str) -> str | None:
-    """Return an explanation if the path is too long for a request, otherwise None."""
     if (size := len(path.encode())) <= limits.PATH_BYTES_MAX:
         return None
     return (
@@ -38,7 +37,6 @@ def path_length_error(path: str) -> str | None:
 
 
 def _nearest_valid_path(path: str) -> str:
-    """Return the path, or its nearest ancestor that is valid in a request."""
     if len(path) > limits.PATH_BYTES_MAX:
         path = paths.split(path[: limits.PATH_BYTES_MAX + 1])[0]
     while True:

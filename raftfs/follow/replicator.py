@@ -227,7 +227,6 @@ class Replicator:
             self._must_compare = True
 
     async def _watch(self, until: int | None) -> None:
-        """Watch the source, and apply the changes after the marker's revision."""
         reader, target = self._reader, self._target
         reached, saved_s, checked_s = target.marker.revision or 0, time.monotonic(), -math.inf
         ahead = feed.events_after(reader.source, reached, target.marker.time_ms, target.marker.timeline)

@@ -50,8 +50,6 @@ async def list_user_snapshots(source: AsyncClient) -> list[SnapshotEntry]:
 
 
 class SnapshotReplicator:
-    """Creates and deletes snapshots on the standby to match the source."""
-
     def __init__(self, reader: SourceReader, target: Standby) -> None:
         self._reader, self._target = reader, target
         self._handled: dict[str, SnapshotEntry] = {}  # the source's entries at the time they were handled

@@ -15,7 +15,6 @@ from raftfs.models.replication import Copied, FailedPath, FollowStatus, Marker, 
 
 
 async def read_status(client: AsyncClient) -> FollowStatus:
-    """Return a cluster's replication status: its standby marker, and its lag reports as a source and as a target."""
     try:
         return await client._fetch_json(Request("GET", "/v1/follow"), FollowStatus)
     except NoSuchRoute:

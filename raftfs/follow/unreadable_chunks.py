@@ -1,6 +1,5 @@
 """Remembers the chunks that a replicator could not read. A client retries such a read until its deadline, as a replica
-owner may return. Once one is known, the replicator gives up sooner, to avoid one deadline of delay per affected
-file."""
+may return. After the first such chunk, the replicator gives up sooner, or each affected file would cost a deadline."""
 
 from __future__ import annotations
 

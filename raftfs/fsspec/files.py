@@ -152,8 +152,6 @@ class CompressedFile(DiscardOnErrorMixin, io.BufferedIOBase):
 
 
 class TextFile(DiscardOnErrorMixin, io.TextIOWrapper):
-    """A file opened for writing text."""
-
     def __init__(self, file: RaftfsFile | CompressedFile, encoding: str | None = None, **options: Any) -> None:
         encoding = encoding or "utf-8"
         buffer: Any = file

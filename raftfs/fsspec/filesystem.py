@@ -62,9 +62,7 @@ _ENV_VARIABLES: Final = (
 _FSSPEC_OPTIONS: Final = frozenset(
     ("asynchronous", "loop", "batch_size", "use_listings_cache", "listings_expiry_time", "max_paths")
 )
-"""Storage options that fsspec accepts for every filesystem."""
 _CLIENT_OPTIONS: Final = frozenset(field.name for field in dataclasses.fields(Options)) - {"endpoints"}
-"""Storage options that are arguments of ``raftfs.connect``."""
 
 
 class _EnvironmentValues:
@@ -587,7 +585,6 @@ def _entry_to_info(entry: Entry) -> dict[str, Any]:
 
 
 def _outermost_paths(found: Iterable[str]) -> list[str]:
-    """Return the paths that are not below any of the others."""
     tops: list[str] = []
     for path in sorted(found, key=paths.components):
         if not tops or not paths.is_inside(path, tops[-1]):
@@ -604,8 +601,6 @@ def _invalid_path_as_not_found() -> Iterator[None]:
 
 
 def _adapt_callback(callback: Callback) -> Callable[[Progress], None]:
-    """Return a progress callback for the client that updates an fsspec callback."""
-
     def report(now: Progress) -> None:
         if callback.size != now.total_bytes:
             callback.set_size(now.total_bytes)

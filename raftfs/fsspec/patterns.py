@@ -87,7 +87,6 @@ class LiteralPathFileSystem(AsyncFileSystem):
         return isinstance(path, str) and has_magic(path) and await self._exists(path)
 
     async def _expand_literal_path(self, path: str, recursive: bool, maxdepth: int | None) -> list[str]:
-        """Return the path, and with ``recursive`` everything below it."""
         found = await self._expand_path(path, recursive, maxdepth)
         if recursive and maxdepth is None:
             return found

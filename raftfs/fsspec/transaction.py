@@ -49,9 +49,8 @@ class RaftfsTransaction:
         self._depth += 1
 
     def complete(self, commit: bool = True) -> None:
-        """Leave one level of nesting; at the outermost, commit or discard all changes. Raises the errors of the
-        client's ``transaction``, and ValueError instead of a partial commit if a file is open or a nested block was
-        aborted."""
+        """Leave one level of nesting; at the outermost, commit or discard all changes. Raises like the client's
+        ``transaction``, and ValueError instead of a partial commit if a file is open or a nested block was aborted."""
         self._depth -= 1
         self._has_failed |= not commit
         if self._depth:

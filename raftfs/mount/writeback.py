@@ -78,8 +78,6 @@ class _Rejection(NamedTuple):
 
 
 class Writeback:
-    """Queues new files and directories, and saves them to the store in batches."""
-
     def __init__(self, view: CachedView, unsaved: UnsavedFiles) -> None:
         self._view, self._store, self._tree = view, view.store, view.tree
         # All inodes with ``is_new``, in creation order. Each counts in ``Inode.ref_count``.
@@ -171,7 +169,6 @@ class Writeback:
             self._save_task = None
 
     def _is_ready_to_save(self, node: Inode) -> bool:
-        """Return False while a rejected file is backing off."""
         rejection = self._rejections.get(node)
         return rejection is None or asyncio.get_running_loop().time() > rejection.retry_at_s
 
@@ -251,7 +248,6 @@ class Writeback:
             self._log_once(error)
 
     def _log_once(self, error: RaftfsError) -> None:
-        """Log an error unless it repeats the previous one."""
         if str(error) != self._logged_error:
             log.warning("new files and directories cannot be saved yet: %s", error)
         self._logged_error = str(error)
@@ -444,7 +440,6 @@ class Writeback:
         self._dequeue(item.node)
 
     def _dequeue(self, node: Inode) -> None:
-        """Remove an inode from the queue, after it was saved, deleted or discarded."""
         if (rejection := self._rejections.pop(node, None)) is not None:
             self._unsaved.delete_copy(rejection.folder)
         del self._queued[node]

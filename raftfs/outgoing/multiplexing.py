@@ -46,7 +46,6 @@ _CONNECT_S_MAX: Final = 5.0  # several round trips; no request waits for this
 
 
 def resolve_future(future: asyncio.Future[FramedResponse], result: FramedResponse | Exception) -> None:
-    """Complete a future with a response or an exception, unless it is already done."""
     if future.done():
         return
     if isinstance(result, Exception):

@@ -37,16 +37,12 @@ _ADMISSION_STATUSES: Final = (401, 403, 429)  # sent before the server looks up 
 
 
 class RetryDecision(Enum):
-    """The next step after an attempt: accept its result, retry, or report an unknown outcome."""
-
     FINAL = "the result of the attempt is the result of the request"
     RETRY = "the request is sent again"
     UNKNOWN = "the write may or may not have been applied"
 
 
 class AttemptResult(NamedTuple):
-    """The classification of one attempt, which is the input of ``decide_retry``."""
-
     retryable: bool
     """Another attempt may succeed."""
     maybe_applied: bool

@@ -50,8 +50,6 @@ CONNECT_ERRORS: Final = (
 
 
 class CachingResolver(AbstractResolver):
-    """An adapter that lets aiohttp use ``raftfs.net.resolver``."""
-
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:

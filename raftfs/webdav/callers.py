@@ -22,8 +22,6 @@ _caller_token: ContextVar[str | None] = ContextVar("token", default=None)
 
 
 class _CallerTokenOptions(Options):
-    """Client options that supply the token of the request being handled."""
-
     def read_token(self) -> str | None:
         return _caller_token.get()
 

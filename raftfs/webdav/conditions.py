@@ -57,7 +57,6 @@ def check_preconditions(headers: Mapping[str, str], entry: Entry | None, *, read
 
 
 def is_not_modified(headers: Mapping[str, str], entry: Entry) -> bool:
-    """Return True if the client already has this version of the file, so that the response is 304."""
     if (if_none_match := headers.get("If-None-Match")) is not None:
         return matches_etag(if_none_match, entry)
     date = parse_http_date(headers.get("If-Modified-Since"))
@@ -135,7 +134,6 @@ class IfHeader:
 
 
 def has_version_condition(headers: Mapping[str, str]) -> bool:
-    """Return True if the headers restrict a write to the file version that the client has seen."""
     return any(name in headers for name in _VERSION_HEADERS)
 
 

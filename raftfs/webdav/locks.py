@@ -114,7 +114,6 @@ class ActiveLocks:
         self._caller, self._submitted = caller, submitted
 
     def covering(self, path: str) -> list[DavLock]:
-        """Return the effective locks that apply to a path."""
         return self._effective_locks([lock for lock in self._locks if lock.covers(path)])
 
     def at_or_below(self, path: str) -> list[DavLock]:
@@ -122,7 +121,6 @@ class ActiveLocks:
         return [lock for lock in self._locks if not lock.is_hidden and paths.is_inside(lock.root, path)]
 
     def find_by_token(self, token: str, path: str) -> DavLock | None:
-        """Return the lock with this token if it applies to the path, otherwise None."""
         return next((lock for lock in self.covering(path) if lock.token == token), None)
 
     def find_conflict(self, new: DavLock) -> DavLock | None:

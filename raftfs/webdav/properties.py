@@ -127,7 +127,6 @@ class PropfindQuery:
         return not QUOTA_PROPERTIES.isdisjoint(self.names or self.included)
 
     def render_response(self, resource: Resource) -> str:
-        """Return the ``response`` element for one file or directory."""
         found, missing = list[str](), list[str]()
         names = self.names
         if names is None:
@@ -173,7 +172,6 @@ def dead_property_names(entry: Entry) -> Iterator[str]:
 
 
 def _render_property(resource: Resource, name: str) -> str | None:
-    """Return a property as an XML element, or None if the entry does not have it."""
     if name in _LIVE_PROPERTIES:
         value = _LIVE_PROPERTIES[name](resource)
         return None if value is None else xml.element(name, value)
@@ -231,5 +229,4 @@ def _encode_for_storage(element: Element, language: str | None) -> str:
 
 
 def is_dead_property_name(name: str) -> bool:
-    """Return True if clients can set a property with this name."""
     return name not in _LIVE_PROPERTIES and _DEAD_PROPERTY_NAME.fullmatch(name) is not None

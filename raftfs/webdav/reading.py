@@ -40,7 +40,6 @@ async def options(call: DavRequest) -> Response:
 
 
 async def get(call: DavRequest) -> Response:
-    """Return a file or a byte range of it, or an HTML listing for a directory."""
     if call.path == paths.ROOT:
         return await _directory_listing(call)
     part = await _requested_range(call)
@@ -104,7 +103,6 @@ async def _requested_range(call: DavRequest) -> str | None:
 
 
 async def propfind(call: DavRequest) -> Response:
-    """Return the properties of an entry and, depending on the Depth header, of its children or all descendants."""
     depth, query = call.depth("infinity", "0", "1"), PropfindQuery(await call.read_xml())
     entry = await call.require_entry()
     await call.check_preconditions(entry)
@@ -126,7 +124,6 @@ async def propfind(call: DavRequest) -> Response:
 
 
 async def _directory_listing(call: DavRequest) -> Response:
-    """Return an HTML page that lists a directory, for users who open it in a browser."""
     entry = await call.require_entry()
     await call.check_preconditions(entry)
     title = html.escape(call.path)

@@ -23,8 +23,6 @@ class WebdavConfig(NamedTuple):
 
 
 class WebdavServer(GatewayServer):
-    """Serves WebDAV. ``auth`` identifies clients by their passwords."""
-
     name = "WebDAV server"
     route = "webdav"
 

@@ -153,7 +153,6 @@ class FileCalls(ListingCalls):
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
         checksum: bool, timeout: float | None,
     ) -> Entry:  # fmt: skip
-        """Write (PUT) or append to (PATCH) a file, and return its entry."""
         target, body = encoding.file_target(path), make_body(data)
         if body.size is None and not parents:
             with error_hints(no_directory=_PARENTS_HINT):

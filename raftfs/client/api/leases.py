@@ -121,15 +121,13 @@ class AsyncLease(HeldLease):
     async def __aenter__(self) -> Self:
         deadline_s = math.inf if self._wait_s is None else time.monotonic() + self._wait_s
         while True:
-            # The TTL counts from before the request, so the lease expires for this client before it does in the
-            # cluster.
+            # The TTL counts from before the request, so this client sees the lease expire before the cluster does.
             sent_s = time.monotonic()
             try:
                 entry = await self._calls.lease_acquire(self.name, ttl_s=self._ttl_s, holder=self._holder)
                 if time.monotonic() < sent_s + self._ttl_s:
                     break
-                # Retries delayed the response so much that the lease may have expired. Release it, because it would
-                # otherwise block the next attempt.
+                # After slow retries the lease may have expired. Release it, or it would block the next attempt.
                 with suppress(RaftfsError):
                     await self._calls.lease_release(self.name, entry.token)
                 if time.monotonic() >= deadline_s:

@@ -49,7 +49,6 @@ class ListingCalls(BaseCalls):
     async def _resolve_revision(
         self, revision: int | None, at: Moment | None, timeout: float | None = None
     ) -> int | None:
-        """Return the revision that a call's ``revision`` or ``at`` argument selects, or None if neither is set."""
         if at is None:
             return revision
         if revision is not None:

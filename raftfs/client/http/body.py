@@ -59,7 +59,6 @@ class Body(ABC):
 
     @property
     def can_replay(self) -> bool:
-        """True if ``chunks()`` can still produce the whole body."""
         return True
 
     @abstractmethod

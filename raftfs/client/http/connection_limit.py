@@ -55,7 +55,6 @@ class ConnectionLimiter:
         deadline.exclude_queue_time(loop.time() - started_s)
 
     def release(self) -> None:
-        """Return a permit, handing it to the call that has waited longest."""
         if self._waiters:
             self._waiters.popleft().set_result(None)
         else:

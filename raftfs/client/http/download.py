@@ -194,7 +194,6 @@ class Download:
         return await self._transport.send(request, check)
 
     async def aclose(self) -> None:
-        """Close the connection and release the permit."""
         self._disconnect()
         limiter, self._limiter = self._limiter, None
         if limiter is not None:

@@ -50,7 +50,6 @@ def quote_path(path: StorePath) -> str:
 
 
 def read_query(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
-    """Return the query parameters for a read's consistency level and revision, omitting defaults."""
     if consistency not in _CONSISTENCIES:
         raise InvalidRequest(f"consistency must be one of {', '.join(_CONSISTENCIES)}, not {consistency!r}")
     query: dict[str, str] = {}

@@ -1,9 +1,8 @@
 """Chooses the URL for a request: a configured endpoint or, with direct routing, the leader or another member.
 
-An endpoint may include a path, because a proxy can serve the store under a prefix. But if a user pastes the URL of a
-file (with ``/v1/files``), writes would land in the wrong directory, so the client checks such an endpoint once. A
-member is used only after it has confirmed its cluster identity, because from here its address may lead to another
-cluster.
+An endpoint may include a path, because a proxy can serve the store under a prefix. But with a pasted file URL
+(``/v1/files``), writes would land in the wrong directory, so the client checks such an endpoint once. A member is used
+only after it has confirmed its cluster identity, because from here its address may lead to another cluster.
 """
 
 from __future__ import annotations
@@ -37,7 +36,6 @@ LEADER_REQUEST: Final = Request("GET", "/v1/cluster/leader", frozenset({200, *ra
 
 
 async def classify_url(response: NodeResponse) -> UrlKind:
-    """Classify a URL by its response to ``LEADER_REQUEST``."""
     body = await responses.read_response(response)
     if response.status == 200:
         try:

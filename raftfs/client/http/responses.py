@@ -180,6 +180,5 @@ def _parse_metadata(headers: Mapping[str, str]) -> dict[str, str]:
 
 @lru_cache(1024)
 def _metadata_key(header: str) -> str | None:
-    """Return the metadata key encoded in a header name, or None for other headers."""
     start = len(_METADATA_PREFIX)
     return unquote(header[start:].lower()) if header[:start].lower() == _METADATA_PREFIX else None

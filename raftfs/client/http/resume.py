@@ -12,10 +12,8 @@ from raftfs.outgoing.uploads import NamedUpload
 
 class ResumableUpload(NamedUpload):
     """The client's state of an upload. As a context manager, it deletes the ``record`` file if the block succeeds.
-
     ``is_started``: the store may hold some of the data, so its offset must be queried. ``on_resume``: called at most
-    once, with the number of bytes that were stored before this process sent any.
-    """
+    once, with the number of bytes that were stored before this process sent any."""
 
     def __init__(self, name: str | None = None, record: Path | None = None, lock_fd: int | None = None) -> None:
         super().__init__(name)

@@ -94,8 +94,7 @@ class RetryState:
         self._retry_after_s = max(self._retry_after_s, failure.error.retry_after_s or 0.0)
 
     def next_delay_s(self) -> float:
-        """Return the backoff before the next attempt: 0 until every endpoint was tried, then exponential with
-        jitter."""
+        """Return the next backoff: 0 until every endpoint was tried, then exponential with jitter."""
         rounds, step = divmod(self._failure_streak, self._endpoint_count)
         if step:
             return 0.0

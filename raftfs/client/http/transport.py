@@ -241,7 +241,6 @@ class Transport:
         return result
 
     def _idle_timeout_s(self, request: Request, *, direct: bool) -> float:
-        """Return how long an attempt may go without sending or receiving anything."""
         if not direct:
             return self.options.attempt_s
         max_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S

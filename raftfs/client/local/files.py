@@ -1,12 +1,10 @@
 """Local files as sources and targets of transfers.
 
 Some paths name a file descriptor of this process: /dev/stdin, /dev/stdout, or /dev/fd/63 for a shell's ``<(...)``. The
-descriptor is used directly, because reopening the path would fail for a socket and would truncate the file in ``>>
-log``.
+descriptor is used directly: reopening the path would fail for a socket, and truncate the file in ``>> log``.
 
-A completed download replaces a regular file atomically and preserves its permissions. A file that cannot be replaced by
-a rename, such as a mount point, is overwritten once the download is complete. Pipes and devices receive data as it
-arrives.
+A completed download replaces a regular file atomically and preserves its permissions. A file that a rename cannot
+replace, such as a mount point, is overwritten at the end instead. Pipes and devices receive data as it arrives.
 """
 
 from __future__ import annotations
@@ -39,8 +37,6 @@ _CAPABILITIES_XATTR: Final = "security.capability"  # a program's capabilities m
 
 @dataclass(frozen=True, slots=True)
 class DownloadTarget:
-    """The open file that a download is written to."""
-
     target: Path
     file: IO[bytes]  # receives the data
     temporary: Path | None = None  # the path of ``file`` until ``finish`` renames it; None if ``file`` is the target

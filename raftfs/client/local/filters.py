@@ -40,8 +40,7 @@ class ExcludeRules:
         return self.excludes(path.relative_to(top).as_posix(), is_directory=path.is_dir())
 
     def find_excluded(self, entries: Mapping[str, bool]) -> set[str]:
-        """Return the excluded paths and their descendants. ``entries`` maps every path in a tree to "is a
-        directory"."""
+        """Return the excluded paths and their descendants. ``entries`` maps each path to True for a directory."""
         found: set[str] = set()
         if self:
             for name in sorted(entries):  # a directory sorts before its entries

@@ -24,7 +24,6 @@ def is_link(path: Path) -> bool:
 
 
 def has_link_ancestor(top: Path, name: str) -> bool:
-    """Return True if a directory between ``top`` and the relative path ``name`` is a symbolic link."""
     return any(is_link(top / above) for above in parents_of(name))
 
 

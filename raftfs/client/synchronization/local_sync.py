@@ -57,8 +57,6 @@ _ENTRY_CHANGED_ERRORS: Final = (PreconditionFailed, NotFound, IsADirectory, NotA
 
 
 class SyncOptions(NamedTuple):
-    """The arguments that ``sync_put``, ``sync_get`` and ``sync_copy`` have in common."""
-
     delete: bool
     update: bool
     dry_run: bool
@@ -221,7 +219,6 @@ def entry_mtime_ns(entry: TreeEntry) -> int:
 async def sync_to_store(
     client: TransferCalls, local: Path, top: str, options: SyncOptions, on_error: OnError | None
 ) -> SyncSummary:
-    """Implement ``AsyncClient.sync_put``."""
     unread: list[Path] = []
 
     def handle_error(path: Path, error: Exception) -> None:
@@ -347,7 +344,6 @@ async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], to
 
 
 async def sync_from_store(client: TransferCalls, top: str, local: Path, options: SyncOptions) -> SyncSummary:
-    """Implement ``AsyncClient.sync_get``."""
     excluded = options.excluded.preceded_by(temporary_files.internal_path_patterns(local))
     stored, revision = await list_remote(client, top, revision=options.revision, excluded=excluded)
     stats: dict[str, os.stat_result] = {}
@@ -504,7 +500,6 @@ def _is_same_file(path: Path, other: Path | None) -> bool:
 
 
 def _file_fingerprint(path: str | Path) -> tuple[int, int, int]:
-    """Return the inode, size and modification time, which are used to detect that a file has changed."""
     found = os.lstat(path)
     return found.st_ino, found.st_size, found.st_mtime_ns
 

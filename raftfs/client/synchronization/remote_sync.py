@@ -55,7 +55,6 @@ class _RemoteFileSlice(SeekableBody):
 async def sync_remote(
     client: StoreCalls, source: str, to: Configured | None, target: str, options: SyncOptions
 ) -> SyncSummary:
-    """Implement ``AsyncClient.sync_copy``."""
     overlap = paths.is_inside(source, target) or paths.is_inside(target, source)
     if to is None or to.options == client.options:
         if overlap:
@@ -99,12 +98,10 @@ async def _fetch_leader_status(client: StoreCalls) -> LeaderStatus:
 
 
 def _comparable_metadata(entry: TreeEntry) -> dict[str, str]:
-    """Return a file's metadata without the timestamps, which comparisons ignore."""
     return {key: value for key, value in entry.metadata.items() if key not in TIMES}
 
 
 def _metadata_for_copy(entry: TreeEntry) -> dict[str, str]:
-    """Return the metadata to give a copy: the source file's metadata plus its modification time."""
     return entry.metadata | {MTIME: time_text(entry_mtime_ns(entry))}
 
 
@@ -128,7 +125,6 @@ class _RemoteSyncRun:
         self._revision = 0
 
     async def run(self) -> SyncSummary:
-        """Compare both directories, and update the target unless this is a dry run."""
         is_compared = self._since is not None
         self._source_entries, self._revision = await list_remote(
             self._client,

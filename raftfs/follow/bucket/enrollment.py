@@ -32,8 +32,6 @@ async def verify_bucket(source: AsyncClient, bucket: Bucket, marker: Marker) -> 
 
 
 class BucketEnrollment:
-    """Sets up and verifies the replication of the paths ``roots`` from ``source`` to ``bucket``."""
-
     def __init__(self, source: AsyncClient, bucket: Bucket, roots: Sequence[str]) -> None:
         self._source, self._bucket, self._roots = source, bucket, [*roots]
         self.request = advice.FollowArgs.from_clients(source, bucket.url, roots)

@@ -87,8 +87,7 @@ def _mtime_metadata(entry: TreeEntry) -> dict[str, str]:
 def _encode_form(
     given: Mapping[str, str], kind: str, checksum: str | None, *, is_type_hidden: bool = False, is_compact: bool = False
 ) -> Headers:
-    """Build one form. With ``is_compact``, names with underscores become headers too, although some proxies drop
-    them."""
+    """With ``is_compact``, names with underscores become headers too, although some proxies drop them."""
     headers = {
         name: text
         for name, text in given.items()

@@ -196,7 +196,6 @@ class _BucketReplicator:
         await self._stored.save(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def _watch(self, until: int | None) -> None:
-        """Watch the source, and apply the changes after the marker's revision."""
         marker, saved_s, checked_s = self.record.marker, time.monotonic(), time.monotonic()
         reached = marker.revision or 0
         ahead = feed.events_after(self._reader.source, reached, marker.time_ms, marker.timeline)

@@ -116,7 +116,6 @@ class Bucket:
         return await self._run_in_thread(operation, partial(self._call_blocking, operation, arguments))
 
     async def head(self, key: str) -> dict[str, Any] | None:
-        """Return the attributes of an object, or None if it does not exist."""
         try:
             return dict(await self.call("head_object", Key=key))
         except errors.NotFound:

@@ -79,11 +79,9 @@ class InodeSpillStore:
         return True
 
     def pop_by_id(self, node_id: int) -> SpilledInode | None:
-        """Remove and return the inode with this node ID, if any."""
         return self._pop_where("number = ?", node_id)
 
     def pop_by_name(self, parent: int, name: str) -> SpilledInode | None:
-        """Remove and return the inode with this name in the directory ``parent``, if any."""
         return self._pop_where("parent = ? AND name = ?", parent, name)
 
     def _pop_where(self, where: str, *values: int | str) -> SpilledInode | None:

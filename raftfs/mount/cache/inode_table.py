@@ -28,15 +28,12 @@ _SPILL_BATCH_SIZE: Final = 500
 
 
 def _resolve_merged(node: Inode) -> Inode:
-    """Return the inode into which ``node`` was merged, or ``node`` itself."""
     while node.merged_into is not None:
         node = node.merged_into
     return node
 
 
 class InodeTable:
-    """The tree of known inodes below the mounted directory, indexed by node ID and by name."""
-
     def __init__(self, root_path: str, observed: ObservedEntry) -> None:
         self.root_path = root_path  # the path of the mounted directory in the store
         self._root_depth = len(paths.components(root_path))
@@ -72,14 +69,12 @@ class InodeTable:
         return None if spilled is None else self._restore_spilled(spilled)
 
     def child(self, parent: Inode, name: str) -> Inode | None:
-        """Return the inode of a name in a directory, or None if it is not known."""
         if (node := parent.children.get(name)) is not None:
             return node
         spilled = self.spill_store.pop_by_name(parent.node_id, name)
         return None if spilled is None else self._restore_spilled(spilled)
 
     def add_lookup(self, node: Inode) -> None:
-        """Count a new reference that the kernel receives."""
         node.lookup_count += 1
         if node.node_id in self._nodes:
             self._nodes.move_to_end(node.node_id)
@@ -96,7 +91,6 @@ class InodeTable:
         return paths.join(self.root_path, "/".join(reversed(names))) if names else self.root_path
 
     def relative_parts(self, path: str) -> list[str]:
-        """Return the components of a store path, relative to the mounted directory."""
         return paths.components(path)[self._root_depth :]
 
     def find(self, path: str) -> Inode | None:

@@ -193,7 +193,6 @@ class Inode:
 
     @property
     def file_type(self) -> int:
-        """The file type bits of ``st_mode``."""
         return file_type_of(self.entry, self.attributes.mode)
 
     @property
@@ -203,7 +202,6 @@ class Inode:
 
     @property
     def is_dirty(self) -> bool:
-        """Whether the file has local changes that the store does not have yet."""
         return self.is_new or bool(self.pending_metadata) or (self.content is not None and self.content.is_dirty)
 
     def may_contain(self, name: str) -> bool:
@@ -264,5 +262,4 @@ class Inode:
             self.parent.note_child_changed(observed.revision)
 
     def note_child_changed(self, revision: int) -> None:
-        """Record that a child of this directory was modified, added or removed at ``revision``."""
         self.children_revision = max(self.children_revision, revision)

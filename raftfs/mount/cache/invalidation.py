@@ -22,8 +22,6 @@ _IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
 
 
 class CacheInvalidator:
-    """Watches the mounted path, and applies its changes to the ``InodeTable``."""
-
     def __init__(self, view: CachedView) -> None:
         self._view, self._tree, self._validator = view, view.tree, view.validator
         self._refresh_tasks: dict[Inode, asyncio.Task[None]] = {}  # for stale open files
@@ -70,7 +68,6 @@ class CacheInvalidator:
                 self._apply_name_change(change, event)
 
     def _apply_name_change(self, change: Change, event: WatchEvent) -> None:
-        """Apply a change that creates, deletes, renames or replaces a path."""
         moved = None
         if change.change == "renamed" and change.source is not None:
             moved = self._inode_before_event(change.source, event)
@@ -130,7 +127,6 @@ class CacheInvalidator:
                 await asyncio.sleep(_RETRY_DELAY_S)
 
     def _mark_subtree_stale(self, top: Inode, revision: int) -> None:
-        """Mark an inode and its known descendants as stale because of changes up to ``revision``."""
         for node in self._tree.invalidate_subtree(top, revision):
             self._mark_stale(node)
             if not node.is_new:

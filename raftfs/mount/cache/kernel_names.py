@@ -63,8 +63,6 @@ def stale_cached_path(node: Inode) -> str | None:
 
 
 class StaleNameGuard:
-    """Fails a call with ESTALE, once, if it may have used a stale cached name."""
-
     def __init__(self) -> None:
         self.bypass_until_s = float("-inf")  # until this loop time, every lookup queries the store
         self._rejected_at_s: dict[int, float] = {}  # thread -> time of its last ESTALE

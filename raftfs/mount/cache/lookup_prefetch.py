@@ -17,16 +17,12 @@ _DIRECTORIES_MAX: Final = 256
 
 
 class _PrefetchProgress:
-    """The prefetch state of one directory: its listing cursor, and its cache misses since the last page."""
-
     def __init__(self) -> None:
         self.misses, self.miss_threshold = 0, _MISSES_MIN
         self.cursor: str | None = None
 
 
 class LookupPrefetcher:
-    """Counts lookup cache misses in recently used directories, and prefetches their entries."""
-
     def __init__(self, store: MountClient, tree: InodeTable, validator: CacheValidator) -> None:
         self._store, self._tree, self._validator = store, tree, validator
         self._directories: dict[int, _PrefetchProgress] = {}  # by node ID
@@ -40,7 +36,6 @@ class LookupPrefetcher:
             del self._directories[next(iter(self._directories))]
 
     async def prefetch_if_due(self, directory: Inode) -> None:
-        """Cache the directory's next page of entries if it has had enough misses."""
         progress, path = self._directories.get(directory.node_id), self._tree.path(directory)
         if progress is None or progress.misses < progress.miss_threshold or path is None:
             return

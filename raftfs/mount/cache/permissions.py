@@ -55,7 +55,6 @@ class WritePermissions:
 
     @property
     def is_all_writable(self) -> bool:
-        """Whether everything in the mounted directory is writable."""
         return self.may_write(self._tree.root_path)
 
     def writable_roots(self) -> list[str]:
@@ -116,7 +115,6 @@ class WritePermissions:
         return reply if isinstance(reply, (bytes, memoryview)) else await reply
 
     def _modified_paths(self, request: FuseRequest) -> list[str]:
-        """Return the store paths that a request modifies."""
         node = self._tree[request.node_id]
         if (start := _NAME_OFFSETS.get(request.opcode)) is not None:
             named = [(node, abi.parse_names(request.body, start)[0])]

@@ -86,11 +86,9 @@ def lookup_reply(node: Inode, attributes: bytes, ttl_s: float) -> bytes:
 
 
 def attributes_reply(attributes: bytes, ttl_s: float) -> bytes:
-    """Encode a GETATTR or SETATTR reply, which the kernel caches for ``ttl_s``."""
     return abi.ATTRIBUTES_OUT.pack(*divmod(int(ttl_s * _SECOND_NS), _SECOND_NS), 0) + attributes
 
 
 def encode_dirent(st_ino: int, name: bytes, next_offset: int, kind: int) -> bytes:
-    """Encode one entry of a READDIR reply."""
     head = abi.DIRECTORY_ENTRY.pack(st_ino, next_offset, len(name), stat.S_IFMT(kind) >> 12)
     return (head + name).ljust(-(-(len(head) + len(name)) // 8) * 8, b"\0")

@@ -84,7 +84,6 @@ class CacheValidator:
         self._fresh_until_s = max(self._fresh_until_s, now_s + self.latency_s)
 
     def remaining_ttl_s(self) -> float:
-        """Return how much longer the cache counts as current, or 0."""
         if self._tree.applied_revision < self._store_revision:
             return 0.0
         return max(0.0, self._fresh_until_s - asyncio.get_running_loop().time())

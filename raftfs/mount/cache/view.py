@@ -98,7 +98,6 @@ class CachedView:
         return self._look_up_in_store(parent, name, now_s, request.pid)
 
     async def _look_up_in_store(self, parent: Inode, name: str, since_s: float, thread: int) -> Reply:
-        """Handle LOOKUP by validating the cache, or by fetching the entry if something has changed."""
         if is_miss := self._cached_child_if_current(parent, name) is None:
             await self._prefetcher.prefetch_if_due(parent)
         validate_since_s = since_s if since_s <= self.name_guard.bypass_until_s else None

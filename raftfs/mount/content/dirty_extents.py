@@ -91,7 +91,6 @@ class DirtyExtents:
 
     @property
     def has_in_place_changes(self) -> bool:
-        """Whether there are changes other than appends."""
         return bool(self._extents or self._min_size) or self._truncated_at < _BEYOND_ANY_OFFSET
 
     @property
@@ -123,7 +122,6 @@ class DirtyExtents:
         yield from _unwritten_extents(offset, stop, stored_end)
 
     def has_remote_data(self, start: int, stop: int) -> bool:
-        """Return True if part of this range is in a ``RemoteExtent``, and therefore cannot be read locally."""
         return any(isinstance(extent, RemoteExtent) for extent in self._overlapping_extents(start, stop))
 
     def last_full_extent(self) -> BufferedExtent | None:
@@ -152,7 +150,6 @@ class DirtyExtents:
         self._min_size = max(self._min_size, start + len(data))
 
     def insert_remote(self, start: int, length: int, part: Held | Slice) -> None:
-        """Fill a range with data that the store already has."""
         self._extents.insert(self._remove_range(start, start + length), RemoteExtent(start, start + length, part))
         self._min_size = max(self._min_size, start + length)
 
@@ -162,7 +159,6 @@ class DirtyExtents:
             self._extents.insert(self._remove_range(start, stop), ZeroExtent(start, stop))
 
     def resize(self, stored_size: int, size: int) -> None:
-        """Truncate the file, or extend it with zeros."""
         if size <= self.size_before_appends(stored_size):
             self._remove_range(size, _BEYOND_ANY_OFFSET)
             self._truncated_at = min(self._truncated_at, size)

@@ -59,7 +59,6 @@ class VersionReader:
         return (await block.wait_for_data())[start - number * BLOCK_BYTES : stop - number * BLOCK_BYTES]
 
     def cache_whole_file(self, data: bytes) -> None:
-        """Cache the version's complete data, which the caller has already fetched."""
         self._last_fetch = 0, data
 
     def prefetch(self) -> None:

@@ -45,13 +45,11 @@ class UnsavedFile(NamedTuple):
     file: Path
 
     def describe(self) -> str:
-        """Return a one-line message for the user."""
         missing = f", except for {self.missing_bytes} bytes that are only in the store" if self.missing_bytes else ""
         return f"{self.path} could not be saved: {self.why}. Its contents are in {self.file}{missing}"
 
 
 def default_unsaved_directory() -> Path:
-    """Return the directory in which this user's mounts put unsaved files."""
     if state := os.environ.get("XDG_STATE_HOME"):
         return Path(state, "raftfs", "unsaved").absolute()
     return Path("/var/lib/raftfs-mount") if os.getuid() == 0 else Path.home() / ".local/state/raftfs/unsaved"
@@ -107,8 +105,6 @@ def _data_path(directory: Path, path: str) -> Path:
 
 
 class UnsavedFiles:
-    """Writes and deletes the local copies of one mount's unsaved files."""
-
     def __init__(self, directory: Path, mount: Path) -> None:
         self._directory, self._mount = directory, str(mount)
 

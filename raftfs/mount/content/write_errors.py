@@ -11,8 +11,6 @@ from raftfs.mount.kernel.channel import FuseError
 
 
 class WriteErrors:
-    """The write errors of open files, by file handle."""
-
     def __init__(self) -> None:
         self._writers: dict[Inode, set[int]] = {}
         self._errors: dict[int, int] = {}
@@ -41,7 +39,6 @@ class WriteErrors:
             self._unreported[node] = code
 
     def raise_if_failed(self, handle: int) -> None:
-        """Raise FuseError if this handle has lost a write."""
         if handle in self._errors:
             raise FuseError(self._errors[handle])
 

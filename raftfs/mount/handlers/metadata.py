@@ -27,8 +27,6 @@ _RESERVED_BYTES, _RESERVED_KEYS = 512, 8  # reserved in the metadata for mode, o
 
 
 class MetadataHandlers:
-    """Handles requests for extended attributes, and saves changed metadata."""
-
     def __init__(self, view: CachedView, writeback: Writeback) -> None:
         self._view, self._store, self._tree, self._writeback = view, view.store, view.tree, writeback
 
@@ -62,7 +60,6 @@ class MetadataHandlers:
             self._view.name_guard.reject_if_stale(node, thread)
 
     async def save_pending(self, node: Inode) -> None:
-        """Save pending metadata that was not saved along with data."""
         if node.pending_metadata and self._tree.path(node) is not None:
             await self._save_changes(node, dict(node.pending_metadata))
 

@@ -38,8 +38,6 @@ _STALE_RENAME_ERRORS: Final = (AlreadyExists, NotFound, NotADirectory, IsADirect
 
 
 class NamespaceHandlers:
-    """Handles the requests that create, delete or rename files and directories."""
-
     def __init__(
         self, view: CachedView, files: OpenFiles, writeback: Writeback, locks: LockManager, links: HardLinkHandler
     ) -> None:
@@ -335,11 +333,8 @@ class NamespaceHandlers:
 
 
 def _rename_transaction(source: str, target: str, moved: Inode, existing: Inode | None, flags: int) -> Transaction:
-    """Return the transaction for a rename.
-
-    The store rejects it if a path has another type than the kernel was shown. A program therefore never replaces
-    something that it has not seen, least of all a directory with its contents.
-    """
+    """Return a transaction that the store rejects if a path has another type than the kernel was shown. A program
+    therefore never replaces something that it has not seen, least of all a directory with its contents."""
     transaction = Transaction()
     if flags & _NO_REPLACE and existing is not None:
         raise FuseError(errno.EEXIST)

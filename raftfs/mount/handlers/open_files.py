@@ -44,8 +44,6 @@ _LOCK_LOST_MESSAGE: Final = "the lock that protected the write was lost"
 
 
 class OpenFiles:
-    """Handles the requests on open files, and saves their changes."""
-
     def __init__(
         self,
         view: CachedView,
@@ -380,7 +378,6 @@ class OpenFiles:
                 log.warning("%s cannot be saved yet: %s", node.entry.path, error)
 
     async def save_all(self, *, is_final: bool = False) -> None:
-        """Try to save all open files. ``is_final``: as in ``_try_to_save``."""
         await asyncio.gather(*(self._try_to_save(node, is_final=is_final) for node in list(self._with_content)))
 
     def has_unsaved(self) -> bool:

@@ -53,7 +53,6 @@ class OpenDirectory:
         self._is_last_page = False
 
     async def read(self, offset: int, size: int) -> bytes:
-        """Handle READDIR: return as many entries from ``offset`` on as fit into ``size`` bytes."""
         return b"".join(
             _pack_dirent(dirent, next_offset) for next_offset, dirent in await self._entries_that_fit(offset, size, 0)
         )

@@ -104,8 +104,6 @@ class InitFlag(IntFlag):
 
 
 class SetattrFlag(IntFlag):
-    """The fields that a SETATTR request changes."""
-
     MODE = 1 << 0
     UID = 1 << 1
     GID = 1 << 2

@@ -42,8 +42,6 @@ Handler: TypeAlias = Callable[[FuseRequest], Reply | Coroutine[Any, Any, Reply]]
 
 
 class FuseError(Exception):
-    """Raised by a handler to fail its request with an errno."""
-
     def __init__(self, code: int) -> None:
         super().__init__(errno.errorcode.get(code, str(code)))
         self.code = code
@@ -119,8 +117,7 @@ class FuseChannel:
             self._running[request.unique] = request, task
 
     def _interrupt(self, unique: int) -> None:
-        """Handle a signal to a blocked program. Only lock waits are interrupted: few programs expect EINTR
-        elsewhere."""
+        """Handle a signal to a blocked program. Only lock waits are interrupted: few callers expect EINTR elsewhere."""
         waiting = self._running.get(unique)
         if waiting is not None and waiting[0].opcode == Opcode.SETLKW:
             waiting[1].cancel()
@@ -151,7 +148,6 @@ class FuseChannel:
             self._running.pop(request.unique, None)
 
     def _handle_init(self, request: FuseRequest) -> None:
-        """Negotiate the protocol version and features."""
         major, minor, readahead, flags = abi.INIT.unpack_from(request.body)
         if (major, minor) < (abi.PROTOCOL_MAJOR, abi.PROTOCOL_MINOR):
             log.error(

@@ -123,7 +123,6 @@ def _failure_reason(stderr: bytes) -> str:
 
 
 def _is_dead_mount(real_path: str) -> bool:
-    """Return True if ``real_path`` is a raftfs mount whose process has died."""
     if _read_mount_info(real_path)[0] != _FILESYSTEM_TYPE:
         return False
     try:

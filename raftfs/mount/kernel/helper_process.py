@@ -34,8 +34,7 @@ class StatHelperProcess:
             os.write(self._input.fileno(), b"\n")
 
     def close(self) -> None:
-        """Kill the process and wait for it. Call this before unmounting, which frees the connection number for
-        reuse."""
+        """Kill and reap the process. Call this before unmounting, which frees the connection number for reuse."""
         self._process.kill()
         self._process.wait()
         self._input.close()

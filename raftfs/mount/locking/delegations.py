@@ -41,8 +41,6 @@ class LockStore(Protocol):
 
 
 class _FileLockState:
-    """The mount's locks on one file, and its delegation."""
-
     def __init__(self, target: LockTarget) -> None:
         self.target = target
         # Held during each request for the file. ``users`` counts the calls that hold it or wait for it.
@@ -87,7 +85,6 @@ class Delegations:
         return file.locks if file is not None and file.number and not (file.is_returning or self.is_lost) else None
 
     def note_lease_lost(self) -> None:
-        """Record that the store has rejected a request because the lease has ended."""
         self._lease_ended = True
 
     def locks_of(self, target: LockTarget, owner: int) -> list[RangeLock]:

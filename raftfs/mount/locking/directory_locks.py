@@ -96,8 +96,7 @@ class DirectoryLocks:
 
 
 class _DirectoryLock:
-    """The lock on one open directory. While ``ready`` is set, this machine has the token or the helper has the
-    flock."""
+    """One open directory. While ``ready`` is set, this machine has the token or the helper has the flock."""
 
     def __init__(self, view: CachedView, locks: LockManager, mount_point: Path, node: Inode) -> None:
         self._view, self._locks, self._mount_point, self._node = view, locks, mount_point, node

@@ -85,8 +85,6 @@ class _LockHolder:
 
 
 class _LockedFile:
-    """A file and the owners that may hold locks on it."""
-
     def __init__(self, key: int, target: LockTarget) -> None:
         self.key, self.target = key, target
         # The paths that the file had when it was locked.
@@ -115,8 +113,6 @@ class _LockedFile:
 
 
 class LockManager:
-    """Manages the file locks of all programs that use this mount, and the lease under which they are held."""
-
     def __init__(self, view: CachedView) -> None:
         self._store, self._tree, self._permissions = view.store, view.tree, view.permissions
         self._lease_basename = f".mount-{secrets.token_hex(8)}"
@@ -140,7 +136,6 @@ class LockManager:
         return f"<LockManager on {len(self._files)} files, under {self._lease}>"
 
     async def resolve_target(self, node: Inode) -> LockTarget:
-        """Return the target that identifies a file or directory in lock requests."""
         now_s = asyncio.get_running_loop().time()
         if not self._can_lock_by_inode and now_s > self._format_checked_s + _FORMAT_CHECK_INTERVAL_S:
             self._can_lock_by_inode = (await self._store.bookmark()).timeline is not None  # both came with format 5
@@ -155,7 +150,6 @@ class LockManager:
         return LockTarget(path or entry.path, entry.inode, revision)
 
     async def get_conflicting_lock(self, node: Inode, request: FuseRequest) -> bytes:
-        """Handle GETLK: report a conflicting lock, or F_UNLCK if there is none."""
         call, target = _parse_lock_call(request), await self.resolve_target(node)
         self._reject_if_fenced(node)
         locks, file = await self.list_locks(target), self._files.get(_file_key(node))
@@ -199,8 +193,7 @@ class LockManager:
         locks since were granted locally.
 
         Raise FuseError: EAGAIN if another owner has a conflicting lock, ENOLCK if the file is fenced. A signal
-        interrupts only the wait between two requests: during a request, it would be unknown whether the program has the
-        lock.
+        interrupts only the wait between two requests, because an interrupted request would have an unknown outcome.
         """
         call, backoff_s = _parse_lock_call(request), _BACKOFF_S_MIN
         while True:
@@ -484,7 +477,6 @@ def is_unlock_request(request: FuseRequest) -> bool:
 
 
 def _parse_lock_call(request: FuseRequest) -> _LockCall:
-    """Parse a lock request; ``stop`` is exclusive."""
     handle, owner, first, last, kind, process, flags, _ = abi.LOCK.unpack_from(request.body)
     start, stop = (
         (_FLOCK_OFFSET, _FLOCK_OFFSET + 1) if flags & _FLOCK_FLAG else (first, min(last, _FLOCK_OFFSET - 1) + 1)

@@ -88,7 +88,6 @@ class LocalSyncTree:
         return file_fingerprint(self.path / name) == self.fingerprints[name]
 
     def link_ancestor(self, name: str) -> str | None:
-        """Return the first symbolic link among the ancestors of a path, or None."""
         return self.links.get(name.rpartition("/")[0])
 
     def file_system_roots(self) -> list[str]:

@@ -20,8 +20,6 @@ from raftfs.disk.file_attributes import is_executable
 
 
 class SyncAction(Enum):
-    """The action that makes a file identical on both sides."""
-
     NOTHING = "both sides have the same"
     FETCH = "the store has changed it"
     SEND = "this machine has changed it"
@@ -74,7 +72,6 @@ class TwoWayPlan:
         self.resolve_conflicts(local.directories - self.remove_local, self.remote_dirs - self.remove_remote)
 
     async def _compare_file(self, name: str) -> None:
-        """Plan the action for a file that exists on at least one side."""
         local, entry, known = self.local, self.remote_files.get(name), self.record.files.get(name)
         content = local.content_ids.get(name)
         local_changed = known is None or content != known.content_id or name in self.record.pending
@@ -116,8 +113,7 @@ class TwoWayPlan:
                 steps.add(name)
 
     def _plan_directory_removals(self) -> None:
-        """Plan the removal of directories that one side has deleted, unless they still contain something to
-        preserve."""
+        """Plan the removal of directories that one side has deleted, unless they contain something to preserve."""
         local, remote, known = self.local.directories, self.remote_dirs, self.record.folders
         files = {*self.local.sizes, *self.remote_files, *self.local.unreadable} - self.remove_local - self.remove_remote
         staying = {above for name in files | ((local | remote) - known) for above in parents_of(name)}

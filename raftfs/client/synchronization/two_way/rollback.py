@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 
 
 class RecordValidator:
-    """Validates the sync record of ``local`` against the history of the remote directory ``top``."""
-
     def __init__(self, client: StoreCalls, local: Path, top: str, concurrency: int) -> None:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
 

@@ -40,7 +40,6 @@ async def sync_two_way(
     dry_run: bool, progress: bool | ProgressCallback | None, concurrency: int, on_error: transfer.OnError | None,
     max_delete: float | None = None, resync: bool = False, trash_days: float = SYNC_TRASH_DAYS_DEFAULT,
 ) -> BothSummary:  # fmt: skip
-    """Implement ``AsyncClient.sync_both``."""
     if sys.platform == "win32":
         raise ConfigError("`raftfs sync --both` needs Linux or macOS; on Windows, sync each direction with --update")
     deletion_limit.validate_max_delete(max_delete)
@@ -226,7 +225,6 @@ class _TwoWayRun:
         return created - {""}
 
     async def _download_files(self, local: LocalApplier, report: ProgressCallback | None) -> None:
-        """Download files into staging directories, then move each into place."""
         plan = self._plan
         entries = {name: plan.remote_files[name] for name in sorted(plan.downloads)}
         if not entries:
@@ -288,8 +286,7 @@ class _TwoWayRun:
                 self._record_upload(name, entry.revision)
 
     def _record_upload(self, name: str, revision: int) -> None:
-        """Record an upload. If the file changed after the comparison, clear its content ID to force a new
-        comparison."""
+        """Record an upload. If the file changed after the comparison, clear its content ID to compare it again."""
         tree = self._tree
         content = tree.content_ids[name] if tree.is_unchanged(name) else ""
         self._record.set_synced(name, SyncedFile(revision, content, fingerprint_if_stable(tree.fingerprints[name])))

@@ -39,7 +39,6 @@ class LocalTrash:
         self.used_dirs: set[Path] = set()  # the trash directories that this run has added files to
 
     def expire(self) -> None:
-        """Delete the trash directories of runs that are older than the retention period."""
         now = datetime.now(UTC)
         for root in (
             self._home_trash,
