@@ -31,7 +31,8 @@ class DiskHealth:
         return DISK_HANG_TIMEOUTS_MAX * self._context.contact_timeout_s
 
     def tick(self, others_durable_index: int) -> None:
-        """``others_durable_index``: on a leader, the index that is durable on a majority without it; otherwise 0."""
+        """Detect a local disk that lags behind the others. ``others_durable_index``: on a leader, the index that is
+        durable on a majority that excludes the leader; 0 on other members."""
         now_s, durable = self._clock(), self._journal.durable_index
         if durable != self._durable_index or durable == self._journal.last_index:
             self._durable_index, self._last_progress_s = durable, now_s

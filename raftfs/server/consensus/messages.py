@@ -132,7 +132,8 @@ class ReadIndexRequest(_Message, frozen=True, tag="ReadIndexRequest"):
 
 
 class ReadIndexAnswer(_Message, frozen=True, tag="ReadIndexAnswer"):
-    """Response to ``ReadIndexRequest``. A read is linearizable once ``index`` is applied; a non-leader sends None."""
+    """Response to ``ReadIndexRequest``. A read is linearizable once the entry ``index`` is applied. ``index`` is None
+    if the sender is not the leader."""
 
     number: Count
     index: Count | None

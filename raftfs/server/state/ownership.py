@@ -96,7 +96,8 @@ class OwnershipGuard:
         return result
 
     def _change_lease(self, command: LeaseRenew | LeaseRelease, handler: CommandHandler) -> Result:
-        """Protect the lease's locks, which end with it. A renewal is checked too, because it can shorten the lease."""
+        """Renew or release a lease if the caller may change its locks, which end with it. A renewal is checked too,
+        because it can shorten the lease."""
         found = find_lease(self._db, command.name, self._meta.clock_ms)
         if found is not None and command.token in (None, found.token):
             self._check_lock_access(found.token)
@@ -117,7 +118,8 @@ class OwnershipGuard:
         return handler(command)
 
     def _return_delegation(self, command: ReturnDelegation, handler: CommandHandler) -> Result:
-        """The client has already granted these locks, so they may exceed its fair share by a quarter of the limit."""
+        """Apply the command if the caller may change the file's locks. The client has already granted these locks, so
+        they may exceed its fair share by a quarter of the limit."""
         self._check_file_lock_access(command)
         if command.locks and self._is_fair_share_enforced():
             limit = self._meta.rules.leases_max
@@ -165,7 +167,8 @@ class OwnershipGuard:
     # Shares, tokens, quotas and snapshots
 
     def _create_share(self, command: ShareCreate, handler: CommandHandler) -> Result:
-        """The fair share also applies to administrators. A client is unnamed only if access control is off."""
+        """Create a share within the caller's fair share of the limit, and record its owner. The fair share also applies
+        to administrators, but not if access control is off, in which case the command names no creator."""
         if (self._meta.token or command.creator) and find_share(self._db, name=command.name) is None:
             self._check_fair_share("share", self._meta.rules.shares_max)
         result = handler(command)
@@ -183,7 +186,8 @@ class OwnershipGuard:
         return result
 
     def _revoke_token(self, command: TokenRevoke, handler: CommandHandler) -> Result:
-        """Check permissions again: the name may have passed to another token since the leader checked them."""
+        """Revoke a token, rechecking permissions: its name may have passed to another token since the leader's
+        check."""
         if (found := find_token(self._db, name=command.name)) is not None:
             prefixes = [grant.prefix for grant in found.grants] or [paths.ROOT]
             if not all(is_permitted(self._db, self._meta.token, "admin", prefix) for prefix in prefixes):
@@ -203,7 +207,8 @@ class OwnershipGuard:
         return result
 
     def _change_snapshot(self, command: SnapshotCreate | SnapshotDelete, handler: CommandHandler) -> Result:
-        """The caller is an administrator, or a reader of the whole tree whose snapshot protects a backup."""
+        """Create or delete a snapshot, and record the owner of a new one. An administrator may change any snapshot. A
+        reader of the whole tree, whose snapshots protect backups, may not change those of other tokens."""
         if self._is_fair_share_enforced():
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):

@@ -59,7 +59,7 @@ class Elections:
         self.last_heard_s[peer] = self._clock()
 
     def majority_contact_s(self) -> float:
-        """Return the latest time since which this node has heard from a majority of voters, counting itself."""
+        """Return the latest time T such that a majority of voters (counting this node) was heard from at or after T."""
         needed = self._state.majority - 1
         times = sorted((self.last_heard_s.get(peer, float("-inf")) for peer in self._state.peers), reverse=True)
         return times[needed - 1] if needed else self._clock()

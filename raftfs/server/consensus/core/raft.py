@@ -206,7 +206,8 @@ class Raft:
         self.reads.tick()
 
     def on_peer_alive(self, peer: str) -> None:
-        """Count traffic with ``peer`` on a slow network as the heartbeat or acknowledgement queued behind it."""
+        """Treat traffic with ``peer`` as a heartbeat or acknowledgement. On a slow network those messages queue behind
+        large ones, and their delay must not depose the leader."""
         if self.state.is_leader:
             if (progress := self._progress.get(peer)) is not None and progress.counts_in_quorum:
                 self._engine.mark_responsive(peer)
@@ -558,7 +559,7 @@ class Raft:
         )
 
     def _verified_commit(self, append: m.Append, verified: int) -> int:
-        """Rule 4: return the leader's commit index, capped at the index up to which this log is verified."""
+        """Rule 4: return the leader's commit index, capped at ``verified``, the last index known to match its log."""
         return min(append.commit_index, verified)
 
     def _acknowledge(self, peer: str, append: m.Append, verified: int) -> None:

@@ -33,7 +33,7 @@ class CommittedEntry(msgspec.Struct, frozen=True):
 
 
 def decode_entry(journal: Journal, index: int) -> CommittedEntry:
-    """Raises CorruptData if the entry is corrupt on disk."""
+    """Read and decode the entry at ``index``. Raises CorruptData if it is corrupt on disk."""
     data = journal.data(index)
     if data[0] == CONFIGURATION_TYPE:
         return CommittedEntry(index, journal.term(index), [], data)

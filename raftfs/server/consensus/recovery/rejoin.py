@@ -120,7 +120,7 @@ class Rejoin:
 
     @property
     def may_campaign(self) -> bool:
-        """False if this member's log is below its vote floor."""
+        """False if this member's log is older than its vote floor, the oldest log that it may vote for."""
         return self._vote_floor is None or self._state.last_entry >= self._vote_floor
 
     def start_after_rollback(self, detail: str) -> None:
@@ -222,8 +222,9 @@ class Rejoin:
         return frozenset(voters - {self._state.me})
 
     def _compute_vote_floor(self) -> tuple[int, int] | None:
-        """Return the last entry of the newest log of all voters, or None if no vote floor applies. One applies if this
-        member was rolled back, all voters have responded, none is corrupt, and the intact ones are not a majority."""
+        """Return the vote floor (see the module docstring): (term, index) of the last entry in the newest voter's log.
+        Return None unless this member was rolled back, all voters have responded, none is corrupt, and the intact
+        voters are not a majority."""
         voters = self._possible_voters()
         if not self._mark.rolled_back or not voters <= self._responses.keys():
             return None
@@ -234,7 +235,8 @@ class Rejoin:
         return max([self._state.last_entry, *((one.last_term, one.last_index) for one in logs)])
 
     def _update_vote_floor(self) -> None:
-        """Set or lower the vote floor. It can fall because the newest log may have ended with non-durable entries."""
+        """Set or lower the vote floor, and resume voting. The floor can fall because the newest log may have ended with
+        entries that were not durable."""
         newest = self._compute_vote_floor()
         if newest is None:
             return
@@ -257,7 +259,8 @@ class Rejoin:
         }
 
     def _has_enough_terms(self) -> bool:
-        """Return True if all voters have responded, and every majority includes one that is certain of its term."""
+        """Return True if the ``terms`` stage can end: all voters have responded, and every majority includes a voter
+        that has not forgotten its term."""
         voters = self._possible_voters()
         certain = sum(self._responses[peer].term_is_certain for peer in voters & self._responses.keys())
         return voters <= self._responses.keys() and certain > len(voters) // 2

@@ -80,14 +80,15 @@ class CloneGuard:
         return self._clones
 
     def may_be_clone(self, instance: ProcessInstance | None) -> bool:
-        """Return True if ``is_clone`` has to check ``instance``. Older releases send no instance."""
+        """Return True if ``instance`` is not the member's established process and needs the ``is_clone`` check. False
+        for older releases, which send no instance."""
         if instance is None or instance.id == self._instance_id:
             return False
         return self._has_outgoing_connection or instance.id in self._recent_clones()
 
     def record_responder(self, instance: ProcessInstance | None) -> None:
-        """Record that ``instance`` responded at the member's address. Unless another process is connected there, it
-        becomes the member, even if it was rejected as a clone before."""
+        """Record that ``instance`` responded at the member's address. Unless this node is already connected to another
+        process there, ``instance`` is accepted as the member, even if it was rejected as a clone before."""
         if instance is not None and not self._has_outgoing_connection:
             self._clones.pop(instance.id, None)
 
@@ -144,7 +145,8 @@ class CloneGuard:
         return time.monotonic() < self._yield_until_s
 
     def record_rival(self, rival_uptime_s: float | None, own: ProcessInstance) -> None:
-        """Record from a handshake response the uptime of the process that the member prefers to this one, if any."""
+        """Set ``must_yield`` for a while if the member rejected this process in favour of an older one.
+        ``rival_uptime_s``: the uptime of that other process, from the handshake response; None if there is none."""
         is_older = rival_uptime_s is not None and rival_uptime_s > own.uptime_s
         self._yield_until_s = time.monotonic() + _CLONE_TTL_S if is_older else 0.0
 

@@ -342,7 +342,7 @@ class PeerTransport:
             self._awaiting_hello.remove(connection)
 
     def _on_admitted_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
-        """Only the loss of a channel's newest connection matters."""
+        """Handle the loss of an admitted incoming connection. Only the newest connection of a channel matters."""
         self._on_incoming_lost(connection)
         if peer.incoming.get(channel) is connection:
             del peer.incoming[channel]

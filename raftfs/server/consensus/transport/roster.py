@@ -91,7 +91,7 @@ class Roster:
 
     @property
     def has_uncommitted_changes(self) -> bool:
-        """Whether ``record_commit_index`` has work to do once more entries are committed."""
+        """Whether a removal or a peer-reported configuration still awaits its commit; see ``record_commit_index``."""
         return bool(self._pending_removals) or self._peer_configuration[0] > self.index
 
     def record_commit_index(self, commit_index: int) -> None:

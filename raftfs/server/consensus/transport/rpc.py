@@ -57,8 +57,9 @@ class BulkClient:
         connection.on_frame = self._on_frame
 
     async def request(self, kind: str, parts: list[FramePart], *, timeout_s: float) -> bytes:
-        """Send a request and return the response. ``timeout_s`` excludes the time during which the request, a response
-        that may belong to it, or frames ahead of either are being transferred."""
+        """Send a request and return the response. Raises Unavailable after ``timeout_s`` without progress. So that a
+        slow link causes no timeout, progress includes sending this request or earlier frames, and receiving any
+        data."""
         connection, (number, response) = self.connection, self._pending.register()
         if self._adaptive_timeout is not None:
             timeout_s, self._timed_request = (

@@ -42,7 +42,8 @@ class LinkMonitor:
 
     @contextmanager
     def track_wait(self, members: Callable[[], Iterable[str]]) -> Iterator[Callable[[], float]]:
-        """Track a wait for transfers with ``members()``. Yield a function that returns their last activity time."""
+        """Register the ``with`` block as waiting for transfers with ``members()``, for ``is_transferring``. Yield a
+        function that returns when bytes last moved to or from those members."""
 
         def moved_s() -> float:
             return self.last_activity_s(members())

@@ -69,7 +69,7 @@ class PeerHealth:
         return max(self._silent_since_s[member], self.links.last_activity_s([member]))
 
     def record_fastest_response(self, took_s: float) -> None:
-        """Record the latency of the first member to store a chunk that was sent to several."""
+        """Adapt ``silence_timeout_s`` to the latency of the first member to store a chunk that was sent to several."""
         self._recent_latency.record_delay(took_s)
 
     def record_slow_replica(self, member: str) -> None:

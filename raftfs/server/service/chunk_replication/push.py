@@ -26,8 +26,8 @@ ChunksByDigest = Mapping[bytes, bytes | memoryview]
 
 
 class PushResult(msgspec.Struct, frozen=True, eq=False):
-    """The outcome of ``ChunkPusher.put``. ``since``: the monotonic time after which a write quorum of the replicas was
-    sent. ``in_flight``: the transfers still in flight, each with its target member."""
+    """The outcome of ``ChunkPusher.put``. ``since``: the monotonic send time of the oldest replica that the write
+    quorum needs. ``in_flight``: the transfers still in flight, each with its target member."""
 
     since: float
     quorum: WriteQuorum
@@ -84,9 +84,9 @@ class ChunkPusher:
         self, chunks: ChunksByDigest, *, goal: QuorumGoal = "enough", retry: Callable[[], bool], timeout_s: float,
         grouped: bool = False,
     ) -> PushResult:  # fmt: skip
-        """Make chunks durable on a write quorum. The caller must have just computed the digests, and a batch must
-        consist of small chunks. With ``grouped``, more chunks will follow and may share the fsync. A peer that fails is
-        retried while ``retry`` returns True.
+        """Make chunks durable on the members that ``goal`` requires (see ``QuorumGoal``). The caller must have just
+        computed the digests, and a batch must consist of small chunks. With ``grouped``, more chunks will follow and
+        may share the fsync. A peer that fails is retried while ``retry`` returns True.
 
         Members beyond the quorum get the chunks too, up to a limit of bytes in flight; backfill does the rest. Raise
         StorageFull if too many disks are full (without a placement table, also if only the local one is). Raise
@@ -176,7 +176,8 @@ class ChunkPusher:
         )
 
     def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:
-        """Let a transfer continue in the background if the write succeeded and the member's byte limit allows it."""
+        """Let an unfinished transfer of ``count`` chunks continue in the background if the write reached its quorum
+        (``enough``) and the member's limit of bytes in flight allows it. Otherwise cancel the transfer."""
         if not enough or self._trailing_bytes[member] + size > self.health.links.trailing_bytes_max(member):
             if enough:
                 self._counters.skipped += count

@@ -61,7 +61,7 @@ class _ChunkQuorum(msgspec.Struct):
         return self.replica_count >= self.size and self.mandatory <= self.sent_at_s.keys()
 
     def oldest_send_time_s(self) -> float:
-        """Return the start time of the oldest put in the quorum that consists of the newest replicas."""
+        """Return the send time of the oldest replica that the quorum needs, preferring the newest replicas."""
         others = sorted(
             (self.sent_at_s[one] for one in self.sent_at_s.keys() & self.counted - self.mandatory), reverse=True
         )
@@ -109,7 +109,8 @@ class WriteQuorum:
         return all(len(chunk.counted.difference(full)) >= chunk.size for chunk in self._chunks.values())
 
     def oldest_send_time_s(self) -> float:
-        """Return the earliest send time among the replicas that form the chunks' quorums. Requires ``is_reached``."""
+        """Return the send time of the oldest replica that any chunk's quorum needs. Its grace period against garbage
+        collection ends first. Requires ``is_reached``."""
         return min(chunk.oldest_send_time_s() for chunk in self._chunks.values())
 
     def members_with_replica(self, digest: bytes, since_s: float) -> list[str]:

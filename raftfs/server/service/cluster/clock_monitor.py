@@ -99,11 +99,12 @@ class ClockMonitor:
             await self._proposer.propose(SetClock(self._consensus.clocks.time_ms()))
 
     async def _compute_required_steady_s(self, time_ms: int, ahead_ms: int) -> float:
-        """Return how long the clocks must have been steady before the state's time is set back.
+        """Return for how many seconds the clocks must have run without a step before the state's time is set back.
 
-        The clocks themselves may be slow, between boot and the first NTP correction. Then file timestamps cover the
-        whole interval up to the state's time, or the clocks have never been correct since the data directory was
-        created. A forward clock step leaves a gap in the timestamps instead.
+        The state's time is ``ahead_ms`` ahead of the cluster time ``time_ms``. Either the clocks once jumped forward,
+        which leaves a gap in the file timestamps, or they are slow now, between boot and the first NTP correction. Slow
+        clocks call for a longer wait. They are suspected if file timestamps cover the whole interval up to the state's
+        time, or if the clocks have never been correct since the data directory was created.
         """
         last, following = await self._housekeeping.call(lambda reader: reader.nearest_changes(time_ms))
         if (created_ms := made_ms(self._data_dir)) <= time_ms:

@@ -121,7 +121,7 @@ class DiskCapacity:
             )
 
     def _blocking_critical_voters(self) -> Set[str]:
-        """Return the voters whose reserve is nearly exhausted, or an empty set if the other voters form a majority."""
+        """Return the voters whose reserve is nearly exhausted if a majority needs them; otherwise an empty set."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
         critical = (
             self._critical_reserve_peers | {me} if self._space.is_reserve_critical else self._critical_reserve_peers

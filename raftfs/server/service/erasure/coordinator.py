@@ -146,7 +146,8 @@ class ErasureCoordinator:
 
 
 def _find_hidden_bytes(batch: Sequence[QueuedVersion], reader: Reader) -> tuple[list[int], dict[int, int]]:
-    """Run both queries on the same state: ``find_hidden_tails`` omits what ``find_contents_to_compact`` returns."""
+    """Return the patched contents to compact and the content tails to truncate, to remove the batch's leftover bytes.
+    Both queries must see the same state, because the second omits what the first returns."""
     with reader.transaction():
         return reader.run_query(remnants.find_contents_to_compact, batch), reader.run_query(
             remnants.find_hidden_tails, batch

@@ -39,7 +39,8 @@ class _LogTruncation(NamedTuple):
 
 
 class ErasureWiper:
-    """Wipes the log, the state and the chunks, each at its own pace. A seal is finished when all three reach it."""
+    """Wipes the log, the state and the chunks, each at its own pace. A *seal* is the log entry that closes a batch of
+    forgotten versions; the batch is finished when all three are wiped up to that entry."""
 
     def __init__(
         self, context: ServiceContext, cluster: ClusterView, collector: GarbageCollector, store: ChunkStore,
@@ -59,7 +60,8 @@ class ErasureWiper:
             self._update_status(self._reader.run_query(load_progress))
 
     def _load_finished_index(self) -> int:
-        """Return the stored index, or 0 if the log or state was since replaced, which may have restored the bytes."""
+        """Return the log index of the last fully wiped seal, from WIPED_INDEX_FILE. Return 0 if the log or state has
+        since been replaced, which may have restored the erased bytes."""
         path = self._data_dir / WIPED_INDEX_FILE
         with suppress(OSError, ValueError):
             index = int(path.read_bytes())

@@ -45,7 +45,7 @@ class LockService:
         return await self._proposer.write(command, write)
 
     async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
-        """Runs on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
+        """Delegate the locks of a file, on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
         self._proposer.require_leader()
         self._access.authorize(command)
         self._check_inode("writer", command.path, command.inode, revision)

@@ -49,7 +49,8 @@ class Files:
         self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
 
     async def stat(self, path: str, read: ReadOptions) -> tuple[Stat, ReadInfo]:
-        """Raises NotFound. Omits the metadata of a directory that the caller sees only as an ancestor."""
+        """Return the entry at the path, or raise NotFound. Metadata is omitted for a directory that the caller sees
+        only as an ancestor of readable paths."""
         found, info = await self._look_up(path, read, self._reader.stat)
         return msgspec.structs.replace(found, metadata={}) if readable_subtrees(found.path) else found, info
 

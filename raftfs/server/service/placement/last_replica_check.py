@@ -25,7 +25,8 @@ _RESULT_VALID_S: Final = 60.0  # lets a retried request use a check that finishe
 
 
 class _RemovalAudit(NamedTuple):
-    """A check of one member, valid while ``basis`` is unchanged. The task returns (reason, completion time)."""
+    """A running or finished check of one member. It is valid while ``basis`` (term, configuration and remaining
+    members) is unchanged. The task returns (reason to keep the member, completion time)."""
 
     basis: object
     task: asyncio.Task[tuple[str, float]]

@@ -83,11 +83,10 @@ class ContentRepair:
     # --- reads ---------------------------------------------------------------------------------------------------
 
     async def read_with_repair(self, read: Callable[[], Awaitable[T]], what: str, lost: set[int] | None = None) -> T:
-        """Return the result of ``read``, repairing any corrupt contents that it hits. Errors call the data ``what``.
-
-        Raise CorruptData if no member has an intact replica, unless ``lost`` is given: such contents are then added to
-        it, and ``read`` must skip them. Raise ChunkUnavailable if a member may have a replica but none was received.
-        """
+        """Return the result of ``read``, repairing any corrupt contents that it hits. ``what`` names the data in error
+        messages. Raise CorruptData if no member has an intact replica, unless ``lost`` is given: such contents are then
+        added to ``lost``, and ``read`` must skip them. Raise ChunkUnavailable if a member may have a replica but none
+        was received."""
         tried = set[int]()
         while True:
             try:

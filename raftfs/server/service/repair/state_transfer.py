@@ -226,7 +226,8 @@ class StateSnapshotFetcher:
             self._task = self._background.spawn(self._catch_up(leader), "snapshot")
 
     async def run_round(self) -> None:
-        """Fetch a snapshot if the exhausted reserve blocks the log and the leader's smaller state would free it."""
+        """Fetch a snapshot if this follower's disk is too full to apply the log and the leader's state is small enough
+        to restore its reserve of free space."""
         leader = self._consensus.leader_id
         is_stuck = self._space.is_reserve_exhausted and not self._consensus.is_leader
         if is_stuck and leader is not None and await self._eviction.would_eviction_help(leader):

@@ -81,7 +81,8 @@ class Appends:
         return resolved
 
     def _needs_fork(self, old: VersionRow) -> bool:
-        """Return True if appends to another version have extended the content beyond this version, now or earlier."""
+        """Return True if an append needs a new content, because appends to another version have extended the shared
+        content beyond this version (even if erasure has truncated it since)."""
         assert old.content is not None
         return old.size > 0 and (
             content_size(self._db, old.content) > old.size or is_truncated(self._db, self._meta, old.content)

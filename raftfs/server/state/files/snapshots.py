@@ -31,7 +31,7 @@ def load_read_holds(db: sqlite3.Connection) -> set[str]:
 
 
 def shown_revision(db: sqlite3.Connection) -> int | None:
-    """Return the revision that readers see while later revisions are hidden; None if none are hidden."""
+    """Return the revision that readers of a standby see while a replicator's unfinished change is hidden, if any."""
     row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN_SNAPSHOT,)).fetchone()
     return None if row is None else int(row[0])
 

@@ -151,7 +151,7 @@ class VersionForgetter:
         return Result(Code.OK, revision, namespace.to_stat(path, present))
 
     def _restore_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
-        """Make an old version current, under a new inode."""
+        """Make an old version current again, under a new inode, because the later ones are being forgotten."""
         self._tree.check_quota(path, resolved, Usage(1, old.version.size))
         revision = self._meta.next_revision()
         if resolved.present is not None:
@@ -176,7 +176,7 @@ class VersionForgetter:
         return [_VersionSpan(binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
     def _is_readable(self, span: _VersionSpan) -> bool:
-        """Return True if any revision shows the version; the command that wrote it may also have replaced it."""
+        """Return False if the command that wrote the version also replaced it, so that no read can see it."""
         return last_visible_before(self._db, span.end) >= span.since
 
     def _same_command_versions(self, span: _VersionSpan) -> list[_VersionSpan]:

@@ -17,7 +17,7 @@ from raftfs.server.state.storage.packs import CorruptContent, StateConnection, i
 
 
 class LocalTransactions(Protocol):
-    """What a repair needs of the ``StateMachine``."""
+    """The part of ``StateMachine`` that ``restore_contents`` uses."""
 
     def local_transaction(self) -> AbstractContextManager[tuple[sqlite3.Connection, PackWriter]]: ...
 

@@ -77,8 +77,8 @@ class Repacker:
         self._corrupt_packs: dict[int, int] = {}  # pack number → rounds for which it is still skipped
 
     def step(self, budget: StepBudget, pressure: DiskPressure) -> bool:
-        """Run one step. Return False if there is nothing to do. Under pressure, a pack is worth copying with fewer dead
-        bytes, and moves that free no space are skipped."""
+        """Run one step of repacking. Return False if there is nothing to do. Under ``pressure``, packs with fewer dead
+        bytes are repacked too, and contents are not moved out of rows, which frees no space."""
         if not self._packs.is_writable:
             return False
         if not self._planned_packs and not self._plan_round(pressure):

@@ -27,7 +27,8 @@ def record_minute(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
 
 
 def prune_minutes(db: sqlite3.Connection, oldest: int) -> None:
-    """Delete the minutes before the revision ``oldest``, except the last one, after which ``oldest`` was current."""
+    """Delete the rows of the minutes before the revision ``oldest``. Keep the last of them, so that times at which
+    ``oldest`` was current can still be resolved."""
     retained = db.execute(
         "SELECT start_ms FROM minute WHERE revision > ? ORDER BY start_ms LIMIT 1", (oldest,)
     ).fetchone()
