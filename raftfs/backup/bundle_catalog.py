@@ -79,8 +79,8 @@ class BundleCatalog:
                 self._lookahead = next(self._remaining, None)
 
     def advance_to(self, path: str, digests: Collection[str], *, more: bool) -> None:
-        """Remember the chunks in ``digests`` that the newest manifest lists up to ``path``. With ``more``, further
-        chunks of that file follow, so stop before it."""
+        """Read the newest manifest up to ``path``, and remember which bundles hold the chunks in ``digests``, so that
+        they need no download. ``more``: the file's remaining chunks come in the next call, so stop before that file."""
         self._matches, end = {}, path_sort_key(path)
         while (
             self._lookahead is not None

@@ -149,7 +149,8 @@ class _BackupRun:
         self._new_objects = self._new_bytes = 0
 
     async def run(self, cluster_id: str, file: BinaryIO, earlier: list[HeaderLine]) -> Created:
-        """Write the data to the target and the manifest to ``file``. ``earlier`` comes from ``newest_headers``."""
+        """Write the data to the target and the manifest to ``file``. ``earlier``: the headers of the earlier backups on
+        which this one may be based, newest first."""
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.bookmark()
             base = await find_base_backup(self._client, earlier)
@@ -181,7 +182,7 @@ class _BackupRun:
                 await self._add_page(page, writer)
 
     async def _check_not_diverged(self, mark: Bookmark) -> None:
-        """Raise Diverged if the pages may have come from different histories."""
+        """Raise Diverged if the store was rolled back or replaced since ``mark``: the backup would mix two trees."""
         try:
             await self._client.bookmark(mark)
         except Diverged:

@@ -16,7 +16,8 @@ from raftfs.models import Bookmark
 
 
 def newest_headers(target: BackupDirectory) -> list[HeaderLine]:
-    """Return the header of each history's newest backup, newest first. Skips corrupt manifests. Blocks."""
+    """Return the header of the newest backup of each history (a period between rollbacks of the store), newest first.
+    Skips corrupt manifests. Blocks."""
     heads: dict[str, HeaderLine] = {}
     for name in reversed(target.names()):
         with suppress(CorruptData), target.open_manifest(name) as file:

@@ -38,8 +38,9 @@ class _Line(msgspec.Struct, frozen=True, tag_field="type", omit_defaults=True):
 
 
 class HeaderLine(_Line, frozen=True, tag="raftfs-backup"):
-    """The first line of a manifest. ``created_ms`` and ``history`` are as in ``Info``. ``bookmark`` is the store's
-    revision and timeline just after ``revision`` was chosen; older releases omit it."""
+    """The first line of a manifest. The backup holds the tree at ``revision``. ``bookmark`` is the store's position
+    (revision and timeline) at the start of the backup, by which the next backup detects a rollback; older releases omit
+    it. ``history`` is shared by all backups between two rollbacks. ``created_ms`` is by the backup machine's clock."""
 
     format: int
     cluster_id: str

@@ -191,7 +191,7 @@ class BackupDirectory:
             raise NotFound(f"{path} is missing") from None
 
     def has_object(self, digest: str, length: int | None = None) -> bool:
-        """Return True if an object exists and has ``length``, if given. Only ``verify`` checks the content."""
+        """Return True if an object exists and has ``length``, if given. Its content is not checked."""
         with suppress(OSError):
             found = os.stat(f"{self.path}/{object_path(digest)}")  # creating a Path takes longer than this call
             return length is None or found.st_size == length

@@ -247,7 +247,7 @@ async def diagnose(client: AsyncClient, extra: Sequence[HealthProblem] = ()) -> 
 async def _diagnose_once(
     client: AsyncClient, goal: int | None, extra: Sequence[HealthProblem]
 ) -> tuple[Diagnosis, int]:
-    """Return one diagnosis, and the highest log index that a member has applied."""
+    """Return a diagnosis and the highest applied log index. Only chunks up to the log index ``goal`` are required."""
     first = await client.cluster_status()
     probes = await probe_members(client, first.members)
     endpoints = await _check_endpoints(client) if len(client.options.endpoints) > 1 else []
@@ -492,8 +492,8 @@ def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | N
 
 
 def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
-    """Return True if all chunks that a member lacks are newer than ``goal``. While clients write, some chunk is always
-    in transit. But a member that has checked all applied entries lacks chunks that no other member could provide."""
+    """Return True if a member has all chunks up to the log index ``goal`` and is still fetching later ones, which is
+    normal while clients write. Return False if it has tried to fetch them all: no member could provide the rest."""
     if goal is None or member.complete_index is None or member.applied_index is None:
         return False
     return goal <= member.complete_index < member.applied_index

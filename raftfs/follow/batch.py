@@ -183,7 +183,8 @@ class EventBatch:
         self.items.append(item)
 
     def _add_as_trees(self, revision: int, changes: Sequence[Change]) -> None:
-        """Replace the batch's only event by a comparison of its paths, or mark it entangled if it has large moves."""
+        """Fall back to comparing the subtrees that the batch's only event changes. If the event renames or copies a
+        directory or large file, also set ``is_entangled``, so that the caller avoids sending that data again."""
         self.is_entangled = any(map(is_large_move, changes))
         self._bytes = _BATCH_BYTES_MAX
         named = outermost_paths(path for change in changes for path in changed_paths(change))
@@ -193,7 +194,7 @@ class EventBatch:
 def split_into_batches(
     events: Sequence[WatchEvent], roots: Sequence[str], retained: int, stops: set[int]
 ) -> Iterator[EventBatch]:
-    """Yield the events as batches, ending one at each revision in ``stops``. For ``retained``, see ``EventBatch``."""
+    """Yield batches, ending one at each revision in ``stops``. ``retained``: the target's versions per file."""
     per_event = [replicated_changes(event, roots) for event in events]
     upcoming = Counter(change.path for changes in per_event for change in changes)
     batch = EventBatch(upcoming, retained)

@@ -67,14 +67,14 @@ class SourceReader(NamedTuple):
         return data
 
     async def require_readable(self, path: str, revision: int, chunks: Iterable[LocatedChunk]) -> None:
-        """Raise ChunkUnavailable if one of the chunks is still unreadable, to avoid sending the others in vain."""
+        """Raise ChunkUnavailable if a chunk that failed before still fails, to avoid sending the rest in vain."""
         known = unreadable_chunks(self.source)
         for chunk in chunks:
             if chunk.digest in known:
                 await self._probe_chunk(path, revision, chunk)
 
     async def _probe_chunk(self, path: str, revision: int, chunk: LocatedChunk) -> None:
-        """Raise ChunkUnavailable if the source reports that quickly. Other errors are left to the actual read."""
+        """Try to read one byte of a chunk with a short timeout. Raise ChunkUnavailable; ignore timeouts and outages."""
         try:
             with suppress(DeadlineExceeded):
                 await self.source.read(

@@ -22,7 +22,8 @@ log = logging.getLogger(__name__)
 
 
 def origin_check_for(target: Standby) -> OriginCheck | None:
-    """Return the standby's ``OriginCheck``, or None while its own files are not yet replaced by the source's."""
+    """Return a function that checks whether the standby's files came from a given source. Return None while the
+    standby's own files are not yet replaced by the source's."""
     marker = target.marker
     is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
     return None if is_own else partial(has_file_from, target.newest_tree, marker.paths)

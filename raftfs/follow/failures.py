@@ -76,7 +76,7 @@ class FailureList:
         return next((self._entries[one] for one in (path, *paths.ancestors(path)) if one in self._entries), None)
 
     def is_affected_by(self, change: Change) -> bool:
-        """Return True if a change depends on a file that the target may lack."""
+        """Return True if a change depends on a skipped file, which the target may lack."""
         named = [path for path in (change.path, change.source) if path is not None] if self._entries else []
         if any(map(self.find_at_or_above, named)):
             return True

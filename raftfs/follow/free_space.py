@@ -37,8 +37,8 @@ async def remove_extraneous(expected: RemoteTree, target: Standby, marker: Marke
 
 
 async def apply_deletions_first(source: RemoteTree, target: Standby) -> None:
-    """Apply the source's deletions before its writes. Unless they are hidden from readers, the standby then matches no
-    source revision, so it counts as an incomplete copy until it has caught up."""
+    """Delete the standby's files that the source no longer has, to free space for pending writes. If readers can see
+    these deletions, the standby matches no source revision, so it counts as incomplete until it has caught up."""
     marker = target.marker
     if marker.revision is None or not target.status.is_hidden:
         timeline = (await source.client._bookmark_at(source.revision, marker.bookmark)).timeline

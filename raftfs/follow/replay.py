@@ -39,9 +39,9 @@ _CHANGED_PATHS_MAX: Final = 5000  # above this, comparing the whole tree is fast
 
 
 async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) -> None:
-    """Apply a batch as one step. Raises Pruned if the source has pruned a version that the batch needs."""
+    """Apply a batch of source events to the standby atomically. Raises Pruned if a needed version is pruned."""
     assert batch.last_event is not None
-    # Repeating such a change would propagate the stale contents that the standby has for a skipped file.
+    # Replaying a rename or copy of a skipped file would spread the standby's stale contents of that file.
     if batch.is_entangled or any(map(target.failures().is_affected_by, batch.changes)):
         return await skip_to(reader, target, batch.last_event.revision)
     step = ReplicationStep(reader, target, batch.last_event.revision)
@@ -51,8 +51,8 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
 
 
 async def skip_to(reader: SourceReader, target: Standby, goal: int) -> None:
-    """Bring the standby to revision ``goal`` without intermediate versions: repeat the renames and copies of large
-    files and directories where possible, then compare the changed paths. Raises Pruned if events are missing."""
+    """Bring the standby to the source revision ``goal`` without intermediate versions: replay the renames and copies of
+    large files and directories where possible, then copy what still differs. Raises Pruned if events are missing."""
     marker, named, time_ms, timeline = target.marker, set[str](), None, None
     async with aclosing(feed.events_until(reader.source, marker, goal)) as events:
         async for event in events:
@@ -66,7 +66,7 @@ async def skip_to(reader: SourceReader, target: Standby, goal: int) -> None:
 
 
 async def retry_failures(reader: SourceReader, target: Standby) -> None:
-    """Compare the paths at which files were skipped. Raises Pruned."""
+    """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
         await _compare_trees(
             reader, target, [one.path for one in target.failures().entries], target.marker_with(goal=None)
@@ -74,7 +74,7 @@ async def retry_failures(reader: SourceReader, target: Standby) -> None:
 
 
 async def _compare_trees(reader: SourceReader, target: Standby, trees: Sequence[str], marker: Marker) -> None:
-    """Update the subtrees to match the source at the revision of ``marker``, then store that marker."""
+    """Update the standby's subtrees to match the source at the revision of ``marker``, then store that marker."""
     goal = marker.revision
     assert goal is not None
     async with pinned_revision(target.client, target.status.newest):
@@ -119,7 +119,7 @@ async def compare_and_update(
 async def _add_items(
     reader: SourceReader, target: Standby, step: ReplicationStep, items: Sequence[Change | DirtyPath]
 ) -> None:
-    """Add moves and dirty paths to a step. The dirty paths are first looked up concurrently on both clusters."""
+    """Add renames, copies, removals and changed paths to a step. Paths are looked up on both clusters concurrently."""
     dirty, roots = {at: item for at, item in enumerate(items) if isinstance(item, DirtyPath)}, target.marker.paths
     written: dict[tuple[str, int | None], TreeEntry] = {}
     with suppress(*UNREADABLE_ERRORS):  # each file is then read individually
@@ -152,8 +152,8 @@ async def _add_items(
 async def _bulk_read_files(
     reader: SourceReader, target: Standby, items: Sequence[DirtyPath]
 ) -> dict[tuple[str, int | None], TreeEntry]:
-    """Return the small files in ``items``, with their data, by path and revision. Return nothing if there are too few
-    of them, or too many other revisions in between."""
+    """Fetch the small files in ``items`` in bulk to save requests, and return them by path and revision. Return nothing
+    if that does not pay off: there are too few of them, or too many other revisions in between."""
     if len(items) < _BULK_READ_FILES_MIN:
         return {}
     first, until = min(one.last.revision or 0 for one in items) - 1, max(one.revision for one in items)
@@ -172,7 +172,7 @@ async def _bulk_read_files(
 async def _diff_dirty_path(
     reader: SourceReader, target: Standby, step: ReplicationStep, item: DirtyPath
 ) -> EntryDiff | None:
-    """Return the entries of both clusters at a dirty path, or None if the subtrees have to be compared."""
+    """Return both clusters' entries at a changed path, or None if the whole subtrees have to be compared."""
     path, difference = item.last.path, partial(EntryDiff, revision=item.revision)
     new = await RemoteTree(reader.source, item.revision, None if item.kind == "metadata" else 0).entry(path)
     if item.kind != "tree" and (new is None or new.type != item.last.type):
@@ -191,7 +191,7 @@ async def _diff_dirty_path(
 
 
 async def _add_missing_parent(step: ReplicationStep, source: RemoteTree, path: str, roots: Sequence[str]) -> None:
-    """Add the directory left behind by a file that was created and removed; it may have been created with the file."""
+    """Add the parent directory of a file that the source has already removed; it may have been created implicitly."""
     for parent in paths.ancestors(path):
         if is_replicated(parent, roots) and (new := await source.entry(parent)) is not None:
             if new.type == "directory" and await step.initial_tree.entry(parent) is None:

@@ -131,7 +131,7 @@ class Replicator:
                     self._must_compare = True
 
     async def _free_space(self) -> None:
-        """Discard the parts of an unfinished step that the source has deleted in the meantime."""
+        """Free space on a full standby: delete the uploads and partly replicated files that the source has deleted."""
         reader, target = self._reader, self._target
         if await reader.source.revision() == self._freed_at_revision:
             return
@@ -188,12 +188,13 @@ class Replicator:
             await reader.source.snapshot_delete(f"promoted-at-r{source.shown}")
 
     async def _compare_trees(self) -> None:
-        """Finish an interrupted step, or else compare at each unreached snapshot and then at the latest revision."""
+        """Update the standby by comparing whole trees: to the revision that an interrupted update was aiming for, or
+        else to each source snapshot that the standby has not reached and then to the source's latest revision."""
         reader, target = self._reader, self._target
         marker = target.marker
         if not self.accepts_loss and marker.revision is not None:
             await feed.require_revision(reader.source, marker.revision, marker.time_ms, marker.timeline)
-        # The goal may include a file that does not fit and was deleted since, or a rollback may have removed the goal.
+        # The interrupted update may need a since-deleted file that does not fit, or a revision lost in a rollback.
         may_resume = not self._must_compare and not self._is_full
         if may_resume and marker.goal is not None and marker.goal <= await reader.source.revision():
             with suppress(Pruned):
@@ -211,7 +212,7 @@ class Replicator:
                 return
 
     async def _skip_ahead(self, reason: str) -> None:
-        """Advance to the source's next snapshot or latest revision, without intermediate versions."""
+        """Update the standby to the source's next snapshot or latest revision, without intermediate versions."""
         reader, target = self._reader, self._target
         if target.status.is_hidden or (reached := target.marker.revision) is None:
             return

@@ -98,7 +98,7 @@ class SnapshotReplicator:
             await undo_hidden_changes(target, marker)
 
     async def _rewind_hidden(self, revision: int) -> None:
-        """Rewind the standby to an earlier source revision, hidden from readers."""
+        """Revert the standby to an earlier source revision, unseen by readers, so that it can be snapshotted."""
         source, target = self._reader.source, self._target
         async with pinned_revision(source, revision):
             step = ReplicationStep(self._reader, target, target.marker.revision)

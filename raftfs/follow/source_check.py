@@ -88,7 +88,8 @@ async def file_versions_at(trees: Sequence[RemoteTree], path: str) -> list[TreeE
 
 
 async def has_file_from(target: RemoteTree, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
-    """An ``OriginCheck``: True if the standby is empty, or one of its files has the source file's creation time."""
+    """Return True if the standby's files appear to come from ``source``: one has exactly the creation time of the
+    source's file, or there are none."""
     is_empty = True
     async with aclosing(walk_files(target, roots)) as files:
         async for file in files:

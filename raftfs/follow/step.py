@@ -29,9 +29,9 @@ _JSON_BYTES_MAX: Final = limits.TRANSACTION_BODY_BYTES_MAX * 3 // 4
 
 
 class ReplicationStep:
-    """Collects changes and commits them to the standby. ``goal``: the source revision at which the next replicator
-    completes the step after an interruption. ``newest_ms``: the latest modification time written. ``failures``: the
-    standby's skipped files after the step. ``skipped``: the number of files that this step skipped."""
+    """Collects the changes that advance the standby to a later source revision, and commits them atomically for
+    readers. ``goal``: that revision, at which the next replicator completes an interrupted step. ``newest_ms``: the
+    latest modification time written. ``failures``: all skipped files of the standby; ``skipped`` counts this step's."""
 
     def __init__(self, reader: SourceReader, target: Standby, goal: int | None) -> None:
         self._reader, self._target, self._goal = reader, target, goal
@@ -59,7 +59,8 @@ class ReplicationStep:
         return None
 
     def _skip_file(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
-        """Record a skipped file; raise ``kind`` if the standby cannot. An undo never raises: promotion must succeed."""
+        """Record a file as skipped, or raise ``kind`` if the standby's data format is too old for that. Never raise
+        while undoing a step, because promotion must succeed."""
         if self._target.status.failures is None and self._reader.source is not self._target.client:
             raise kind(
                 f"cannot replicate {path}: {reason}. To skip such files, finish the upgrade of the target, which needs "

@@ -64,7 +64,7 @@ class Standby:
         return self.marker.model_copy(update=changes)
 
     def marker_at(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
-        """Return the marker for a completed step that ends at this source revision."""
+        """Return a copy of the marker which says that the standby has fully replicated this source revision."""
         return self.marker_with(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def commit(

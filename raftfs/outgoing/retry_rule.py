@@ -64,8 +64,8 @@ def classify_response(
     """Classify an attempt that got a response. ``retried``: the error codes that the caller retries. ``has_key``: the
     cluster records the outcome under an idempotency key, which it does not do for a part of an upload."""
     retryable = code in retried
-    # A server looks up the key before it rejects a write, unless it fails or does not admit the caller. Without a key,
-    # a missing or longer upload may be the result of an earlier attempt.
+    # A rejection also settles earlier attempts, because the server looks up the idempotency key first. That does not
+    # hold if it fails or does not admit the caller. Without a key, an earlier attempt may have caused a 404 or 409.
     looked_up = status < 500 and status not in _ADMISSION_STATUSES and (has_key or status not in (404, 409))
     maybe_applied = write and outcome != "not_applied"
     return AttemptResult(retryable, maybe_applied, definitive=outcome == "applied" or (looked_up and not retryable))

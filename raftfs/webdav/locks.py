@@ -58,7 +58,7 @@ class DavLock(NamedTuple):
 
     @property
     def lease_holder(self) -> str:
-        """The lease's holder field, which encodes everything about the lock that the lease name does not."""
+        """Encode the fields of the lock that its lease's name lacks, for storage in the lease's holder field."""
         kind, depth = "exclusive" if self.exclusive else "shared", "infinity" if self.deep else "0"
         return f"{kind} {depth} {self.caller or '-'} {self.owner}"
 
@@ -114,6 +114,7 @@ class ActiveLocks:
         self._caller, self._submitted = caller, submitted
 
     def covering(self, path: str) -> list[DavLock]:
+        """Return the locks on a path and the deep locks above it, except any that conflict with an older lock."""
         return self._effective_locks([lock for lock in self._locks if lock.covers(path)])
 
     def at_or_below(self, path: str) -> list[DavLock]:

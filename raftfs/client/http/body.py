@@ -162,7 +162,8 @@ class PathBody(SeekableBody):
         return block
 
     async def _verify_then_yield(self, last: bytes) -> AsyncIterator[bytes]:
-        """Verify that no block has changed, then yield ``last``. Single bytes go ahead to keep the connection alive."""
+        """Reread the file to verify that no block has changed, then yield its ``last`` block. While rereading, yield
+        single bytes of that block so that the connection does not time out."""
         if self._is_resumed:
             raise self._modified_error()
         for number, start in enumerate(list(self._checksums), 1):

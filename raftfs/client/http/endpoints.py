@@ -114,7 +114,7 @@ class DirectRouter:
         self._has_routes, self._unrouted_requests = False, 0
 
     def _routes_are_stale(self) -> bool:
-        """Return True if the routes are older than the maximum backoff."""
+        """Return True if the cached member URLs are older than the maximum backoff."""
         return asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
     def _should_discover(self, request: Request) -> bool:

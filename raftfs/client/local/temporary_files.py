@@ -59,8 +59,8 @@ def find_abandoned(directories: Iterable[Path]) -> list[Path]:
 
 
 def remove_abandoned(found: Iterable[Path]) -> None:
-    """Delete the files that ``find_abandoned`` returned at the start of a run, if they are still unlocked. An active
-    download is briefly unlocked before its rename, but cannot be caught in that state twice."""
+    """Delete the files that ``find_abandoned`` returned at the start of a run, if they are still unlocked. One check
+    would not be enough, because an active download is briefly unlocked just before its rename."""
     for path in found:
         if not _is_in_use(path):
             with suppress(OSError):

@@ -134,7 +134,8 @@ class BucketEnrollment:
                         yield found
 
     async def _has_file_from(self, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
-        """An ``OriginCheck``: True if the bucket is empty, or an object has its file's exact modification time."""
+        """Return True if the bucket appears to be a replica of ``source``: an object has exactly the modification time
+        of its file, or there are no objects."""
         is_empty = True
         async with aclosing(self._list_keys(roots)) as keys:
             async for key in keys:

@@ -34,7 +34,8 @@ _HEALTH_CHECK_S: Final = 1.0  # interval between checks of a provider that rejec
 
 
 class MirrorPass:
-    """Applies ``changes`` up to the revision of ``source``. With ``verify``, checks the bytes of existing objects."""
+    """Writes and deletes the objects that ``changes`` affect, so that they match the tree ``source``. With ``verify``,
+    it also checks the bytes of existing objects."""
 
     def __init__(
         self, source: RemoteTree, bucket: Bucket, objects: ObjectWriter, stored: StoredRecord,
@@ -42,7 +43,7 @@ class MirrorPass:
     ) -> None:  # fmt: skip
         self._source, self._bucket, self._objects, self._stored, self._jobs = source, bucket, objects, stored, jobs
         self._changes, self._verify = changes, verify
-        # A copy, as the record may be saved before this pass has retried the entries that it removes.
+        # A copy, because the record may be saved before this pass has retried the skipped files that it clears.
         self._failures = stored.record.failures()
         self._moves: dict[str, list[tuple[int, str]]] = {}  # new path → (index of the change, old path)
         for number, change in enumerate(changes):
@@ -130,7 +131,8 @@ class MirrorPass:
                 insert(found)
 
     async def _classify_keys(self, db: sqlite3.Connection, path: str) -> None:
-        """Set ``is_wanted`` to 1 for the keys that the source has, and to -1 for keys that block one of them."""
+        """Mark the bucket's keys in ``db``: 1 if the source has the key, -1 if it must be deleted first because it is a
+        file where the source has a directory, or vice versa."""
         if db.execute("SELECT 1 FROM key LIMIT 1").fetchone() is None:
             return
         async with aclosing(self._source._replace(data_since=None).entries(path)) as entries:
@@ -226,5 +228,5 @@ class MirrorPass:
 
 
 def _keys_marked(db: sqlite3.Connection, mark: int) -> Iterator[str]:
-    """Yield the keys whose ``is_wanted`` equals ``mark``, children before their directories."""
+    """Yield the keys to which ``_classify_keys`` gave this mark (0 if obsolete), children before their directories."""
     return (key for (key,) in db.execute("SELECT key FROM key WHERE is_wanted = ? ORDER BY key DESC", (mark,)))

@@ -121,7 +121,8 @@ class ObjectWriter:
             return await contents_match(self._reader, self._bucket, version, head["ETag"])
 
     async def _find_copy_source(self, new: TreeEntry, old_path: str, head: Headers | None) -> CopySource | None:
-        """Return an object that has the same bytes as ``new``, or the file's version at the marker's revision."""
+        """Return an existing object from which the provider can copy bytes to save an upload, or None. It holds either
+        the bytes of ``new`` or the last replicated version of the file."""
         key, since = key_of(self._bucket, old_path), self._stored.record.marker.revision
         if old_path != new.path:
             head = None

@@ -138,15 +138,15 @@ class _BucketReplicator:
                     await self._skip_ahead()
 
     async def _skip_ahead(self) -> None:
-        """Bring the bucket to the source's current revision, without intermediate versions. Compare only the paths that
-        the events name, or the whole tree if the events cannot be used."""
+        """Update the bucket to the source's current revision, without intermediate versions. Check only the paths that
+        the source's events name, or the whole tree if the events cannot be used."""
         source, marker = self._reader.source, self.record.marker
         if not self.accepts_loss and marker.revision is not None:
             await feed.require_revision(source, marker.revision, marker.time_ms, marker.timeline)
         start_ms, changes, is_known = time.time_ns() // 10**6, list[Change](), False
         async with pinned_revision(source) as goal:
             bookmark = await source._bookmark_at(goal, None if self.accepts_loss else marker.bookmark)
-            # A goal beyond the source's revision was rolled back, so no event names the objects written for it.
+            # If an interrupted update aimed for a revision that was rolled back, no event names the objects it wrote.
             has_events = not self.accepts_loss and (marker.goal or 0) <= goal
             await self._stored.save(
                 goal=goal, timeline=bookmark.timeline if marker.revision is None else marker.timeline

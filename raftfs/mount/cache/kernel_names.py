@@ -76,8 +76,8 @@ class StaleNameGuard:
             raise self._reject_with_estale(thread)
 
     def describe_open(self, node: Inode, thread: int) -> OpenCall:
-        """Describe the ``open`` call that a thread is in. The kernel looks up the name just before opening, unless the
-        name is cached or is /proc/self/fd/N."""
+        """Estimate when a thread's ``open`` call started, and whether it may have used a cached name. The kernel looks
+        up the name just before opening, unless the name is cached or is /proc/self/fd/N."""
         now_s, rejected_s = _now_s(), self._rejected_at_s.pop(thread, None)
         is_retry = rejected_s is not None and node.looked_up_s >= rejected_s
         may_be_cached = now_s < node.kernel_cached_s + _LOOKUP_TO_USE_S and not is_retry
@@ -85,10 +85,11 @@ class StaleNameGuard:
         return OpenCall(thread, started_s, may_be_cached, rejected_s is not None)
 
     def check_open(self, node: Inode, call: OpenCall, *, has_name: bool) -> None:
-        """Raise FuseError (ESTALE) unless the call may open the file, whose state at the start of the call is known.
+        """Raise FuseError (ESTALE), which makes the kernel resolve the path again, if an ``open`` may have reached the
+        wrong file. ``has_name``: the file is not unlinked.
 
-        As on a local disk, an unlinked file may be opened if it still had its name at that time. A thread that returns
-        to it after ESTALE already has the file open, and is using /proc/self/fd.
+        As on a local disk, an unlinked file may be opened if it still had its name when the call started. A thread that
+        reaches it again after ESTALE already has the file open, and is using /proc/self/fd.
         """
         if has_name:
             if call.is_retry or stale_cached_path(node) is None:

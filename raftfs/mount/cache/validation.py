@@ -28,7 +28,8 @@ _OWN_CHANGES_MAX: Final = 100  # local changes that are tracked while earlier re
 
 
 class CacheValidator:
-    """Compares the store's revision with ``InodeTable.applied_revision``. All times are event loop times."""
+    """Decides whether cached inodes may be used without fetching them again. They may if the mount has applied all
+    changes up to the store's current revision. All times are event loop times."""
 
     def __init__(self, store: MountClient, tree: InodeTable) -> None:
         self._store, self._tree = store, tree

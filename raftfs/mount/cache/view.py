@@ -119,8 +119,8 @@ class CachedView:
         return self._reply_to_lookup(node, since_s, node.observed.sent_s, self.validator.latency_s)
 
     async def _exists_at_old_path(self, parent: Inode, name: str) -> bool:
-        """Return True if a name that is missing from a directory exists below the directory's stale cached path.
-        Otherwise ENOENT is correct, however the program reached the directory."""
+        """Return True if a name that ``parent`` lacks exists under that directory's path before a remote rename. The
+        program may have meant that path, so the lookup must be repeated instead of failing with ENOENT."""
         if (parent_path := stale_cached_path(parent)) is None:
             return False
         try:

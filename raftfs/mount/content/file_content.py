@@ -189,7 +189,8 @@ class FileContent:
                     raise FuseError(errno.ESTALE) from None
 
     async def _renew_reader(self, reader: VersionReader) -> bool:
-        """Reopen ``_reader`` at the current revision if its pruned version is still current; else return False."""
+        """Recover from a pruned revision: if the file's content is unchanged, read it at the current revision from now
+        on. Return False if the file has changed or no longer exists."""
         path = self._tree.path(self._node)
         if path is None:
             return False

@@ -58,8 +58,8 @@ class OpenDirectory:
         )
 
     async def read_plus(self, offset: int, size: int) -> bytes:
-        """Handle READDIRPLUS: like ``read``, with a lookup reply for each entry. Their cache time starts when all are
-        ready, so that the program can still get them from the kernel."""
+        """Handle READDIRPLUS: like ``read``, with a lookup reply for each entry. The replies' TTL starts only when all
+        are ready, so that they have not expired when the program calls ``stat``."""
         started_s = asyncio.get_running_loop().time()
         names = await self._entries_that_fit(offset, size, len(_EMPTY_LOOKUP_REPLY))
         found: dict[int, tuple[Inode, ObservedEntry, bytes]] = {}

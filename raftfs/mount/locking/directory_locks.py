@@ -96,7 +96,8 @@ class DirectoryLocks:
 
 
 class _DirectoryLock:
-    """One open directory. While ``ready`` is set, this machine has the token or the helper has the flock."""
+    """The lock on one open directory. ``ready`` is set while local ``flock`` calls are safe: either this machine has
+    the directory's lock in the store (its token), or the helper process holds the local lock and blocks them."""
 
     def __init__(self, view: CachedView, locks: LockManager, mount_point: Path, node: Inode) -> None:
         self._view, self._locks, self._mount_point, self._node = view, locks, mount_point, node

@@ -250,7 +250,7 @@ class LockManager:
     async def _lock_under_lease(
         self, node: Inode, file: _LockedFile, holder: _LockHolder, call: _LockCall
     ) -> LockGrant | None:
-        """Submit a lock call under the lease of the owner's other locks on this file."""
+        """Acquire or release a lock under the lease of the owner's other locks on this file, if it has any."""
         unlocks, held = call.kind == fcntl.F_UNLCK, file.lease_of_owner(call.owner) is not None
         if not held and holder.delegations is not None and holder.delegations.is_lost:
             holder.may_hold = False
@@ -406,8 +406,8 @@ class LockManager:
         return None if delegations is None else delegations.lease
 
     def lease_for_journal(self, path: str) -> HeldLease | None:
-        """Return the lease if ``path`` is an SQLite journal whose database is write-locked under a delegation. No other
-        machine can then look for the journal without a recall."""
+        """Return the mount's lease if ``path`` is an SQLite journal whose database is write-locked under a delegation.
+        Saving the journal can then be deferred: another machine must recall the delegation before it looks for one."""
         if (
             not path.endswith(sqlite_files.JOURNAL_SUFFIX)
             or (delegations := _weakest_lease(self._files_covering_paths(path))) is None

@@ -104,7 +104,8 @@ class LocalSyncTree:
 
 
 def identify_volume(path: Path, mount_points: frozenset[str] = frozenset()) -> VolumeIdentity:
-    """Return the identity of a directory. ``mount_points`` reveals bind mounts, which share their parent's device."""
+    """Return the identity by which the next run detects a missing or different disk at ``path``. ``mount_points``
+    reveals bind mounts, which share their parent's device."""
     found, above = os.stat(path), os.stat(path / "..")
     is_mount = found.st_dev != above.st_dev
     if not is_mount and os.path.basename(os.path.abspath(path)) in mount_points:

@@ -66,8 +66,8 @@ class RecordValidator:
     async def _drop_unconfirmed(
         self, record: SyncRecord, unconfirmed: dict[str, SyncedFile], stored: RemoteEntries, now: Bookmark
     ) -> None:
-        """Remove the file versions that the store never had from the record. If a file's history is pruned, a confirmed
-        later revision of another file counts as confirmation."""
+        """Remove the file versions that the store's history does not confirm from the record, or reset it after a
+        rollback. A version with pruned history counts as confirmed if a later version of any file is."""
         verdicts: dict[str, bool | None] = {}
 
         async def look_up(name: str) -> None:
