@@ -181,7 +181,6 @@ def read_terminal_line(prompt: str) -> str | None:
 
 
 def run_shell(run: Runner, commands: Collection[str], endpoints: list[str], options: Sequence[str]) -> int:
-    """Run a session on standard input, and return its exit code."""
     if not sys.stdin.isatty():
         text_files.set_detected_encoding(sys.stdin)
         return Shell(run, read_piped_line, commands, endpoints, options).run_session("")

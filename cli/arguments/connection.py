@@ -192,7 +192,7 @@ def _hide_from_help(option: Any) -> None:
 
 @accept_options
 def group_callback() -> None:
-    """Accept the options for connections between the name of a group and that of its command."""
+    """Accept the connection options between a group's name and its subcommand."""
 
 
 def read_options() -> dict[str, Any]:

@@ -32,7 +32,8 @@ def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = Fa
 
 
 def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", exit_with_stdin: bool = False) -> None:
-    """Run a frontend from a file or FrontendConfig keys until a signal. Raises ConfigError and InvalidRequest."""
+    """Run a frontend until a signal arrives. ``config`` is a file or the fields of a ``FrontendConfig``. Raises
+    ConfigError and InvalidRequest."""
     with fast_server_imports():
         import asyncio
 

@@ -278,7 +278,7 @@ def _hint_key(error: RaftfsError) -> str:
 
 
 def _hint_suffix(code: str) -> str:
-    """Return a hint to append to an error. The server that wrote the error does not know the command line."""
+    """Return command-line advice to append to an error. The server that wrote the error does not know the options."""
     step = _HINTS.get(f"{_command_name} {code}") or _HINTS.get(code)
     return f" ({step})" if step else ""
 

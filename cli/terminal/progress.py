@@ -34,7 +34,6 @@ class ProgressMeter:
             output.say(line)
 
     def add_transfer(self) -> ProgressCallback:
-        """Register a transfer and return its progress callback."""
         number = len(self._transfers)
         before = resumed_bytes = 0
 

@@ -122,8 +122,9 @@ def execution_changes(metadata: Mapping[str, str], *, executable: bool) -> dict[
 
 
 def undo_inherited(desired: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str | None]:
-    """Return the metadata changes that undo the mode and owner that a file inherits when it is overwritten with the
-    metadata ``desired``; empty if it inherits none. ``current`` is the file's metadata before or after that write."""
+    """Return the metadata changes that leave a file with only the mode and owner in ``desired``. They are needed
+    because an overwritten file inherits its old mode and owner; empty if it inherits none. ``desired`` is the metadata
+    of that write, and ``current`` the file's metadata before or after it."""
     if desired.get(MODE) != EXECUTABLE and not any(name in current and name not in desired for name in OWNERSHIP):
         return {}
     return {name: desired.get(name) for name in (*OWNERSHIP, CTIME)}  # a change removes the ctime unless it sets one

@@ -233,8 +233,8 @@ class Space:
             pass
 
     def note_space_freed(self) -> None:
-        """Record that space was freed for waiting chunks. They are accepted as soon as one fits, because a small disk
-        may never reach ``ROOM_BYTES_MIN``."""
+        """Record that space was freed for chunks that are waiting to be stored. They are accepted as soon as one fits,
+        because a small disk may never have ``ROOM_BYTES_MIN`` free."""
         with self._lock:
             self._update_usage(limits.CHUNK_BYTES)
 

@@ -128,14 +128,13 @@ class RequestBody:
         return b"".join(self._buffered)
 
     def take_buffered(self) -> list[bytes]:
-        """Remove and return the buffered pieces. The caller reads the rest with ``read_piece``, and buffers it
-        itself."""
+        """Remove and return the buffered pieces. The caller reads (``read_piece``) and buffers the rest."""
         pieces = self._buffered
         self.release()
         return pieces
 
     def _can_buffer_more(self) -> bool:
-        """Check the buffer limits. Small bodies bypass the process-wide one: they are the most worth retrying."""
+        """True if the buffer limits allow more. Small bodies, the most worth retrying, skip the process-wide limit."""
         if self._buffered_bytes > BUFFERED_BODY_BYTES_MAX:
             return False
         return self._buffered_bytes < INLINE_BYTES_MAX or RequestBody.total_buffered.bytes < BUFFERED_BODIES_BYTES_MAX

@@ -40,7 +40,6 @@ class GatewayServer(ABC):
     """Always False, because a gateway loads no data at startup."""
 
     name: ClassVar[str]
-    """The gateway's display name."""
 
     route: ClassVar[str]
     """The route label of the gateway's requests in the metrics."""

@@ -20,8 +20,8 @@ class RateLimiter:
     def __init__(self, known_max: int) -> None:
         self._callers_max = known_max
         self._paid_off_s: dict[Hashable, float] = {}
-        """Maps each caller to the time at which its past requests are paid off, in least-recently-seen order. A request
-        is rejected if it would move that time more than a second into the future."""
+        """For each caller, least recently seen first, the time at which its requests so far would have ended at the
+        allowed rate. A request is rejected if it would move that time more than a second into the future."""
 
     def take(self, caller: Hashable, name: str, per_s: int, now_s: float) -> None:
         """Count one request at the monotonic time ``now_s``. Raise TooManyRequests, with ``name`` in the message, if

@@ -27,13 +27,11 @@ class SlowCallTimer:
         return len(self._sent_s)
 
     def add(self, call: FastPathCall, sent_s: float) -> None:
-        """Start timing a call that has just been sent."""
         self._sent_s[call] = sent_s
         if self._timer is None:
             self._timer = asyncio.get_running_loop().call_later(limits.SLOW_S, self._fall_back_overdue_calls)
 
     def discard(self, call: FastPathCall) -> None:
-        """Stop timing a call that has completed, failed or been abandoned."""
         self._sent_s.pop(call, None)
 
     def _fall_back_overdue_calls(self) -> None:

@@ -35,8 +35,6 @@ def _system_lookup(host: str) -> list[str]:
 
 
 class _HostEntry:
-    """The cached addresses and the lookup state of one host name."""
-
     def __init__(self) -> None:
         self.addresses: list[str] = []
         self.error: tuple[int, str] | None = None  # errno and message, if the last lookup failed

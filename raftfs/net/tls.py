@@ -119,7 +119,6 @@ def refused_by_server(error: BaseException) -> bool:
 
 
 def _exception_chain(error: BaseException) -> Iterator[BaseException]:
-    """Yield an exception, followed by its chain of causes."""
     cause: BaseException | None = error
     while cause is not None:
         yield cause
@@ -162,8 +161,6 @@ class _AlertCapturingSSLObject(ssl.SSLObject):
 
 
 class _AlertCapturingContext(ssl.SSLContext):
-    """A server context whose connections are ``_AlertCapturingSSLObject`` instances."""
-
     def wrap_bio(
         self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO, server_side: bool = False,
         server_hostname: str | bytes | None = None, session: ssl.SSLSession | None = None,

@@ -118,7 +118,8 @@ def follow(
 async def _run_mode(
     client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
 ) -> None:
-    """Run ``mode``. ``given`` has all options, ``secrets`` the target's credentials, ``how`` the follow arguments."""
+    """Run ``mode`` (see ``_choose_mode``). ``given`` has all options, ``secrets`` the target's credentials, and ``how``
+    the keyword arguments that control the replication."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
     logging.getLogger("raftfs.follow").setLevel(logging.INFO)
     to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None

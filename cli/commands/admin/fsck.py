@@ -100,8 +100,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
 
 
 def _may_still_change(report: ScrubReport) -> bool:
-    """Return True if repairs are pending, or if the member is unreachable, as it briefly is while it restarts with a
-    new database."""
+    """True if repairs are pending or the member is unreachable, as it is while restarting with a new database."""
     return not report.reachable or _count_unrepaired(report) > report.lost_chunks + report.lost_contents
 
 

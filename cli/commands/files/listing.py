@@ -199,7 +199,7 @@ def _tree_lines(entries: list[Entry], top: str) -> list[str]:
 
 
 def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
-    """Return the siblings in reverse name order, each with a flag that is True for the last name."""
+    """Return the siblings in reverse name order, for a stack, each with a flag that is True for the last name."""
     ordered = sorted(siblings, key=lambda entry: entry.name, reverse=True)
     return [(entry, number == 0) for number, entry in enumerate(ordered)]
 
@@ -223,8 +223,6 @@ def stat(path: Annotated[str, store_paths.argument(help="A file or directory.")]
 
 
 class _DirectorySize:
-    """The running totals of one directory during ``du``."""
-
     def __init__(self, path: str, depth: int) -> None:
         self.path, self.depth = path, depth
         self.files = self.bytes = 0
@@ -270,7 +268,8 @@ def du(
 
 
 def _add_to_totals(stack: list[_DirectorySize], entry: Entry) -> Iterator[_DirectorySize]:
-    """Add an entry to its parent and yield the finished directories; in a listing, contents follow their directory."""
+    """Add an entry's size to its parent's total, and yield the directories whose totals are final. ``stack`` holds the
+    unfinished directories; this relies on a listing in which contents follow their directory."""
     yield from _pop_finished_directories(stack, entry.path)
     if entry.type == "directory":
         stack.append(_DirectorySize(entry.path, len(stack)))

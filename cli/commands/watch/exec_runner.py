@@ -89,7 +89,7 @@ class CommandRunner:
             output.say(f"the command exited with code {code} for {job}{then}")
 
     async def _finish_superseded(self, job: ExecJob) -> None:
-        """Make a final attempt at the failed jobs that must not run after ``job``."""
+        """Retry, for the last time, the failed jobs that could undo or repeat the work of ``job`` if run after it."""
         if not self._retries:
             return
         for failure in self._retries.overlapping_jobs(job):

@@ -135,7 +135,6 @@ _decode = msgspec.json.Decoder(_JsonOperation).decode
 
 
 def save(history: Iterable[Operation], path: Path) -> None:
-    """Write a history to a file, sorted by start time."""
     with path.open("wb") as file:
         for one in sorted(history, key=lambda operation: operation.begin):
             end = one.end if one.has_result else None

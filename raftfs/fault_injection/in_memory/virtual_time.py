@@ -135,7 +135,6 @@ class VirtualNetwork(Generic[Message]):
         self._blocked.clear()
 
     def in_flight(self, source: str, target: str) -> list[Message]:
-        """Return the messages queued on a link, oldest first."""
         return list(self._queues[source, target])
 
     def deliverable_links(self) -> list[tuple[str, str]]:

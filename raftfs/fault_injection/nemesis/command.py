@@ -55,7 +55,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def run_and_report(name: str, run_test: Callable[[], Report], render: Callable[[Report], str]) -> int:
-    """Run the test, print its report, and return the exit code."""
     signal.signal(signal.SIGTERM, _on_sigterm)
     try:
         report = run_test()

@@ -84,7 +84,7 @@ class Nemesis:
         self.log.append(f"{fault}: {summary or 'in vain'}")
 
     def _pick_minority(self, first: str, rng: random.Random) -> list[str]:
-        """Return ``node`` plus random other nodes, in total as many as may fail at once."""
+        """Return ``first`` plus random other nodes, in total as many as may fail at once."""
         others = [node for node in self._servers.nodes if node != first]
         return [first, *rng.sample(others, (len(self._servers.nodes) - 1) // 2 - 1)]
 
@@ -281,7 +281,7 @@ class Nemesis:
         return ", ".join(f"{node} {ahead_s:+d} s" for node, ahead_s in steps.items())
 
     async def _verify_steps(self, nodes: Sequence[str], lasts_s: float) -> None:
-        """Wait until the fault is over and at least one node, which may still be starting, shows its clock step."""
+        """Wait for the fault's duration, and until at least one node shows its clock step; nodes may be starting."""
         loop, seen = asyncio.get_running_loop(), 0
         start = loop.time()
         while (past_s := loop.time() - start) < lasts_s or (nodes and not seen and past_s < READY_S_MAX):

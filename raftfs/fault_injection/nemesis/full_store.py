@@ -71,8 +71,8 @@ class FullStoreFault:
             await _retry(f"{name} could not be read afterwards", partial(_verify_file, fs, name))
 
     async def _check_packs(self, node: str, goal: int) -> None:
-        """Check the size of the packs on disk. Dropping the history of other clients' large files also frees space,
-        which could hide that deleting the small files frees none."""
+        """Raise if the node's packs still occupy more than ``goal`` bytes. Free space would prove nothing: dropping the
+        history of other clients' large files also frees space, even if deleting the small files frees none."""
         if (found := self._servers.pack_usage_bytes(node)) > goal:
             raise RaftfsError(f"its packs occupy {found} bytes, more than {goal}")
 

@@ -147,7 +147,6 @@ class NamespaceNetwork:
         return delay_line.DelayLine(devices)
 
     def close(self) -> None:
-        """Stop the delay line's thread, if any."""
         if self._delay_line is not None:
             self._delay_line.close()
             self._delay_line = None
@@ -190,7 +189,6 @@ class NamespaceNetwork:
         return f"{self._scope.prefix}-{self._run_id}-{host}"
 
     def set_plugged_in(self, host: str, *, on: bool) -> None:
-        """Connect a host to the bridge, or disconnect it."""
         self._run_in(HUB, "ip", "link", "set", f"to-{host}", "up" if on else "down")
 
     def _run_in(self, host: str, *command: str, text: str | None = None) -> str:

@@ -52,7 +52,6 @@ class ClusterObserver:
         await self._session.close()
 
     async def run(self) -> None:
-        """Poll and check the nodes until cancelled."""
         while True:
             await self.poll_statuses()
             await asyncio.sleep(_STATUS_INTERVAL_S)

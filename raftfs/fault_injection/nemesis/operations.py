@@ -88,9 +88,7 @@ class TargetServers(Protocol):
     @property
     def headers(self) -> Mapping[str, str]: ...
 
-    def pick_server(self, rng: random.Random) -> str:
-        """Return the server for the next request."""
-        ...
+    def pick_server(self, rng: random.Random) -> str: ...
 
 
 @dataclass

@@ -79,7 +79,6 @@ class FileInode:
             self.synced_ns = self.mtime_ns
 
     def durable_content(self) -> bytes:
-        """Return the content as of the last sync."""
         data = bytearray(self.data)
         for change in reversed(self.pending):
             if change.new_size < change.old_size:

@@ -179,7 +179,6 @@ class _PowerCutTrial(FaultTrial):
         return []
 
     async def heal_faults(self) -> None:
-        """Restore the power of all disks."""
         for disk in self._disks.values():
             if disk.is_mounted and disk.was_cut:
                 await self._cut_and_restore([name for name, one in self._disks.items() if one is disk], "unplanned")

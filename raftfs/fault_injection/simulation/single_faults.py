@@ -26,8 +26,7 @@ _SLACK_S: Final = 0.1  # the time that a node may take to notice a deadline
 
 
 class SingleFaultScenarios:
-    """Single-fault scenarios for an idle cluster. ``run`` runs the named or a random one, and may raise
-    ``Violation``."""
+    """Scenarios for an idle cluster. ``run`` runs the named or a random one, and may raise ``Violation``."""
 
     def __init__(
         self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random, times: RaftTimes,

@@ -29,8 +29,6 @@ from raftfs.net.file_parts import LocalPart, SocketPart
 
 
 class ConnectionServer(RequestServer, Protocol):
-    """The server that has accepted a connection."""
-
     aiohttp_server: AiohttpServer
     connections: set[HttpConnection]
     is_closing: bool

@@ -1,4 +1,4 @@
-"""What the handlers of a connection need from the layers above them."""
+"""The interfaces through which the handlers of a connection call the layers above them."""
 
 from __future__ import annotations
 

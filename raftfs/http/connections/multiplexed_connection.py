@@ -173,8 +173,6 @@ class MultiplexedHandler:
 
 
 class _FrameWriter:
-    """Sends the response to one multiplexed request as a frame."""
-
     can_stream = False
 
     def __init__(self, owner: MultiplexedHandler, number: int) -> None:

@@ -1,3 +1,2 @@
-"""What a server records about its requests: Prometheus ``metrics``, the ``traffic`` counters behind the dashboard's
-rates and latencies, and the ``audit`` log. The dispatcher records all three, for the fast path too. Start reading at
-``metrics``."""
+"""The records that a server keeps of its requests: Prometheus ``metrics``, ``traffic`` counters for the dashboard, and
+the ``audit`` log. The dispatcher writes all three, for the fast path too. Start reading at ``metrics``."""

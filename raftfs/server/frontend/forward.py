@@ -25,7 +25,7 @@ _FRAMED_ROUTES: Final = ("files", "dirs")  # their short read responses may arri
 
 
 class Forwarder:
-    """Forwards requests to the nodes of one cluster. ``requires_auth``: only to nodes that authenticate callers."""
+    """Forwards requests to the nodes of one cluster. With ``requires_auth``, a node must authenticate the caller."""
 
     def __init__(self, directory: NodeDirectory, upstream: Upstream, *, requires_auth: bool = False) -> None:
         self.directory, self.upstream, self.requires_auth = directory, upstream, requires_auth

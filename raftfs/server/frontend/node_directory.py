@@ -114,7 +114,6 @@ class NodeDirectory:
         self._leader = self._add_node(url)
 
     def forget_leader(self, url: str) -> None:
-        """Stop treating ``url`` as the leader."""
         if self._leader == url:
             self._leader = None
 
@@ -158,7 +157,6 @@ class NodeDirectory:
 
     @contextmanager
     def tracking_read(self, url: str) -> Iterator[None]:
-        """Count a read as in flight at ``url`` for the duration of the block."""
         self.add_reads_in_flight(url, 1)
         try:
             yield

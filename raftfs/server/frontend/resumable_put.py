@@ -134,7 +134,7 @@ class ResumablePut(NamedUpload):
         self.offset = offset
 
     def detect_legacy_leader(self, response: Response) -> bool:
-        """Return True if an older release has just rejected a part, and use ``PUT /v1/uploads`` from now on."""
+        """If an older release has just rejected a part, switch to ``PUT /v1/uploads`` and return True."""
         body = response.body if response.status == 400 and isinstance(response.body, bytes) else b""
         rejected = not self._is_legacy_leader and b"unknown query parameter 'size'" in body
         self._is_legacy_leader |= rejected

@@ -79,8 +79,8 @@ class Upstream:
 
     @asynccontextmanager
     async def permit(self, timeout_s: float) -> AsyncIterator[None]:
-        """Hold a permit for an ``exchange`` until the response starts. Raises Overloaded if none is, or would be, free
-        in time. The wait for a permit must not count as silence of the node."""
+        """Hold a permit, which limits concurrency, for an ``exchange`` until the response starts. Raises Overloaded if
+        none is, or would be, free in time. The wait for a permit must not count as silence of the node."""
         if not self._permits.try_acquire(1):
             await self._acquire_or_shed(timeout_s)
         try:

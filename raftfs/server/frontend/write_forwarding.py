@@ -238,7 +238,7 @@ class ForwardedWrite:
 
         return LivenessWatch(
             self._upstream.liveness, leader, _PROBE_SILENCE_S, ProbeResult.TRANSFERRING, request.deadline,
-            # Updated only that often.
+            # ``_last_sent_s`` is updated only every SLOW_S.
             lambda _: None, on_transfer=on_transfer, moved_s=lambda: self._last_sent_s + limits.SLOW_S,
         )  # fmt: skip
 
@@ -314,7 +314,7 @@ class ForwardedWrite:
         return now_s >= max(moved_s, self._last_transfer_s) + limits.BODY_IDLE_S_MAX
 
     async def _has_leader_changed(self, leader: str, response: asyncio.Future[NodeResponse]) -> bool:
-        """Return True if another node is now the leader. Stop if the response arrives: frozen nodes slow the search."""
+        """Return True if another node now leads. Give up once ``response`` arrives, as frozen nodes slow the search."""
         if self._local is not None and self._local.is_leader():
             return True
         search = asyncio.ensure_future(self._directory.find_leader(leader))

@@ -67,8 +67,7 @@ class ObservedWrite:
 
 @dataclass
 class Oracle:
-    """The simulator's test oracle: checks the guarantees on all ``nodes``, and calls ``fail`` with any
-    ``Violation``."""
+    """The test oracle: checks the guarantees on all ``nodes``, and calls ``fail`` with any ``Violation``."""
 
     fail: Callable[[BaseException], None]
     nodes: Mapping[str, SimNode]

@@ -24,8 +24,6 @@ CHUNK_PSEUDO_SUFFIX: Final = ".chunk"
 
 
 class SimChunkFiles:
-    """The chunk directory of one simulated machine."""
-
     def __init__(self, home: Path, rng: random.Random) -> None:
         self.root, self._hard_link_dir, self._rng = home / "chunks", home / "chunks-attic", rng
         self.corrupt_inodes: set[int] = set()

@@ -143,7 +143,6 @@ class SimNetwork:
             self._close_connection(wire)
 
     def notify_broken_connections(self) -> None:
-        """Make all senders notice their broken connections now."""
         for member in self.members.values():
             for wire in member.outgoing.values():
                 if not wire.is_open or wire.target.incoming.get(member.name) is not wire:

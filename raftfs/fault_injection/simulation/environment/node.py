@@ -389,7 +389,7 @@ class SimNode:
         self.oracle.check_node(self)
 
     def take_journal_dirty_flag(self) -> bool:
-        """Return True if the log or the term may have changed since the previous call."""
+        """Return True if the log or the term may have changed since the previous call, and clear that flag."""
         journal = self.consensus._journal
         if not isinstance(journal, SimJournal):
             return True

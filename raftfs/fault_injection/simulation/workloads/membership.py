@@ -58,7 +58,7 @@ class MembershipOperator:
         """The member that returned with an empty disk and has not yet been replaced."""
 
     async def await_formation(self) -> None:
-        """Wait until every founder has data. Once one founder has data, a founder without data never votes."""
+        """Wait until every founding member has data: once one of them has, a founder without data never votes."""
         if not await self._await_founder_data(_SETTLE_TIMEOUT_S):
             raise Violation("liveness", f"no cluster was formed within {_SETTLE_TIMEOUT_S:g} s")
 
@@ -104,8 +104,7 @@ class MembershipOperator:
             self._rng.choices(self._change_kinds, self._weights)[0]()
 
     async def complete_changes(self) -> Configuration:
-        """Once the faults have ended, wait until all members vote and return the configuration, or raise
-        ``Violation``."""
+        """After the faults, wait until all members vote and return the configuration. Raises ``Violation``."""
         deadline_s = self._loop.now_s + _SETTLE_TIMEOUT_S
         while self._loop.now_s < deadline_s:
             await asyncio.sleep(0.3)

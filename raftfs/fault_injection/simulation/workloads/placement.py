@@ -51,8 +51,7 @@ class PlacementOperator:
                 leader.call(partial(propose_placement, self._random_placement(members)))
 
     async def drain_wiped_member(self, wiped_member: Callable[[], str | None]) -> None:
-        """Keep reassigning the slots of any wiped member, which cannot be replaced before that. Runs until
-        cancelled."""
+        """Until cancelled, move the slots of any wiped member to others; it cannot be replaced before that."""
         while True:
             await asyncio.sleep(self._period_s)
             name = wiped_member()

@@ -94,8 +94,8 @@ class Authenticator:
         return caller
 
     def _inspect_forwarder(self, request: Request) -> tuple[Set[str], bool]:
-        """Set the client's address and apply its rate limit. Return the members that the peer's certificate names, and
-        whether the forwarder's headers about the client are trusted. Raises TooManyRequests."""
+        """Set the client's address on the request, and apply that address's rate limit. Return the members that the
+        peer's certificate names, and whether its headers about the client are trusted. Raises TooManyRequests."""
         client, peer_names = request.client, dns_names(request.peer.certificate)
         members = peer_names & self._access.member_ids if peer_names else peer_names
         trusted = bool(request.hop_count() and (members or peer_names & self._frontends))

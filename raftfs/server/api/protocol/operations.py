@@ -43,8 +43,6 @@ class Parameter(msgspec.Struct, frozen=True):
 
 
 class ResponseSpec(msgspec.Struct, frozen=True):
-    """The declaration of an operation's response for one status code."""
-
     text: str
     content: BodyFormat | None = None
     headers: tuple[Parameter, ...] = ()
