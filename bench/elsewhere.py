@@ -23,11 +23,11 @@ from bench import large_file
 from bench.figures import Figure
 from bench.machine import MB, MIB
 from bench.turns import connect
-from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceScope, RunReservation, clean_up, run_cmd
+from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceNaming, RunIdReservation, clean_up, run_cmd
 from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from raftfs.testing.processes import raftfs_environment
 
-_TOOL: Final = ResourceScope(Path("/run/raftfs-bench"), "rfb")
+_TOOL: Final = ResourceNaming(Path("/run/raftfs-bench"), "rfb")
 _NODES: Final = ("n1", "n2", "n3", "n4", "n5")
 _ALL, _SOME = "n1", "n5"
 _COPIES: Final = 3
@@ -70,21 +70,21 @@ def _ranges_per_s(url: str, size: int, seconds: float) -> float:
 @contextmanager
 def _cluster(dir: Path) -> Iterator[dict[str, str]]:
     """Run the nodes, and this thread in their network. Yields their URLs."""
-    claim = RunReservation(_TOOL)
+    claim = RunIdReservation(_TOOL)
     network = NamespaceNetwork(claim.run_id, _NODES, _TOOL)
     urls = {name: f"http://{network.addresses[name]}:7400" for name in _NODES}
     running = list[subprocess.Popen[bytes]]()
     try:
         network.up()
         for name in _NODES:
-            run_cmd(*network.inside(name), "tc", "qdisc", "add", "dev", "eth0", *_LINK)
-            run_cmd(*network.inside(HUB), "tc", "qdisc", "add", "dev", f"to-{name}", *_LINK)
+            run_cmd(*network.netns_exec_prefix(name), "tc", "qdisc", "add", "dev", "eth0", *_LINK)
+            run_cmd(*network.netns_exec_prefix(HUB), "tc", "qdisc", "add", "dev", f"to-{name}", *_LINK)
         for name in _NODES:
             config = dir / f"{name}.toml"
             config.write_text(_config(name, dir / name, network.addresses))
-            command = [*network.inside(name), sys.executable, "-m", "bench.elsewhere", str(config)]
+            command = [*network.netns_exec_prefix(name), sys.executable, "-m", "bench.elsewhere", str(config)]
             running.append(subprocess.Popen(command, env=raftfs_environment()))
-        with network.enter_hub():
+        with network.enter_hub_namespace():
             ends_s = time.monotonic() + _START_S_MAX
             while _leader(urls[_ALL]) is None or not (dir / "placed").exists():
                 if time.monotonic() > ends_s:

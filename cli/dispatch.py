@@ -89,12 +89,17 @@ class _LazyCommands(Mapping[str, Any]):
             panel = next(panel for panel, words in _COMMANDS_BY_HEADING.items() if word in words)
             if isinstance(found, typer.Typer):
                 for command in found.registered_commands:
-                    command.cls, command.callback = help_text.CliCommand, connection.accept_options(command.callback)
+                    command.cls, command.callback = (
+                        help_text.CliCommand,
+                        connection.with_hidden_options(command.callback),
+                    )
                 alone.add_typer(
                     found, name=word, cls=help_text.CliGroup, rich_help_panel=panel, callback=connection.group_callback
                 )
             else:
-                alone.command(word, cls=help_text.CliCommand, rich_help_panel=panel)(connection.accept_options(found))
+                alone.command(word, cls=help_text.CliCommand, rich_help_panel=panel)(
+                    connection.with_hidden_options(found)
+                )
             self._loaded[word] = typer.main.get_group(alone).commands[word]
         return self._loaded[word]
 
@@ -170,7 +175,9 @@ def shell() -> None:
 
     The shell accepts the raftfs commands, and the FTP-style commands LIST, UPLD, UPLD+, DWLD, DELF, CONN and QUIT.
     """
-    raise typer.Exit(run_shell(run, list(_COMMAND_PATHS), connection.endpoints(), connection.inherited_arguments()))
+    raise typer.Exit(
+        run_shell(run, list(_COMMAND_PATHS), connection.endpoints(), connection.global_options_as_arguments())
+    )
 
 
 def run(arguments: list[str]) -> int:

@@ -224,7 +224,7 @@ class PublicConfig(ConfigModel):
                     f"trusted_proxies: {error}; use an IP address, or a network such as 10.0.0.0/8"
                 ) from None
 
-    def _exposed_public_url(self) -> str | None:
+    def _describe_exposed_url(self) -> str | None:
         """Describe ``public_url`` for an error message, or return None if other machines cannot reach it."""
         host = urlsplit(self.public_url or "http://localhost").hostname or ""
         return None if names_this_machine(host) else f"public_url {self.public_url}"
@@ -332,7 +332,7 @@ class NodeConfig(PublicConfig):
                 f"client address {self.client_address} is not loopback: set [client_tls], or insecure = true if the "
                 "network is private and trusted"
             )
-        if self.auth is None and (exposed := self._exposed_address()) is not None:
+        if self.auth is None and (exposed := self._describe_exposed_address()) is not None:
             raise ValueError(
                 f"{exposed} is not loopback, so any client that can reach it would have full access: add the line "
                 "[auth] to require a token or a certificate, or set insecure = true if the network is private and "
@@ -341,12 +341,12 @@ class NodeConfig(PublicConfig):
         for member in self.members:
             _check_forwarding_url(member.url)
 
-    def _exposed_address(self) -> str | None:
+    def _describe_exposed_address(self) -> str | None:
         """Describe the address at which other machines reach the HTTP API or its proxy; None if they cannot."""
         if not is_loopback(self.client_address):
             return f"client address {self.client_address}"
         host = urlsplit(self.me.url).hostname or ""
-        return self._exposed_public_url() if names_this_machine(host) else f"url {self.me.url}"
+        return self._describe_exposed_url() if names_this_machine(host) else f"url {self.me.url}"
 
     @property
     def me(self) -> MemberConfig:
@@ -404,7 +404,7 @@ class FrontendConfig(PublicConfig):
     def guarded(self) -> bool:
         """True if other machines can reach this frontend. Then it forwards requests only to nodes with access control,
         which decide what each client may do."""
-        return not self.insecure and (not is_loopback(self.listen) or self._exposed_public_url() is not None)
+        return not self.insecure and (not is_loopback(self.listen) or self._describe_exposed_url() is not None)
 
 
 def _check_public_url(url: str) -> None:

@@ -34,12 +34,12 @@ def complete_remote(incomplete: str) -> list[str]:
         return found
 
     try:
-        return connection.run(list_completions, show_hint=False)
+        return connection.run_with_client(list_completions, show_hint=False)
     except (RaftfsError, OSError):
         return []
 
 
-def complete_either(incomplete: str) -> list[str]:
+def complete_local_or_remote(incomplete: str) -> list[str]:
     """Complete a store path if the text starts with ``raftfs:``, otherwise a local path."""
     return (complete_remote if _has_store_prefix or incomplete.startswith(URI_PREFIX) else complete_local)(incomplete)
 

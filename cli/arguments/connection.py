@@ -17,7 +17,7 @@ import typer
 
 from raftfs.client import environment
 from raftfs_cli.arguments import revisions
-from raftfs_cli.process.startup import fast_client_imports
+from raftfs_cli.process.startup import speed_up_client_imports
 from raftfs_cli.terminal.output import DEV_UP_HINT, Json, is_json_mode, say
 
 if TYPE_CHECKING:
@@ -51,14 +51,14 @@ def _record_option(context: typer.Context, option: typer.CallbackParam, value: A
     return value
 
 
-def _option(*names: str, help: str, metavar: str | None = None, group: str | None = None) -> Any:
+def _recorded_option(*names: str, help: str, metavar: str | None = None, group: str | None = None) -> Any:
     return typer.Option(*names, metavar=metavar, callback=_record_option, help=help, rich_help_panel=group)
 
 
 def _connection_options(
     endpoint: Annotated[
         list[str] | None,
-        _option(
+        _recorded_option(
             "--endpoint", "-e", metavar="URL", group=HEADING,
             help="URL of a frontend or of any node; repeatable. "
             "Default: RAFTFS_ENDPOINTS (comma-separated), or http://127.0.0.1:7400.",
@@ -66,7 +66,7 @@ def _connection_options(
     ] = None,
     token: Annotated[
         str | None,
-        _option(
+        _recorded_option(
             "--token", metavar="TOKEN", group=HEADING,
             help="Access token, or @FILE to read it from a file. Prefer @FILE, because other local users can see "
             "command-line arguments. Default: RAFTFS_TOKEN.",
@@ -74,31 +74,32 @@ def _connection_options(
     ] = None,
     ca: Annotated[
         str | None,
-        _option(
+        _recorded_option(
             "--ca", metavar="FILE", group=HEADING,
             help="CA certificate (PEM) for verifying HTTPS servers. Default: RAFTFS_CA, or the system's trusted CAs.",
         ),
     ] = None,
     cert: Annotated[
         str | None,
-        _option(
+        _recorded_option(
             "--cert", metavar="FILE", group=HEADING,
             help="Client certificate (PEM). Needed if the server requires mutual TLS. Default: RAFTFS_CERT.",
         ),
     ] = None,
     key: Annotated[
         str | None,
-        _option(
+        _recorded_option(
             "--key", metavar="FILE", group=HEADING,
             help="Private key (PEM), if it is not in the --cert file. Default: RAFTFS_KEY.",
         ),
     ] = None,
     timeout: Annotated[
-        float | None, _option("--timeout", metavar="SECONDS", group=HEADING, help="Timeout, with retries (default 30).")
+        float | None,
+        _recorded_option("--timeout", metavar="SECONDS", group=HEADING, help="Timeout, with retries (default 30).")
     ] = None,
     direct: Annotated[
         bool,
-        _option(
+        _recorded_option(
             "--direct/--no-direct", group=HEADING,
             help="Bypass the frontend when possible. Large transfers and frequent requests then go directly to the "
             "nodes, if those are reachable.",
@@ -113,21 +114,23 @@ def _json_option(json: Json = False) -> None: ...
 def _read_options(
     consistency: Annotated[
         ConsistencyLevel,
-        _option(
+        _recorded_option(
             "--consistency", metavar="LEVEL",
             help="Read consistency: linearizable (sees all completed writes), bounded (at most --max-staleness old) "
             "or stale (any age; works without a quorum).",
         ),
     ] = "linearizable",
     max_staleness: Annotated[
-        float | None, _option("--max-staleness", metavar="SECONDS", help="Maximum age for --consistency bounded.")
+        float | None,
+        _recorded_option("--max-staleness", metavar="SECONDS", help="Maximum age for --consistency bounded.")
     ] = None,
     revision: Annotated[
-        str | None, _option("--revision", metavar="REVISION", help="Read from this revision number or snapshot name.")
+        str | None,
+        _recorded_option("--revision", metavar="REVISION", help="Read from this revision number or snapshot name.")
     ] = None,
     at: Annotated[
         str | None,
-        _option("--at", metavar="TIME", help=f"Read the files as of {revisions.AT_HELP}."),
+        _recorded_option("--at", metavar="TIME", help=f"Read the files as of {revisions.AT_HELP}."),
     ] = None,
 ) -> None: ...  # fmt: skip
 
@@ -147,7 +150,7 @@ def with_connection_options(command: Callable[..., None]) -> Callable[..., None]
     return _add_options(command, _connection_options)
 
 
-def accept_options(command: Any) -> Callable[..., None]:
+def with_hidden_options(command: Any) -> Callable[..., None]:
     """Make any command accept --json and the connection options, without listing them in its --help."""
     return _add_options(command, _json_option, _connection_options, change=_hide_from_help)
 
@@ -159,7 +162,9 @@ def _add_options(
 ) -> Callable[..., None]:
     own = inspect.signature(command, eval_str=True).parameters
     offered = [one for options in declared for one in inspect.signature(options, eval_str=True).parameters.values()]
-    added = {one.name: _copy_with_change(one, change) if change else one for one in offered if one.name not in own}
+    added = {
+        one.name: _copy_with_changed_option(one, change) if change else one for one in offered if one.name not in own
+    }
     if not added:
         return command
 
@@ -172,7 +177,7 @@ def _add_options(
     return run
 
 
-def _copy_with_change(parameter: inspect.Parameter, change: Callable[[Any], None]) -> inspect.Parameter:
+def _copy_with_changed_option(parameter: inspect.Parameter, change: Callable[[Any], None]) -> inspect.Parameter:
     kind, option = get_args(parameter.annotation)
     option = copy(option)
     change(option)
@@ -190,7 +195,7 @@ def _hide_from_help(option: Any) -> None:
     option.hidden = True
 
 
-@accept_options
+@with_hidden_options
 def group_callback() -> None:
     """Accept the connection options between a group's name and its subcommand."""
 
@@ -204,7 +209,7 @@ def endpoints() -> list[str]:
     return [part.strip() for value in _values.get("endpoint", ()) for part in value.split(",") if part.strip()]
 
 
-def inherited_arguments() -> list[str]:
+def global_options_as_arguments() -> list[str]:
     """Return the global options except --endpoint, as arguments that ``raftfs shell`` adds to each command."""
     valued = {name: str(value) for name, value in _values.items() if name not in ("endpoint", "direct")}
     words = [word for name, value in valued.items() for word in (f"--{name}", value)]
@@ -212,7 +217,7 @@ def inherited_arguments() -> list[str]:
     return [*words, "--no-direct"] if _values.get("direct") is False else words
 
 
-def options() -> dict[str, Any]:
+def client_kwargs() -> dict[str, Any]:
     """Return the connection options as keyword arguments for ``AsyncClient``."""
     chosen = {name: value for name, value in _values.items() if name not in ("endpoint", "timeout", *_READ_OPTIONS)}
     if "timeout" in _values:
@@ -229,20 +234,22 @@ def _is_default_server_down() -> bool:
         return probe.connect_ex((host, int(port))) == errno.ECONNREFUSED
 
 
-def run(work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: bool = True) -> T:
+def run_with_client(work: Callable[[AsyncClient], Awaitable[T]], *, show_hint: bool = True) -> T:
     """Connect, run ``work`` and return its result. With ``show_hint``, tell a terminal user immediately if the default
     local server is down, because ``work`` may retry for a while."""
     if show_hint and sys.stderr.isatty() and _is_default_server_down():
         say(f"no server is listening at {environment.ENDPOINT_DEFAULT} yet; {DEV_UP_HINT}")
 
-    with fast_client_imports():
+    with speed_up_client_imports():
         from raftfs.client import AsyncClient
         from raftfs_cli.process import termination
 
     async def session() -> T:
-        async with AsyncClient(**options()) as client:
+        async with AsyncClient(**client_kwargs()) as client:
             if "at" in _values or "revision" in _values:
-                _values["revision"] = await revisions.resolve(client, _values.get("revision"), _values.pop("at", None))
+                _values["revision"] = await revisions.resolve_revision(
+                    client, _values.get("revision"), _values.pop("at", None)
+                )
             return await work(client)
 
-    return termination.run(session())
+    return termination.run_cancelling_on_signal(session())

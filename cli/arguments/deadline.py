@@ -13,7 +13,7 @@ class WaitDeadline:
     """A deadline that expires ``--timeout`` after its creation, or by default after one hour without progress."""
 
     def __init__(self) -> None:
-        self._timeout_s: float | None = connection.options().get("deadline_s")
+        self._timeout_s: float | None = connection.client_kwargs().get("deadline_s")
         self._start_s = self._last_progress_s = asyncio.get_running_loop().time()
         self._last_progress: object = None
 

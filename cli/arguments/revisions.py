@@ -18,7 +18,7 @@ AtOption = Annotated[str | None, typer.Option("--at", metavar="TIME", help=f"Lik
 """The --at option for commands that declare their own --revision."""
 
 
-async def resolve(client: AsyncClient, revision: int | str | None, at: str | None) -> int | None:
+async def resolve_revision(client: AsyncClient, revision: int | str | None, at: str | None) -> int | None:
     """Return the revision that ``--revision`` or ``--at`` selects, or None if neither is given. A number or a time
     takes precedence over a snapshot with the same name. Raises InvalidRequest."""
     if revision is not None and at is not None:

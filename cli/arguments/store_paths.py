@@ -23,11 +23,11 @@ _WILDCARD: Final = re.compile(r"[*?]")
 """A ``[`` alone is not a wildcard: many names contain one, and ``rm`` of such a file must not remove others."""
 
 
-def argument(*, metavar: str | None = None, help: str | None = None) -> Any:
-    return typer.Argument(metavar=metavar, help=help, autocompletion=complete_remote, callback=strip_prefix)
+def path_argument(*, metavar: str | None = None, help: str | None = None) -> Any:
+    return typer.Argument(metavar=metavar, help=help, autocompletion=complete_remote, callback=strip_store_prefix)
 
 
-def strip_prefix(given: PathsT) -> PathsT:
+def strip_store_prefix(given: PathsT) -> PathsT:
     """Return the paths without their ``raftfs:`` prefix. Raises InvalidPath."""
     if given is None or isinstance(given, str):
         return given if given is None else to_store_path(given) or given

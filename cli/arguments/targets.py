@@ -42,7 +42,7 @@ def expand_local_globs(words: list[str]) -> list[str]:
     return words
 
 
-def implies_directory(sources: list[str], target: str) -> bool:
+def target_must_be_directory(sources: list[str], target: str) -> bool:
     """Return True if the arguments alone show that the target is a directory to place the sources in."""
     return len(sources) > 1 or target.endswith("/") or target == ""
 
@@ -65,7 +65,7 @@ def plan_uploads(
             if on_error is None or len(sources) == 1 or not os.path.lexists(source):
                 raise
             on_error(source, error)
-    reject_duplicates([upload.target for upload in uploads])
+    reject_duplicate_targets([upload.target for upload in uploads])
     return uploads
 
 
@@ -78,7 +78,7 @@ def target_looks_like_source(sources: list[str], target: str) -> bool:
     return not same and any(os.path.isdir(source) == os.path.isdir(target) for source in local)
 
 
-def reject_duplicates(targets: Iterable[object]) -> None:
+def reject_duplicate_targets(targets: Iterable[object]) -> None:
     """Raise InvalidRequest if two sources have the same target. cp and mv also reject this, to prevent an overwrite."""
     seen = set()
     for target in targets:
@@ -134,7 +134,7 @@ def is_upload(arguments: list[str]) -> bool:
     return target
 
 
-def strip_dot_suffix(source: str) -> str | None:
+def strip_slash_dot(source: str) -> str | None:
     """Return ``/a`` for ``/a/.``, which means the contents of that directory, or None for any other source."""
     return source[:-2] or paths.ROOT if source.endswith("/.") else None
 
@@ -148,7 +148,7 @@ def remote_target(source: str, target: str, *, into: bool) -> str:
 
 def local_target(source: str, target: str, *, into: bool) -> Path:
     """Return the local path that ``get`` writes. The contents of the root or of ``dir/.`` go directly in ``target``."""
-    if strip_dot_suffix(source) is not None:
+    if strip_slash_dot(source) is not None:
         return Path(target)
     name = paths.split(paths.normalize(source))[1]
     return local_path(Path(target), name) if into and name else Path(target)

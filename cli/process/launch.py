@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from raftfs.errors import InvalidRequest
 from raftfs_cli.process import config_warnings
-from raftfs_cli.process.startup import block_cryptography_import, fast_server_imports
+from raftfs_cli.process.startup import block_cryptography_import, speed_up_server_imports
 
 if TYPE_CHECKING:
     from raftfs.server.frontend import Frontend
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = False) -> None:
     """Run a node until a signal arrives. Raises ConfigError, or the error that stopped the node."""
-    with fast_server_imports():
+    with speed_up_server_imports():
         from raftfs.config import NodeConfig
 
         values = NodeConfig.load(config)
@@ -34,7 +34,7 @@ def run_node(config: Path, log_format: str = "plain", exit_with_stdin: bool = Fa
 def run_frontend(config: Path | Mapping[str, Any], log_format: str = "plain", exit_with_stdin: bool = False) -> None:
     """Run a frontend until a signal arrives. ``config`` is a file or the fields of a ``FrontendConfig``. Raises
     ConfigError and InvalidRequest."""
-    with fast_server_imports():
+    with speed_up_server_imports():
         import asyncio
 
         from raftfs.config import FrontendConfig

@@ -91,7 +91,7 @@ def _tune_malloc() -> None:
         set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
 
 
-async def collect_periodically(period_s: float = _GC_PERIOD_S) -> None:
+async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
     """Run a full garbage collection periodically. Python's trigger counts objects, not bytes, so the reference cycles
     of failed requests would hold their buffers for minutes, or for hours in an older generation."""
     while True:
@@ -125,13 +125,13 @@ async def _run_until_signal(server: Server, end: Callable[[Server], Awaitable[ob
         try:
             async with server as running:
                 starting.cancel()
-                await _serve_and_notify(manager, running, end)
+                await _serve_and_notify_systemd(manager, running, end)
         except asyncio.CancelledError:
             if not stopping.is_set():
                 raise
 
 
-async def _serve_and_notify(
+async def _serve_and_notify_systemd(
     manager: SystemdNotifier, running: Server, end: Callable[[Server], Awaitable[object]]
 ) -> None:
     asyncio.get_running_loop().add_signal_handler(signal.SIGHUP, _reload_certificates, manager, running)
@@ -140,7 +140,7 @@ async def _serve_and_notify(
     gc.freeze()  # objects created at start-up are long-lived, so the garbage collector can skip them
     gc.set_threshold(_GC_THRESHOLD_OBJECTS)
     reporting = asyncio.create_task(manager.send_status_and_pings(running.describe), name="service-manager")
-    collecting = asyncio.create_task(collect_periodically(), name="garbage-collector")
+    collecting = asyncio.create_task(collect_garbage_periodically(), name="garbage-collector")
     try:
         await end(running)
     finally:

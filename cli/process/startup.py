@@ -25,24 +25,24 @@ def is_cli_process() -> bool:
 
 
 @contextmanager
-def fast_client_imports() -> Iterator[None]:
+def speed_up_client_imports() -> Iterator[None]:
     if not _is_cli_process or "aiohttp" in sys.modules:
         yield
         return
     with gc_paused():
-        _import_aiohttp_without_cas()
+        _import_aiohttp_skip_ca_certs()
         yield
 
 
 @contextmanager
-def fast_server_imports() -> Iterator[None]:
+def speed_up_server_imports() -> Iterator[None]:
     import mimetypes
 
     # Otherwise pydantic searches all installed packages for plugins.
     os.environ.setdefault("PYDANTIC_DISABLE_PLUGINS", "__all__")
     mimetypes.knownfiles.clear()  # aiohttp would read these MIME type tables, which servers do not use
     with gc_paused():
-        _import_aiohttp_without_cas()
+        _import_aiohttp_skip_ca_certs()
         yield
 
 
@@ -70,7 +70,7 @@ def block_cryptography_import() -> Iterator[None]:
         del sys.modules["cryptography"]
 
 
-def _import_aiohttp_without_cas() -> None:
+def _import_aiohttp_skip_ca_certs() -> None:
     """Import aiohttp without loading the system CAs, which it would do for each of the two TLS contexts that it
     creates. raftfs uses its own (``raftfs.server.frontend.upstream``, ``raftfs.client.http.transport``)."""
     saved = {name: os.environ.get(name) for name in _CA_ENV_VARIABLES}

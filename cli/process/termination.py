@@ -45,7 +45,7 @@ def _exit_on_signal(number: int, frame: object = None) -> NoReturn:
     raise SystemExit(128 + number)
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run_cancelling_on_signal(work: Coroutine[Any, Any, T]) -> T:
     """Like ``asyncio.run``, but signals cancel the work."""
     if not is_cli_process() or sys.platform == "win32":  # Windows event loops support only Ctrl-C
         return asyncio.run(work)

@@ -33,8 +33,10 @@ class _CompactHelpMixin:
         blocks = [
             _wrap(" ".join([ctx.command_path, *usage_words(command)]), formatter.width, "Usage: "),
             *_wrap_paragraphs(inspect.cleandoc(command.help or ""), formatter.width),
-            *_to_tables(_command_rows(command), formatter.width),
-            *_to_tables((part for part in param_rows(command, command.get_params(ctx)) if part.help), formatter.width),
+            *_format_help_tables(_command_rows(command), formatter.width),
+            *_format_help_tables(
+                (part for part in param_rows(command, command.get_params(ctx)) if part.help), formatter.width
+            ),
             *_wrap_paragraphs(command.epilog or "", formatter.width),
         ]
         formatter.write("\n\n".join(blocks) + "\n")
@@ -95,7 +97,7 @@ def _wrap_paragraphs(text: str, width: int) -> list[str]:
     return [part if part.startswith("    ") else _wrap(part, width, "  ", "  ") for part in paragraphs]
 
 
-def _to_tables(shown: Iterable[HelpRow], width: int) -> list[str]:
+def _format_help_tables(shown: Iterable[HelpRow], width: int) -> list[str]:
     """Return one table per heading, all with the same column widths."""
     tables: dict[str, list[HelpRow]] = {}
     for part in shown:
@@ -135,11 +137,11 @@ def _argument_label(argument: Any) -> str:
 def _option_label(option: Any, declared: inspect.Parameter | None) -> str:
     """Return all names of an option, short ones first, with the placeholder for its value."""
     names = sorted(option.opts, key=lambda name: name.startswith("--")) + option.secondary_opts
-    value = "" if option.is_flag or declared is None else f" {option.metavar or _placeholder(declared)}"
+    value = "" if option.is_flag or declared is None else f" {option.metavar or _option_metavar(declared)}"
     return ", ".join(names) + value
 
 
-def _placeholder(declared: inspect.Parameter) -> str:
+def _option_metavar(declared: inspect.Parameter) -> str:
     """Return the placeholder for an option's value: ``TEXT`` for ``Annotated[list[str] | None, ...]``."""
     kind = get_args(declared.annotation)[0]
     if get_origin(kind) in (Union, UnionType):

@@ -128,7 +128,7 @@ def say(line: str) -> None:
         print(printable(line), file=sys.stderr, flush=True)
 
 
-def columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
+def align_columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
     """Return the rows as lines with aligned columns. ``right`` holds the indexes of the right-aligned columns."""
     texts = [[str(cell) for cell in row] for row in rows]
     widths = [max(map(len, column)) for column in zip(*texts, strict=True)]
@@ -142,9 +142,9 @@ def columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list
     ]
 
 
-def table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
+def format_table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
     """Like ``columns``, with headings; an empty list if there are no rows."""
-    return columns([heads, *rows], right) if rows else []
+    return align_columns([heads, *rows], right) if rows else []
 
 
 def human_bytes(count: int) -> str:
@@ -161,7 +161,7 @@ def local_time(ms: int | None) -> str:
     return "never" if ms is None else datetime.fromtimestamp(ms / 1000).strftime("%Y-%m-%d %H:%M:%S")
 
 
-def recorded_time(ms: int) -> str:
+def local_time_or_dash(ms: int) -> str:
     """Like ``local_time``, for a timestamp assigned by the cluster. The root directory has none, stored as 0."""
     return local_time(ms) if ms else "-"
 
@@ -172,7 +172,7 @@ def utc_date(ms: int | None) -> str:
 
 def report_error(error: BaseException) -> int:
     """Print an error as one line or as a JSON problem, and return its exit code."""
-    code, problem = _exit_code_and_problem(error)
+    code, problem = _exit_code_and_error_json(error)
     if problem is None:
         return code
     if _is_json_mode:
@@ -195,26 +195,26 @@ def report_fast_path_error(command: str, error: BaseException) -> int:
         return report_error(left)
 
 
-def _exit_code_and_problem(error: BaseException) -> tuple[int, dict[str, Any] | None]:
+def _exit_code_and_error_json(error: BaseException) -> tuple[int, dict[str, Any] | None]:
     if isinstance(error, ImportError) and sys.platform == "win32":
         error = ConfigError(
             f"`raftfs {_command_name}` requires Linux or macOS: on Windows, only the client commands are available"
         )
     if isinstance(error, RaftfsError):
-        return exit_codes.for_error(error), _to_problem(error)
+        return exit_codes.for_error(error), _to_problem_json(error)
     if isinstance(error, typer.Exit):
         return error.exit_code, None
     if isinstance(error, (typer.Abort, KeyboardInterrupt)):
         return exit_codes.INTERRUPTED, {"title": "Interrupted", "detail": "interrupted", "code": "interrupted"}
     if isinstance(error, _UsageError):
-        return error.exit_code, _usage_problem(error)
+        return error.exit_code, _usage_error_json(error)
     if isinstance(error, OSError):
         if error.errno in (errno.ENOSPC, errno.EDQUOT):  # make clear that the local disk is full, not the store's
             where = "" if error.filename is None else f": {error.filename}"
             detail = f"no space left on the local disk{where}"
         else:
             where = "" if error.filename is None else f"{error.filename}: "
-            detail = f"{where}{error.strerror or error}{_hint_suffix('local_error')}"
+            detail = f"{where}{error.strerror or error}{_error_hint_suffix('local_error')}"
         return exit_codes.for_error(error), {
             "title": "Operating system error",
             "detail": detail,
@@ -243,9 +243,12 @@ def _describe_bug(error: BaseException) -> str:
     return f"{type(error).__name__}: {error}"
 
 
-def _to_problem(error: RaftfsError) -> dict[str, Any]:
+def _to_problem_json(error: RaftfsError) -> dict[str, Any]:
     problem = {"type": "about:blank", "title": error.title, "status": error.status}
-    problem |= {"detail": _detail_with_option_names(error) + _hint_suffix(_hint_key(error)), "code": error.code}
+    problem |= {
+        "detail": _detail_with_option_names(error) + _error_hint_suffix(_error_hint_key(error)),
+        "code": error.code,
+    }
     if error.outcome is not None:
         problem["outcome"] = error.outcome
     return problem
@@ -268,7 +271,7 @@ _OPTION_BY_FIELD: Final = {
 """For each command, maps request fields to the options that set them."""
 
 
-def _hint_key(error: RaftfsError) -> str:
+def _error_hint_key(error: RaftfsError) -> str:
     """Return the key into ``_HINTS``: the error's code, or a more specific key if the code is ambiguous."""
     if error.code == "unavailable" and f"cannot reach {ENDPOINT_DEFAULT}:" in error.detail:
         return "no_answer_here"
@@ -277,7 +280,7 @@ def _hint_key(error: RaftfsError) -> str:
     return error.code
 
 
-def _hint_suffix(code: str) -> str:
+def _error_hint_suffix(code: str) -> str:
     """Return command-line advice to append to an error. The server that wrote the error does not know the options."""
     step = _HINTS.get(f"{_command_name} {code}") or _HINTS.get(code)
     return f" ({step})" if step else ""
@@ -311,7 +314,7 @@ _HINTS = {
 }
 
 
-def _usage_problem(error: _UsageError) -> dict[str, Any]:
+def _usage_error_json(error: _UsageError) -> dict[str, Any]:
     context = getattr(error, "ctx", None)
     command = context.command_path if context is not None else "raftfs"
     message = _misplaced_option_message(error) or error.format_message().rstrip(".").replace("Value error, ", "")

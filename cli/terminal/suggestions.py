@@ -26,10 +26,10 @@ EQUIVALENT_COMMANDS: Final = {
 def unknown_command_message(word: str, commands: Collection[str]) -> str:
     message, meant = f"unknown command {word!r}", EQUIVALENT_COMMANDS.get(word.lower())
     if meant is not None:
-        return f"{message}: use {_join_commands(meant)}"
+        return f"{message}: use {_format_alternatives(meant)}"
     close = get_close_matches(word.lower(), commands)
-    return f"{message}; did you mean {_join_commands(close)}?" if close else message
+    return f"{message}; did you mean {_format_alternatives(close)}?" if close else message
 
 
-def _join_commands(commands: Collection[str]) -> str:
+def _format_alternatives(commands: Collection[str]) -> str:
     return " or ".join(f"`raftfs {command}`" for command in commands)

@@ -31,7 +31,7 @@ class BundleIndex:
         rows = ((chunk.digest, chunk.bundle, chunk.offset) for chunk in chunks)
         self._db.executemany("INSERT OR IGNORE INTO small VALUES (?, ?, ?)", rows)
 
-    def add_existing(self, chunks: Iterable[BackupChunk], exists: Callable[[str], bool]) -> None:
+    def add_if_bundle_exists(self, chunks: Iterable[BackupChunk], exists: Callable[[str], bool]) -> None:
         """Add the chunks whose bundles still exist, calling ``exists`` once per bundle instead of once per chunk."""
         exists = lru_cache(limits.BACKUP_BUNDLES_KNOWN_MAX)(exists)
         self.add(chunk for chunk in chunks if exists(chunk.bundle))
@@ -58,7 +58,9 @@ class BundleCatalog:
         if target is not None:
             try:
                 with suppress(FileNotFoundError), target.unfinished_manifest.open("rb") as file:
-                    self.index.add_existing(_intact_chunks(target, manifest.read_unfinished(file)), target.has_object)
+                    self.index.add_if_bundle_exists(
+                        _intact_chunks(target, manifest.chunks_in_unfinished_manifest(file)), target.has_object
+                    )
                 self._open_newest_manifest(target)
             except BaseException:  # such as DataTooNew
                 self.close()
@@ -78,7 +80,7 @@ class BundleCatalog:
                 self._remaining = reader.chunk_lists()
                 self._lookahead = next(self._remaining, None)
 
-    def advance_to(self, path: str, digests: Collection[str], *, more: bool) -> None:
+    def scan_manifest_up_to(self, path: str, digests: Collection[str], *, more: bool) -> None:
         """Read the newest manifest up to ``path``, and remember which bundles hold the chunks in ``digests``, so that
         they need no download. ``more``: the file's remaining chunks come in the next call, so stop before that file."""
         self._matches, end = {}, path_sort_key(path)
@@ -98,7 +100,7 @@ class BundleCatalog:
         if found is None and self._unindexed is not None:
             (target, name), self._unindexed = self._unindexed, None
             with target.open_manifest(name) as file:
-                self.index.add_existing(manifest.ManifestReader(file, name).bundled_chunks(), self._has_bundle)
+                self.index.add_if_bundle_exists(manifest.ManifestReader(file, name).bundled_chunks(), self._has_bundle)
             found = self.index.find(digest, length)
         return found
 

@@ -19,10 +19,10 @@ import raftfs
 from raftfs import limits
 from raftfs.backup import manifest
 from raftfs.backup.bundle_catalog import BundleCatalog
-from raftfs.backup.lineage import find_base_backup, newest_headers
+from raftfs.backup.lineage import find_base_backup, newest_header_per_history
 from raftfs.backup.manifest import BackupChunk, DirectoryLine, FileLine, HeaderLine, Info, ManifestWriter
 from raftfs.backup.pin import pinned_revision
-from raftfs.backup.store import BackupDirectory, reporting_full_disk
+from raftfs.backup.store import BackupDirectory, translate_disk_full_error
 from raftfs.backup.tar import TarWriter
 from raftfs.client import AsyncClient
 from raftfs.client.api.transfer import for_each
@@ -71,10 +71,10 @@ async def create(
     cluster_id = (await client.cluster_status()).cluster_id
     target = await asyncio.to_thread(BackupDirectory.open_or_create, directory, cluster_id)
     with closing(target), closing(await asyncio.to_thread(BundleCatalog, target)) as catalog:
-        earlier = await asyncio.to_thread(newest_headers, target)
+        earlier = await asyncio.to_thread(newest_header_per_history, target)
         await asyncio.to_thread(target.clear_unfinished)
-        # ``reporting_full_disk`` also covers the manifest, because closing the file flushes its buffer.
-        with reporting_full_disk(directory), open_private(target.unfinished_manifest, "w+b") as file:
+        # ``translate_disk_full_error`` also covers the manifest, because closing the file flushes its buffer.
+        with translate_disk_full_error(directory), open_private(target.unfinished_manifest, "w+b") as file:
             done = await _BackupRun(client, target, catalog, report, concurrency).run(cluster_id, file, earlier)
             await asyncio.to_thread(target.finish, file, done.backup.name)
         return done
@@ -114,7 +114,7 @@ async def create_tar_file(
         raise AlreadyExists(f"{path} already exists, and a tar file can hold only one backup", outcome="not_applied")
     temporary = path.with_name(path.name + ".part")
     try:
-        with reporting_full_disk(path), open_private(temporary, "wb") as stream:
+        with translate_disk_full_error(path), open_private(temporary, "wb") as stream:
             done = await create_tar(client, stream, where=str(path), report=report, concurrency=concurrency)
             fsync.sync_data(stream.fileno(), temporary)
         temporary.rename(path)
@@ -210,7 +210,7 @@ class _BackupRun:
         small: dict[str, _MissingChunk] = {}
         if page.entries:
             last, digests = page.entries[-1], {digest for entry in page.entries for digest, _ in entry.chunks}
-            self._catalog.advance_to(last.path, digests, more=last.more)
+            self._catalog.scan_manifest_up_to(last.path, digests, more=last.more)
         for entry in page.entries:
             offset = entry.offset
             for digest, length in entry.chunks:

@@ -15,7 +15,7 @@ from raftfs.errors import CorruptData, Diverged
 from raftfs.models import Bookmark
 
 
-def newest_headers(target: BackupDirectory) -> list[HeaderLine]:
+def newest_header_per_history(target: BackupDirectory) -> list[HeaderLine]:
     """Return the header of the newest backup of each history (a period between rollbacks of the store), newest first.
     Skips corrupt manifests. Blocks."""
     heads: dict[str, HeaderLine] = {}

@@ -216,7 +216,7 @@ class ManifestReader:
         while not isinstance(line := self._read_line(), TrailerLine):
             if isinstance(line, HeaderLine) or isinstance(line, ChunksLine) != more:
                 raise self._corruption_error("is not expected at this position")
-            more = self._check_line(line)
+            more = self._validate_line_in_sequence(line)
             yield line
         counted = TrailerLine(self._files, self._directories, self._size, self._hash.hexdigest())
         if more or not self._directories or self._raw != encode_line(counted):
@@ -228,7 +228,7 @@ class ManifestReader:
         """Yield the path and the chunks of each file, repeatedly for a file with many chunks. Validation is skipped
         because it would take most of the time, so the manifest must have passed ``is_intact``."""
         path = ""
-        while block := _read_lines(self._file):
+        while block := _read_block_of_lines(self._file):
             for line in _decode_chunk_lists(block):
                 path = line.path or path
                 if line.chunks:
@@ -266,7 +266,7 @@ class ManifestReader:
             self._hash.update(self._raw)
         return line
 
-    def _check_line(self, line: DirectoryLine | FileLine | ChunksLine) -> bool:
+    def _validate_line_in_sequence(self, line: DirectoryLine | FileLine | ChunksLine) -> bool:
         """Validate a line against the preceding ones. Return True if more chunks of its file must follow."""
         if isinstance(line, DirectoryLine | FileLine):
             self._check_path(line)
@@ -311,7 +311,7 @@ def is_digest(text: str) -> bool:
     return len(text) == 64 and _HEX_DIGITS.issuperset(text)
 
 
-def _read_lines(file: BinaryIO) -> bytes:
+def _read_block_of_lines(file: BinaryIO) -> bytes:
     """Read about 1 MiB of complete lines."""
     return file.read(limits.MANIFEST_LINE_BYTES_MAX) + file.readline(limits.MANIFEST_LINE_BYTES_MAX)
 
@@ -319,7 +319,7 @@ def _read_lines(file: BinaryIO) -> bytes:
 def is_intact(file: BinaryIO) -> bool:
     """Return True if the manifest matches the digest in its trailer. The file must be at offset 0, and is rewound."""
     digest, held = blake3(), b""
-    while block := _read_lines(file):
+    while block := _read_block_of_lines(file):
         digest.update(held)
         held = block
     file.seek(0)
@@ -342,7 +342,7 @@ def peek_info(file: BinaryIO, name: str) -> Info:
     return build_info(name, head, tail.files, tail.directories, tail.size)
 
 
-def read_unfinished(file: BinaryIO) -> Iterator[BackupChunk]:
+def chunks_in_unfinished_manifest(file: BinaryIO) -> Iterator[BackupChunk]:
     """Yield the bundled chunks that an unfinished manifest lists, up to its first incomplete line."""
     while (raw := file.readline(limits.MANIFEST_LINE_BYTES_MAX)).endswith(b"\n"):
         try:

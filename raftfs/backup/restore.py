@@ -173,7 +173,7 @@ class _RestoreRun:
         assert cluster.revision is not None
         return cluster.revision
 
-    async def _describe_conflict(self, pair: EntryPair, cluster: ClusterTree) -> str | None:
+    async def _describe_conflict(self, pair: BackupClusterPair, cluster: ClusterTree) -> str | None:
         item, existing = pair.in_backup, pair.in_cluster
         if existing is None:
             return None
@@ -209,7 +209,7 @@ class _RestoreRun:
             workers = min(concurrency, limits.CLIENT_TRANSFERS_AT_ONCE_MAX)
             await for_each(range(workers), work, workers)
 
-    async def _write_entry(self, pair: EntryPair, item: EntryLine, revision: int) -> None:
+    async def _write_entry(self, pair: BackupClusterPair, item: EntryLine, revision: int) -> None:
         """Write one file or directory, unless it already matches the backup."""
         if pair.in_cluster is not None and await matches_backup(self._client, pair, revision):
             self._same += 1
@@ -221,7 +221,7 @@ class _RestoreRun:
             await self._write_file(pair, item)
             self._written += 1
 
-    async def _write_directory(self, pair: EntryPair, item: DirectoryLine) -> None:
+    async def _write_directory(self, pair: BackupClusterPair, item: DirectoryLine) -> None:
         existing = pair.in_cluster
         if existing is None:
             await self._client.mkdir(pair.path, parents=True, exist_ok=True)
@@ -233,7 +233,7 @@ class _RestoreRun:
             await self._client.set_metadata(pair.path, {**cleared, **item.metadata})
         self._written += 1
 
-    async def _write_file(self, pair: EntryPair, item: FileLine) -> None:
+    async def _write_file(self, pair: BackupClusterPair, item: FileLine) -> None:
         """Write a file. Raises Conflict if the file has changed since the comparison."""
         existing = pair.in_cluster
         data: BackupFileBody | bytes = BackupFileBody(self._chunk_reader, item)
@@ -259,7 +259,7 @@ class _RestoreRun:
         mismatches: list[str] = []
         async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
             async for pair in pairs:
-                expected = pair.in_backup is not None and not self._may_differ(pair)
+                expected = pair.in_backup is not None and not self._is_difference_expected(pair)
                 stray = pair.in_backup is None and self._is_full
                 bad = stray or (expected and not await matches_backup(self._client, pair, cluster.revision))
                 if bad and len(mismatches) < limits.BACKUP_LINES_MAX:
@@ -272,7 +272,7 @@ class _RestoreRun:
         assert cluster.revision is not None
         return cluster.revision
 
-    def _may_differ(self, pair: EntryPair) -> bool:
+    def _is_difference_expected(self, pair: BackupClusterPair) -> bool:
         """Return True if this restore deliberately leaves the entry different from the backup."""
         if pair.in_cluster is None or self._existing == "replace":
             return False
@@ -280,7 +280,7 @@ class _RestoreRun:
             isinstance(pair.in_backup, DirectoryLine) and bool(pair.in_cluster.metadata)
         )
 
-    async def _iter_pairs(self, top: str, target: str, cluster: ClusterTree) -> AsyncGenerator[EntryPair, None]:
+    async def _iter_pairs(self, top: str, target: str, cluster: ClusterTree) -> AsyncGenerator[BackupClusterPair, None]:
         with self._source.open_manifest(self._info.name) as file:
             items = select_subtree(manifest.ManifestReader(file, self._info.name).entries(), top, target)
             async with aclosing(pair_entries(items, cluster)) as pairs:
@@ -292,7 +292,7 @@ class _RestoreRun:
 
 
 @dataclass(frozen=True, slots=True)
-class EntryPair:
+class BackupClusterPair:
     """A path in the cluster, with its entries in the backup and in the cluster. At least one of them exists."""
 
     path: str
@@ -328,22 +328,24 @@ class ClusterTree:
                 self.revision = await self._client.revision()
 
 
-async def pair_entries(items: Iterator[tuple[str, EntryLine]], cluster: ClusterTree) -> AsyncGenerator[EntryPair, None]:
+async def pair_entries(
+    items: Iterator[tuple[str, EntryLine]], cluster: ClusterTree
+) -> AsyncGenerator[BackupClusterPair, None]:
     """Pair up entries by path. ``items`` are the backup's entries in path order, each with its target path."""
     item = next(items, None)
     async with aclosing(cluster.entries()) as entries:
         async for entry in entries:
             key = path_sort_key(entry.path)
             while item is not None and path_sort_key(item[0]) < key:
-                yield EntryPair(item[0], item[1], None)
+                yield BackupClusterPair(item[0], item[1], None)
                 item = next(items, None)
             if item is not None and item[0] == entry.path:
-                yield EntryPair(entry.path, item[1], entry)
+                yield BackupClusterPair(entry.path, item[1], entry)
                 item = next(items, None)
             else:
-                yield EntryPair(entry.path, None, entry)
+                yield BackupClusterPair(entry.path, None, entry)
     while item is not None:
-        yield EntryPair(item[0], item[1], None)
+        yield BackupClusterPair(item[0], item[1], None)
         item = next(items, None)
 
 
@@ -355,7 +357,7 @@ def select_subtree(items: Iterator[EntryLine], top: str, target: str) -> Iterato
             yield (paths.join(target, rest) if rest else target), item
 
 
-async def matches_backup(client: AsyncClient, pair: EntryPair, revision: int | None) -> bool:
+async def matches_backup(client: AsyncClient, pair: BackupClusterPair, revision: int | None) -> bool:
     """Return True if the cluster's entry has the same type, content, content type and metadata as the backup's. Content
     is compared by chunk digests, or by reading the data if the chunk boundaries differ."""
     item, existing = pair.in_backup, pair.in_cluster

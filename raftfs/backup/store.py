@@ -68,7 +68,7 @@ class Source(Protocol):
 
 
 @contextmanager
-def reporting_full_disk(path: Path) -> Iterator[None]:
+def translate_disk_full_error(path: Path) -> Iterator[None]:
     """Convert an out-of-space OSError in the block into a StorageFull error that names the local disk."""
     try:
         yield
@@ -126,7 +126,7 @@ class BackupDirectory:
         """Open a backup directory for writing, creating it if necessary. Raises InvalidRequest if it contains unrelated
         files, Conflict if it is locked or holds backups of another cluster, StorageFull."""
         marker = path / MARKER_FILE
-        with reporting_full_disk(path):
+        with translate_disk_full_error(path):
             fsync.make_directory(path)
             if not marker.exists():
                 # An interrupted first attempt leaves the marker under its temporary name.
@@ -233,7 +233,7 @@ class BackupDirectory:
         """Write and fsync an object. Its name is durable only after ``finish``. Raises StorageFull, OSError."""
         target = self.path / object_path(digest)
         temporary = self.path / UNFINISHED_DIR / f"{digest}.part"
-        with reporting_full_disk(self.path):
+        with translate_disk_full_error(self.path):
             target.parent.mkdir(mode=0o700, exist_ok=True)
             try:
                 fd = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
@@ -254,7 +254,7 @@ class BackupDirectory:
 
     def finish(self, manifest: BinaryIO, name: str) -> None:
         """Complete a backup: fsync everything, then rename ``manifest``, the open file at ``unfinished_manifest``."""
-        with reporting_full_disk(self.path):
+        with translate_disk_full_error(self.path):
             manifest.flush()
             fsync.sync_data(manifest.fileno(), self.unfinished_manifest)
             for shard in self._shard_directories():

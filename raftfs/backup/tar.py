@@ -25,7 +25,7 @@ from raftfs.backup.store import (
     DirectoryMarker,
     object_path,
     parse_marker_file,
-    reporting_full_disk,
+    translate_disk_full_error,
 )
 from raftfs.errors import CorruptData, NotFound
 
@@ -74,7 +74,7 @@ class TarWriter:
     def finish(self, name: str) -> None:
         """Write the manifest of the backup ``name``, and the end-of-archive blocks."""
         self._write_member(f"{BACKUPS_DIR}/{name}{MANIFEST_SUFFIX}", self.manifest)
-        with reporting_full_disk(self._stream_name):
+        with translate_disk_full_error(self._stream_name):
             self._stream.write(bytes(2 * _BLOCK_BYTES))
             self._stream.flush()
 
@@ -85,7 +85,7 @@ class TarWriter:
     def _write_member(self, name: str, content: BinaryIO) -> None:
         size = content.seek(0, 2)
         content.seek(0)
-        with reporting_full_disk(self._stream_name):
+        with translate_disk_full_error(self._stream_name):
             self._stream.write(_encode_header(name, size))
             while block := content.read(_COPY_BUFFER_BYTES):
                 self._stream.write(block)

@@ -79,7 +79,7 @@ class ObjectReferences:
                 (chunk.bundle, chunk.offset, chunk.length, chunk.digest),
             )
 
-    def mark_seen(self, digest: str) -> tuple[int, str] | None:
+    def mark_object_present(self, digest: str) -> tuple[int, str] | None:
         """Record that an object exists. Return its minimum size and a path that needs it, or None if unreferenced."""
         row = self._db.execute("SELECT end, path FROM object WHERE digest = ?", (digest,)).fetchone()
         self._db.execute("UPDATE object SET seen = 1 WHERE digest = ?", (digest,))
@@ -90,7 +90,7 @@ class ObjectReferences:
         yield from self._db.execute("SELECT at, length, digest FROM part WHERE bundle = ?", (bundle,))
 
     def missing_objects(self) -> Iterator[tuple[str, str]]:
-        """Yield (digest, path) for each referenced object for which ``mark_seen`` was not called."""
+        """Yield (digest, path) for each referenced object for which ``mark_object_present`` was not called."""
         yield from self._db.execute("SELECT digest, path FROM object WHERE seen = 0")
 
     def is_referenced(self, digest: str) -> bool:
@@ -141,7 +141,7 @@ def _check_objects(
 ) -> None:
     unused = 0
     for digest in source.objects():
-        needed = references.mark_seen(digest)
+        needed = references.mark_object_present(digest)
         unused += needed is None
         fault = _describe_corruption(source, digest, needed[0] if needed else 0, references, report)
         if fault:

@@ -18,7 +18,7 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import make_body, open_local_body
 from raftfs.client.http.download import call_timeout
 from raftfs.client.http.encoding import Ack
-from raftfs.client.http.responses import error_hints
+from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.local import names as local_names
 from raftfs.client.local import temporary_files
 from raftfs.client.options import Configured, StrPath
@@ -128,11 +128,11 @@ class AsyncClient(TransferCalls):
         Conflict or Pruned if the version becomes unavailable during the download.
         """
         name, revision = paths.normalize(remote), await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query(consistency, max_staleness, revision)
+        query = encoding.query_for_read(consistency, max_staleness, revision)
         target = _download_destination(local, name) if isinstance(local, (str, PathLike)) else local
         with progress_reporter(progress, name) as report:
             tally = Tally(report, None, 1)
-            with error_hints(is_a_directory="use get_tree to download a directory"):
+            with adding_hints_to_errors(is_a_directory="use get_tree to download a directory"):
                 async with call_timeout(timeout):
                     return await self._download_file(name, target, query, tally, timeout)
 
@@ -315,7 +315,7 @@ class AsyncClient(TransferCalls):
             *temporary_files.PARTIAL_FILE_PATTERNS,
         ]
         return await sync_two_way(
-            self, Path(local), paths.normalize(remote), ExcludeRules(exclude).preceded_by(internal_patterns),
+            self, Path(local), paths.normalize(remote), ExcludeRules(exclude).with_priority_patterns(internal_patterns),
             dry_run=dry_run, progress=progress, concurrency=concurrency, on_error=on_error, max_delete=max_delete,
             resync=resync, trash_days=trash_days,
         )  # fmt: skip
@@ -339,7 +339,7 @@ class AsyncClient(TransferCalls):
         """
         top, revision = paths.normalize(remote), await self._resolve_revision(revision, at)
         entries: list[Entry] = []
-        with error_hints(not_a_directory="use get to download a file"):
+        with adding_hints_to_errors(not_a_directory="use get to download a file"):
             async for listed in iter_pages(self, top, recursive=True, consistency=consistency, revision=revision):
                 entries += listed.entries
                 revision = listed.revision

@@ -49,130 +49,130 @@ class HealthProblem:
     do: str  # the recommended action
 
 
-class FindingKind(NamedTuple):
+class ProblemTemplate(NamedTuple):
     """A template for findings: all fields except the location and the description."""
 
     severity: Severity
     topic: str
     advice: str
 
-    def finding(self, where: str, what: str) -> HealthProblem:
+    def make_problem(self, where: str, what: str) -> HealthProblem:
         return HealthProblem(self.severity, self.topic, where, what, self.advice)
 
 
-_ENDPOINT_DOWN: Final = FindingKind(
+_ENDPOINT_DOWN: Final = ProblemTemplate(
     "warning", "endpoint", "start the node or frontend at this URL, or remove the URL from the client's endpoints"
 )
-_MEMBER_DOWN: Final = FindingKind(
+_MEMBER_DOWN: Final = ProblemTemplate(
     "warning",
     "member",
     "check its host, its service and its log; if its disk is lost, replace the member with `raftfs cluster replace`",
 )
-_WRONG_NODE: Final = FindingKind(
+_WRONG_NODE: Final = ProblemTemplate(
     "critical", "member", "correct the addresses: each member's url must point to that member's own node"
 )
-_NO_QUORUM: Final = FindingKind(
+_NO_QUORUM: Final = ProblemTemplate(
     "critical",
     "quorum",
     "start members until a majority is running; only if their disks are permanently lost, run `raftfs recover "
     "--dry-run`",
 )
-_NO_LEADER: Final = FindingKind(
+_NO_LEADER: Final = ProblemTemplate(
     "critical",
     "leader",
     "make sure that a majority of the members is running and that they can reach each other's peer ports",
 )
-_TWO_LEADERS: Final = FindingKind(
+_TWO_LEADERS: Final = ProblemTemplate(
     "critical",
     "leader",
     "stop all but one of these leaders and preserve all data directories: this should never happen",
 )
-_NO_LEADER_CONTACT: Final = FindingKind(
+_NO_LEADER_CONTACT: Final = ProblemTemplate(
     "warning",
     "leader",
     "check that it can reach the peer ports of the other members, and that they can reach its peer port",
 )
-_SINGLE_MEMBER: Final = FindingKind("warning", "redundancy", "add two members with `raftfs cluster add`")
-_EVEN_VOTERS: Final = FindingKind("warning", "redundancy", "add or remove a member to get an odd number of voters")
-_LEARNER: Final = FindingKind(
+_SINGLE_MEMBER: Final = ProblemTemplate("warning", "redundancy", "add two members with `raftfs cluster add`")
+_EVEN_VOTERS: Final = ProblemTemplate("warning", "redundancy", "add or remove a member to get an odd number of voters")
+_LEARNER: Final = ProblemTemplate(
     "warning", "learner", "wait for it to catch up; `raftfs cluster status` shows its progress"
 )
-_REJECTED_NODE: Final = FindingKind("warning", "refused", "follow the advice in the message above")
-_REJOINING: Final = FindingKind(
+_REJECTED_NODE: Final = ProblemTemplate("warning", "refused", "follow the advice in the message above")
+_REJOINING: Final = ProblemTemplate(
     "warning", "rejoining", "wait, and keep all other members running; if the cause was corruption, check its disk"
 )
-_CLONE: Final = FindingKind(
+_CLONE: Final = ProblemTemplate(
     "critical",
     "clone",
     "stop the raftfs node on that host and delete its data directory; a new member needs an empty data directory "
     "and its own id",
 )
-_STALE_MEMBER_LIST: Final = FindingKind(
+_STALE_MEMBER_LIST: Final = ProblemTemplate(
     "warning",
     "members",
     "follow the advice in the message above; do not run a recovery from this node, and connect to another node instead",
 )
-_LAGGING: Final = FindingKind(
+_LAGGING: Final = ProblemTemplate(
     "warning", "lag", "wait until it has caught up; if the lag grows, its disk or network is too slow"
 )
-_CORRUPT_FILES: Final = FindingKind(
+_CORRUPT_FILES: Final = ProblemTemplate(
     "critical",
     "damaged",
     "run `raftfs fsck` to list the affected files. Start any members that are down; if no member has an intact "
     "replica, restore or delete the files, and delete their old versions with `raftfs history PATH --forget N`",
 )
-_LOST_CHUNKS: Final = FindingKind(
+_LOST_CHUNKS: Final = ProblemTemplate(
     "critical", "lost", "its log lists the affected files; restore them from a backup, or upload them again"
 )
-_MISSING_CHUNKS: Final = FindingKind(
+_MISSING_CHUNKS: Final = ProblemTemplate(
     "warning", "chunks", "wait until it has fetched them; if the number does not fall, check its log for the reason"
 )
-_UNDER_REPLICATED: Final = FindingKind(
+_UNDER_REPLICATED: Final = ProblemTemplate(
     "warning",
     "slots",
     "start any members that are down, and wait until all have fetched their missing chunks; if a member is "
     "permanently lost, drain it with `raftfs cluster place --without`",
 )
-_STATE_MISMATCH: Final = FindingKind(
+_STATE_MISMATCH: Final = ProblemTemplate(
     "critical",
     "states",
     "start any members that are down; if the problem persists, stop writing, preserve all data directories and "
     "report a bug",
 )
-_BOOTSTRAPPING: Final = FindingKind(
+_BOOTSTRAPPING: Final = ProblemTemplate(
     "critical", "format", "start every member: all members must be running at least once to bootstrap a new cluster"
 )
-_OLD_DATA_FORMAT: Final = FindingKind(
+_OLD_DATA_FORMAT: Final = ProblemTemplate(
     "warning", "format", "finish the upgrade: install the same release on every member"
 )
-_MIXED_RELEASES: Final = FindingKind("warning", "version", _OLD_DATA_FORMAT.advice)
-_CLOCK_SKEW: Final = FindingKind("warning", "clock", "check its time synchronization (chrony, systemd-timesyncd)")
-_CLUSTER_TIME_AHEAD: Final = FindingKind(
+_MIXED_RELEASES: Final = ProblemTemplate("warning", "version", _OLD_DATA_FORMAT.advice)
+_CLOCK_SKEW: Final = ProblemTemplate("warning", "clock", "check its time synchronization (chrony, systemd-timesyncd)")
+_CLUSTER_TIME_AHEAD: Final = ProblemTemplate(
     "warning",
     "clock",
     "check the time synchronization of all members; if their clocks are correct, wait for the leader to set the "
     "cluster time back",
 )
-_DISK_FULL: Final = FindingKind(
+_DISK_FULL: Final = ProblemTemplate(
     "critical", "disk", "delete files and reduce history retention (raftfs cluster settings), or enlarge the disk"
 )
-_DISK_NEARLY_FULL: Final = FindingKind("warning", "disk", "free some space or enlarge the disk before it fills up")
-_SLOW_FSYNC: Final = FindingKind(
+_DISK_NEARLY_FULL: Final = ProblemTemplate("warning", "disk", "free some space or enlarge the disk before it fills up")
+_SLOW_FSYNC: Final = ProblemTemplate(
     "warning",
     "fsync",
     "check what else is using the disk and whether it is failing (the node's log, smartctl); otherwise use a "
     "faster disk",
 )
-_STANDBY_DIVERGED: Final = FindingKind(
+_STANDBY_DIVERGED: Final = ProblemTemplate(
     "critical",
     "replication",
     "`raftfs follow --status` with --from and --to shows how to keep or discard the changes that only the standby has",
 )
-_ERASURE_BLOCKED: Final = FindingKind(
+_ERASURE_BLOCKED: Final = ProblemTemplate(
     "warning", "erasure", "fix the cause; `raftfs cluster wait --erased` shows the progress"
 )
-_NOT_READY: Final = FindingKind("warning", "ready", "check its log")
-_CERT_EXPIRY: Final = FindingKind(
+_NOT_READY: Final = ProblemTemplate("warning", "ready", "check its log")
+_CERT_EXPIRY: Final = ProblemTemplate(
     "warning",
     "certificate",
     "replace the certificate file, which the node reloads automatically; if systemd passes it as a credential "
@@ -265,7 +265,7 @@ async def _check_replication(client: AsyncClient) -> list[HealthProblem]:
     except RaftfsError:  # an older release, or a problem that another finding reports
         return []
     return [
-        _STANDBY_DIVERGED.finding(
+        _STANDBY_DIVERGED.make_problem(
             "cluster", f"replication to {one.target} has stopped, because {one.source} has lost changes"
         )
         for one in status.lags
@@ -277,11 +277,11 @@ async def probe_members(client: AsyncClient, members: Iterable[Member]) -> list[
     """Query every member at its own URL and test its peer port, all concurrently."""
     members = list(members)
     probes = asyncio.gather(*(_probe_server(client, member.id, member.url) for member in members))
-    peer_errors = await asyncio.gather(*(_connection_error(member.peer) for member in members))
+    peer_errors = await asyncio.gather(*(_probe_for_connect_error(member.peer) for member in members))
     return [replace(view, peer_error=error) for view, error in zip(await probes, peer_errors, strict=True)]
 
 
-async def _connection_error(address: str) -> str:
+async def _probe_for_connect_error(address: str) -> str:
     """Try to connect to an address. Return the error message, or an empty string on success."""
     try:
         host, port = split_address(address)
@@ -314,7 +314,7 @@ async def _check_endpoints(client: AsyncClient) -> list[HealthProblem]:
     """Return a finding for each unresponsive endpoint of the client, including frontends."""
     probes = await asyncio.gather(*(_probe_server(client, url, url) for url in client.options.endpoints))
     return [
-        _ENDPOINT_DOWN.finding(one.url, f"this endpoint does not respond: {one.error}")
+        _ENDPOINT_DOWN.make_problem(one.url, f"this endpoint does not respond: {one.error}")
         for one in probes
         if one.status is None
     ]
@@ -326,18 +326,18 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     if outdated := list(_check_member_list(first.node)):  # the listed members are gone, so other checks are invalid
         return outdated
     findings = [*_check_reachable(first, probes), *_check_leader(probes), *_check_redundancy(first)]
-    best = _best_status(first, probes)
+    best = _most_authoritative_status(first, probes)
     findings += [
         *_check_members(best, probes, goal),
-        *_check_clones(probes),
-        *_check_states(probes),
-        *_check_formats(best),
+        *_check_cloned_members(probes),
+        *_check_state_divergence(probes),
+        *_check_format_versions(best),
         *_check_releases(probes),
         *_check_clocks(probes),
     ]
     if best.slots_short:
         findings.append(
-            _UNDER_REPLICATED.finding(
+            _UNDER_REPLICATED.make_problem(
                 "cluster",
                 f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)",
             )
@@ -345,7 +345,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     if best.time_ahead_ms:
         ahead = timedelta(seconds=best.time_ahead_ms // 1000)
         findings.append(
-            _CLUSTER_TIME_AHEAD.finding(
+            _CLUSTER_TIME_AHEAD.make_problem(
                 "cluster", f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"
             )
         )
@@ -354,7 +354,7 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
     return findings
 
 
-def _best_status(first: ClusterStatus, probes: list[MemberProbe]) -> ClusterStatus:
+def _most_authoritative_status(first: ClusterStatus, probes: list[MemberProbe]) -> ClusterStatus:
     """Return the leader's status, which is the most complete, or else the status with the highest term."""
     statuses = [first, *(view.status for view in probes if view.status is not None)]
     leading = [a for a in statuses if a.leader is not None and a.node is not None and a.leader.id == a.node.id]
@@ -379,16 +379,16 @@ def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterato
                 if spare
                 else "; the cluster cannot tolerate another failure"
             )
-            yield _MEMBER_DOWN.finding(
+            yield _MEMBER_DOWN.make_problem(
                 view.id, f"does not respond at {view.url}: {view.error}; {_describe_peer_port(view)}{rest}"
             )
         elif view.report is not None and (view.report.id, view.status.cluster_id) != (view.id, first.cluster_id):
             who = f"{view.report.id} of cluster {view.status.cluster_id}"
-            yield _WRONG_NODE.finding(view.id, f"{view.url} is served by a different node: {who}")
+            yield _WRONG_NODE.make_problem(view.id, f"{view.url} is served by a different node: {who}")
         elif len({view.status.identity, first.identity} - {None}) > 1:
-            yield _WRONG_NODE.finding(view.id, f"{view.url} belongs to a different cluster with the same name")
+            yield _WRONG_NODE.make_problem(view.id, f"{view.url} belongs to a different cluster with the same name")
     if len(up) < majority:
-        yield _NO_QUORUM.finding(
+        yield _NO_QUORUM.make_problem(
             "cluster",
             f"no quorum: only {len(up)} of {len(voters)} voting members respond, so writes fail and only stale "
             "reads are served",
@@ -413,30 +413,32 @@ def _check_leader(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
         if view.status is not None and view.status.leader is not None and view.status.quorum
     }
     if not claims:
-        yield _NO_LEADER.finding("cluster", "none of the responding members is in contact with a leader")
+        yield _NO_LEADER.make_problem("cluster", "none of the responding members is in contact with a leader")
         return
     newest = max(term for term, _ in claims)
     leaders = sorted(leader for term, leader in claims if term == newest)
     if len(leaders) > 1:
-        yield _TWO_LEADERS.finding("cluster", f"two leaders in term {newest}: {', '.join(leaders)}")
+        yield _TWO_LEADERS.make_problem("cluster", f"two leaders in term {newest}: {', '.join(leaders)}")
     for view in probes:
         status = view.status
         if status is not None and (status.leader is None or not status.quorum or status.term < newest):
-            yield _NO_LEADER_CONTACT.finding(view.id, "is not in contact with the leader, although other members are")
+            yield _NO_LEADER_CONTACT.make_problem(
+                view.id, "is not in contact with the leader, although other members are"
+            )
 
 
 def _check_redundancy(first: ClusterStatus) -> Iterator[HealthProblem]:
     """Report a single member (no replication) or an even number of voters (no gain in fault tolerance)."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
-        yield _SINGLE_MEMBER.finding("cluster", "the cluster has a single member, so the data is not replicated")
+        yield _SINGLE_MEMBER.make_problem("cluster", "the cluster has a single member, so the data is not replicated")
     elif count % 2 == 0:
-        yield _EVEN_VOTERS.finding(
+        yield _EVEN_VOTERS.make_problem(
             "cluster", f"a cluster of {count} voters tolerates no more failures than a cluster of {count - 1}"
         )
 
 
-def _unreachable_from(probes: list[MemberProbe]) -> dict[str, list[str]]:
+def _members_unable_to_reach(probes: list[MemberProbe]) -> dict[str, list[str]]:
     """Map each member ID to the IDs of the members that cannot reach it."""
     found: dict[str, list[str]] = {}
     for view in probes:
@@ -453,7 +455,7 @@ def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
 
 def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[HealthProblem]:
     """Report the problems of individual members, according to the most complete status."""
-    responding, unheard = {view.id for view in probes if view.status is not None}, _unreachable_from(probes)
+    responding, unheard = {view.id for view in probes if view.status is not None}, _members_unable_to_reach(probes)
     for member in best.members:
         if member.id in responding and member.id in unheard and not member.refused:
             do = f"check that the other members can reach {member.peer} (address, firewall, certificates)"
@@ -462,31 +464,33 @@ def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | N
                 "warning", "peer", member.id, "; ".join([what, *_peer_connect_errors(probes, member.id)]), do
             )
         if member.role == "learner":
-            yield _LEARNER.finding(
+            yield _LEARNER.make_problem(
                 member.id, "is a learner and does not vote yet: it is still receiving the Raft log and chunks"
             )
         if member.refused:
-            yield _REJECTED_NODE.finding(member.id, f"rejects a node: {member.refused}")
+            yield _REJECTED_NODE.make_problem(member.id, f"rejects a node: {member.refused}")
         if member.rejoining:
-            yield _REJOINING.finding(
+            yield _REJOINING.make_problem(
                 member.id,
                 "is rejoining, and does not vote until it has recovered its data from the other members: "
                 f"{member.rejoining}",
             )
         elif member.lag is not None and member.lag > limits.DOCTOR_LAG_ENTRIES_MAX:
-            yield _LAGGING.finding(member.id, f"is {member.lag} log entries behind")
+            yield _LAGGING.make_problem(member.id, f"is {member.lag} log entries behind")
         if member.erasure_blocked:
-            yield _ERASURE_BLOCKED.finding(member.id, f"cannot erase permanently deleted versions: {member.erasing}")
+            yield _ERASURE_BLOCKED.make_problem(
+                member.id, f"cannot erase permanently deleted versions: {member.erasing}"
+            )
         if member.lost_chunks:
-            yield _LOST_CHUNKS.finding(
+            yield _LOST_CHUNKS.make_problem(
                 member.id, f"is missing {plural(member.lost_chunks, 'chunk')} of which no member has an intact replica"
             )
         if member.damaged_contents:
-            yield _CORRUPT_FILES.finding(
+            yield _CORRUPT_FILES.make_problem(
                 member.id, f"has {plural(member.damaged_contents, 'corrupt small file')} that it could not repair"
             )
         if member.missing_chunks and not _lacks_only_new_chunks(member, goal):
-            yield _MISSING_CHUNKS.finding(
+            yield _MISSING_CHUNKS.make_problem(
                 member.id, f"is missing {plural(member.missing_chunks, 'chunk')}, so some data is under-replicated"
             )
 
@@ -499,10 +503,10 @@ def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     return goal <= member.complete_index < member.applied_index
 
 
-def _check_clones(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _check_cloned_members(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     members = [member for view in probes if view.status is not None for member in view.status.members]
     for name, host in sorted({(member.id, member.clone_host) for member in members if member.clone_host}):
-        yield _CLONE.finding(
+        yield _CLONE.make_problem(
             name, f"a clone with a copy of its data directory is running on {host}; the members reject the clone"
         )
 
@@ -510,13 +514,13 @@ def _check_clones(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
 def _check_member_list(report: NodeReport | None) -> Iterator[HealthProblem]:
     if report is not None:
         yield from (
-            _STALE_MEMBER_LIST.finding(report.id, one.text)
+            _STALE_MEMBER_LIST.make_problem(report.id, one.text)
             for one in report.checks
             if one.name == "members" and not one.ok
         )
 
 
-def _check_states(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
+def _check_state_divergence(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     """Report members whose state databases differ. A member that differs from a majority detects that itself and
     rejoins, so a persistent difference means that there is no majority."""
     hashes: dict[int, dict[str, str]] = {}
@@ -534,19 +538,19 @@ def _check_states(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
         if len(set(by_member.values())) > 1:
             differing |= by_member.keys()
     if differing:
-        yield _STATE_MISMATCH.finding(
+        yield _STATE_MISMATCH.make_problem(
             ",".join(sorted(differing)),
             "their state databases differ, and there is no majority to decide which is correct",
         )
 
 
-def _check_formats(best: ClusterStatus) -> Iterator[HealthProblem]:
+def _check_format_versions(best: ClusterStatus) -> Iterator[HealthProblem]:
     """Report a cluster that is still bootstrapping or whose upgrade is unfinished."""
     understood = [member.formats for member in best.members if member.formats is not None]
     if not understood or best.format is None:
         return
     if best.format == 0:
-        yield _BOOTSTRAPPING.finding(
+        yield _BOOTSTRAPPING.make_problem(
             "cluster", "the cluster is still bootstrapping: not all members have connected yet"
         )
     elif best.format < (newest := max(formats.max for formats in understood)):
@@ -556,7 +560,7 @@ def _check_formats(best: ClusterStatus) -> Iterator[HealthProblem]:
             if outdated
             else "auto_switch may be false"
         )
-        yield _OLD_DATA_FORMAT.finding(
+        yield _OLD_DATA_FORMAT.make_problem(
             "cluster",
             f"the cluster uses data format {best.format}, although some members support format {newest}; {held_by}",
         )
@@ -566,7 +570,7 @@ def _check_releases(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
     versions = {view.id: view.report.version for view in probes if view.report is not None}
     if len(set(versions.values())) > 1:
         shown = ", ".join(f"{name} {version}" for name, version in versions.items())
-        yield _MIXED_RELEASES.finding("cluster", f"the members run different releases: {shown}")
+        yield _MIXED_RELEASES.make_problem("cluster", f"the members run different releases: {shown}")
 
 
 def _check_clocks(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
@@ -581,7 +585,7 @@ def _check_clocks(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
         if apart_ms > limits.CLOCKS_APART_MS_MAX:
             side = "ahead of" if least_ms > middle_ms else "behind"
             apart = f"{apart_ms / 1000:.1f} s" if apart_ms < 60_000 else timedelta(seconds=apart_ms // 1000)
-            yield _CLOCK_SKEW.finding(name, f"its clock is {apart} {side} {others}")
+            yield _CLOCK_SKEW.make_problem(name, f"its clock is {apart} {side} {others}")
 
 
 def _check_node(probe: MemberProbe) -> Iterator[HealthProblem]:
@@ -590,20 +594,20 @@ def _check_node(probe: MemberProbe) -> Iterator[HealthProblem]:
         return
     where = f"{report.free_bytes} of {report.total_bytes} bytes are free on the disk of {report.data_dir}"
     if report.full:
-        yield _DISK_FULL.finding(
+        yield _DISK_FULL.make_problem(
             probe.id, f"{where}, of which {report.reserve_bytes} are reserved: the node accepts no new data"
         )
     elif report.free_bytes * 100 < report.total_bytes * limits.DOCTOR_DISK_FREE_PERCENTS_MIN:
-        yield _DISK_NEARLY_FULL.finding(probe.id, where)
+        yield _DISK_NEARLY_FULL.make_problem(probe.id, where)
     if report.fsync_ms is not None and report.fsync_ms > limits.DOCTOR_FSYNC_MS_MAX:
         took = f"fsync on its disk takes {report.fsync_ms:.0f} ms, which increases write latency"
-        yield _SLOW_FSYNC.finding(probe.id, took)
+        yield _SLOW_FSYNC.make_problem(probe.id, took)
     for certificate in report.certificates:
         yield from _check_certificate(probe.id, certificate)
     yield from _check_member_list(report)
     for check in report.checks:
         if not check.ok and check.name not in _REDUNDANT_CHECKS:
-            yield _NOT_READY.finding(probe.id, f"is not ready ({check.name}): {check.text}")
+            yield _NOT_READY.make_problem(probe.id, f"is not ready ({check.name}): {check.text}")
 
 
 def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[HealthProblem]:
@@ -613,5 +617,5 @@ def _check_certificate(where: str, certificate: CertificateReport) -> Iterator[H
     left_s = certificate.expires_ms / 1000 - time.time()
     if left_s < limits.CERTIFICATE_WARNING_S:
         when = "has expired" if left_s < 0 else f"expires in {left_s / 86_400:.1f} days"
-        found = _CERT_EXPIRY.finding(where, f"its certificate ({certificate.name}) {when}")
+        found = _CERT_EXPIRY.make_problem(where, f"its certificate ({certificate.name}) {when}")
         yield replace(found, severity="critical") if left_s < 0 else found

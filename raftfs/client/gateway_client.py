@@ -42,7 +42,7 @@ class GatewayClient(AsyncClient):
     def _transport(self) -> MultiplexedTransport:
         return MultiplexedTransport(self.options)
 
-    async def open_version(
+    async def open_file_download(
         self,
         path: StorePath,
         *,
@@ -55,12 +55,12 @@ class GatewayClient(AsyncClient):
         ``byte_range``: a Range header with a single range. ``pending``: the result of ``start_read`` for this path; it
         cannot be combined with ``byte_range`` or ``revision``.
         """
-        query = encoding.read_query("linearizable", None, revision)
+        query = encoding.query_for_read("linearizable", None, revision)
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
     def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
-        """Send a GET for ``target`` (see ``encoding.file_target``) to the leader, or return None if that would require
-        waiting. ``on_response`` receives the response, unless ``open_version`` takes over the read first."""
+        """Send a GET for ``target`` (see ``encoding.file_url_path``) to the leader, or return None if that would
+        require waiting. ``on_response`` receives the response, unless ``open_version`` takes over the read first."""
         return self._transport.start_read(target, on_response)
 
     async def list_keys_page(
@@ -68,9 +68,14 @@ class GatewayClient(AsyncClient):
         after: str | None = None,
     ) -> EntryList:  # fmt: skip
         """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
-        query = {"order": "keys", "limit": str(limit), "prefix": prefix, **encoding.flag_query(recursive=recursive)}
+        query = {
+            "order": "keys",
+            "limit": str(limit),
+            "prefix": prefix,
+            **encoding.query_from_flags(recursive=recursive),
+        }
         query |= {} if after is None else {"after": after}
-        return await self._fetch_json(Request("GET", encoding.directory_target(path), query=query), EntryList)
+        return await self._fetch_json(Request("GET", encoding.directory_url_path(path), query=query), EntryList)
 
     async def list_versions_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",
@@ -78,7 +83,7 @@ class GatewayClient(AsyncClient):
     ) -> VersionList:  # fmt: skip
         """Return one page of the versions of all files below a directory, sorted by path and then newest first. To
         continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""
-        query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.flag_query(recursive=True)}
+        query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.query_from_flags(recursive=True)}
         query |= {} if before is None else {"before": str(before)}
         return await self._fetch_json(
             Request("GET", f"/v1/history{encoding.quote_path(path)}", query=query), VersionList
@@ -86,7 +91,7 @@ class GatewayClient(AsyncClient):
 
     async def create_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
         """Create an empty upload for ``path``. It expires after ``upload_expiry_s``."""
-        query = {"upload": name, "path": paths.normalize(path), **encoding.flag_query(parents=True)}
+        query = {"upload": name, "path": paths.normalize(path), **encoding.query_from_flags(parents=True)}
         headers = {"Upload-Length": "1", **encoding.content_headers(None, metadata)}
         await self._transport.send(
             Request("POST", "/v1/uploads", _CREATED, query=query, headers=headers, mutation=True), read_response

@@ -107,7 +107,7 @@ class Configured:
         return f"{type(self).__name__}({list(self.options.endpoints)!r})"
 
 
-def create_ignoring_env(kind: type[C], options: Options) -> C:
+def create_client_ignoring_env(kind: type[C], options: Options) -> C:
     """Create a client from ``options`` alone, because the environment may hold the token of another cluster."""
     client = kind.__new__(kind)
     client.options = options

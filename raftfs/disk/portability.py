@@ -54,7 +54,7 @@ def drop_page_cache(file: int, start: int = 0, size: int = 0) -> None:
         os.posix_fadvise(file, start, size, os.POSIX_FADV_DONTNEED)
 
 
-def read_ahead(file: int) -> None:
+def prefetch_file(file: int) -> None:
     """Ask the kernel to prefetch an open file into the page cache, without waiting. Does nothing on macOS."""
     if sys.platform == "linux":
         os.posix_fadvise(file, 0, 0, os.POSIX_FADV_WILLNEED)

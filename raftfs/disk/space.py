@@ -76,7 +76,9 @@ class Volume:
         """Return the bytes that a file occupies on the disk; 0 if the file is missing or sparse."""
         try:
             found = path.stat()
-            return found.st_size if _is_allocated(found.st_blocks, found.st_size) or _has_data_at_end(path) else 0
+            return (
+                found.st_size if _is_not_sparse(found.st_blocks, found.st_size) or _ends_with_nonzero_data(path) else 0
+            )
         except FileNotFoundError:
             return 0
 
@@ -93,7 +95,7 @@ class Volume:
             os.close(fd)
 
 
-def _create_spare_files(directory: Path) -> None:
+def _create_inode_reserve_files(directory: Path) -> None:
     """Create the missing empty files of the reserve, as far as the file system allows."""
     with suppress(OSError):
         directory.mkdir(mode=0o700, exist_ok=True)
@@ -101,7 +103,7 @@ def _create_spare_files(directory: Path) -> None:
             (directory / name).touch(mode=0o600)
 
 
-def _remove_spare_file(directory: Path) -> bool:
+def _remove_inode_reserve_file(directory: Path) -> bool:
     """Remove one empty file of the reserve. Return False if there is none."""
     try:
         name = next(iter(os.listdir(directory)), None)
@@ -122,7 +124,7 @@ def _shrink_file(path: Path, size: int) -> None:
         path.unlink()  # a full btrfs may have no space to record a new size, but can always remove a file
 
 
-def _is_allocated(blocks: int, size: int) -> bool:
+def _is_not_sparse(blocks: int, size: int) -> bool:
     """Return True if ``blocks`` (``st_blocks``) are enough for ``size`` bytes, which means the file is not sparse."""
     return blocks * 512 >= size // 2
 
@@ -131,7 +133,7 @@ def _allocate_range(fd: int, start: int, end: int) -> None:
     if sys.platform == "linux":
         before = os.fstat(fd).st_blocks
         os.posix_fallocate(fd, start, end - start)
-        if _is_allocated(os.fstat(fd).st_blocks - before, end - start):
+        if _is_not_sparse(os.fstat(fd).st_blocks - before, end - start):
             return
     try:  # ZFS reports success but allocates nothing, and does not store zeros either
         while start < end:
@@ -141,7 +143,7 @@ def _allocate_range(fd: int, start: int, end: int) -> None:
         raise
 
 
-def _has_data_at_end(path: Path) -> bool:
+def _ends_with_nonzero_data(path: Path) -> bool:
     """Return True if the end of a file contains data. ZFS reports the blocks of a new file only after some seconds."""
     with path.open("rb") as file:
         file.seek(-min(_TAIL_CHECK_BYTES, file.seek(0, os.SEEK_END)), os.SEEK_END)
@@ -228,7 +230,7 @@ class Space:
                     )
                 )
             if self._inodes is not None and not self.full:
-                _create_spare_files(self._directory / _SPARE_FILES_DIR)
+                _create_inode_reserve_files(self._directory / _SPARE_FILES_DIR)
         while self._grow_reserve():
             pass
 
@@ -263,7 +265,7 @@ class Space:
             self.full = True
             files = self._volume.free_and_total_inodes(self._directory)
             if files is not None and files[0] == 0:
-                self.is_reserve_exhausted = not _remove_spare_file(self._directory / _SPARE_FILES_DIR)
+                self.is_reserve_exhausted = not _remove_inode_reserve_file(self._directory / _SPARE_FILES_DIR)
                 return not self.is_reserve_exhausted
             self._reserved_bytes = self._volume.allocated_bytes(self._reserve_file)
             self.is_reserve_exhausted = not self._reserved_bytes

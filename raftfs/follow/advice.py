@@ -38,7 +38,7 @@ class FollowArgs(NamedTuple):
         return self.target.lower().startswith("s3://")
 
     @property
-    def swapped(self) -> FollowArgs:
+    def swapped_roles(self) -> FollowArgs:
         return FollowArgs(self.target, self.source, self.roots)
 
     def command(self, *words: str) -> str:
@@ -67,36 +67,36 @@ def _describe_cluster(cluster_id: str, identity: str | None) -> str:
     return cluster_id if identity is None else f"{cluster_id} (identity {identity[:8]})"
 
 
-def same_cluster_id(cluster_id: str) -> Conflict:
+def same_cluster_id_error(cluster_id: str) -> Conflict:
     return Conflict(
         f"the source and the target have the same cluster id, {cluster_id}: --from and --to must be two clusters "
         "with different cluster_id settings"
     )
 
 
-def wrong_direction(request: FollowArgs, source: FollowStatus, marker: Marker) -> Conflict:
+def wrong_direction_error(request: FollowArgs, source: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
         f"the cluster {source.cluster_id} is a standby of {marker.source}: swap --from and --to, as in "
-        f"{request.swapped.once_command(roots=marker.paths)}"
+        f"{request.swapped_roles.once_command(roots=marker.paths)}"
     )
 
 
-def both_are_standbys(request: FollowArgs, marker: Marker) -> Conflict:
+def both_are_standbys_error(request: FollowArgs, marker: Marker) -> Conflict:
     return Conflict(
         "each cluster is the standby of the other, which can happen after a rollback. Promote the one with the "
         f"newer files. If that is the target, run {request.promote_command()} and then "
-        f"{request.swapped.once_command(roots=marker.paths)}"
+        f"{request.swapped_roles.once_command(roots=marker.paths)}"
     )
 
 
-def switchover_unfinished(request: FollowArgs, source: FollowStatus) -> Unavailable:
+def switchover_unfinished_error(request: FollowArgs, source: FollowStatus) -> Unavailable:
     return Unavailable(
         f"the cluster {source.cluster_id} is not promoted yet. If the switchover was interrupted, finish it with "
-        f"{request.swapped.command('--promote')}"
+        f"{request.swapped_roles.command('--promote')}"
     )
 
 
-def target_not_empty(request: FollowArgs, path: str, *, was_source: bool = False) -> Conflict:
+def target_not_empty_error(request: FollowArgs, path: str, *, was_source: bool = False) -> Conflict:
     back = (
         "If the target used to be the source, fail back with --back, which merges both sides: "
         f"{request.failback_command()}. "
@@ -107,7 +107,7 @@ def target_not_empty(request: FollowArgs, path: str, *, was_source: bool = False
     )
 
 
-def bucket_not_empty(request: FollowArgs, key: str) -> Conflict:
+def bucket_not_empty_error(request: FollowArgs, key: str) -> Conflict:
     has_prefix = "/" in request.target[len("s3://") :]
     elsewhere = request._replace(target=request.target + ("-2" if has_prefix else "/copy"))
     return Conflict(
@@ -116,14 +116,14 @@ def bucket_not_empty(request: FollowArgs, key: str) -> Conflict:
     )
 
 
-def bucket_inside_source(path: str) -> Conflict:
+def bucket_inside_source_error(path: str) -> Conflict:
     return Conflict(
         f"the source contains {path}, so the bucket is stored inside the paths that would be replicated to it: "
         "use a bucket outside this cluster"
     )
 
 
-def source_mismatch(request: FollowArgs, marker: Marker, source: FollowStatus) -> Conflict:
+def source_mismatch_error(request: FollowArgs, marker: Marker, source: FollowStatus) -> Conflict:
     if marker.source != source.cluster_id:
         what = f"the target replicates from the cluster {marker.source}, not from {source.cluster_id}"
     elif marker.source_identity is not None:
@@ -140,22 +140,22 @@ def source_mismatch(request: FollowArgs, marker: Marker, source: FollowStatus) -
     back = (
         "" if request.is_to_bucket else
         f"If the source was restored from a backup, keep the target's files with {request.promote_command()} and then "
-        f"{request.swapped.failback_command()}. "
+        f"{request.swapped_roles.failback_command()}. "
     )  # fmt: skip
     return Conflict(f"{what}. Check --from. {back}To replicate from this source instead, {request.reseed_hint()}")
 
 
-def paths_mismatch(request: FollowArgs, marker: Marker) -> Conflict:
+def paths_mismatch_error(request: FollowArgs, marker: Marker) -> Conflict:
     return Conflict(
         f"the target replicates {', '.join(marker.paths)}, not {', '.join(request.roots)}: continue with "
         f"{request.once_command(roots=marker.paths)}, or change the paths with {request.once_command('--change-paths')}"
     )
 
 
-def source_lost_changes(request: FollowArgs, marker: Marker) -> Diverged:
+def source_lost_changes_error(request: FollowArgs, marker: Marker) -> Diverged:
     keep = (
         "Copy the objects that you need out of the bucket" if request.is_to_bucket else
-        f"Keep them with {request.promote_command()} and then {request.swapped.failback_command()}"
+        f"Keep them with {request.promote_command()} and then {request.swapped_roles.failback_command()}"
     )  # fmt: skip
     return Diverged(
         "the source has lost changes that the target already replicated (up to revision "
@@ -164,9 +164,10 @@ def source_lost_changes(request: FollowArgs, marker: Marker) -> Diverged:
     )
 
 
-def target_promoted(request: FollowArgs) -> Conflict:
+def target_promoted_error(request: FollowArgs) -> Conflict:
     back = (
-        f"To keep the changes of both clusters, make the source its standby with {request.swapped.failback_command()}. "
+        "To keep the changes of both clusters, make the source its standby with "
+        f"{request.swapped_roles.failback_command()}. "
     )
     return Conflict(
         f"the target was promoted, and no longer replicates. {back * (not request.is_to_bucket)}To restart "
@@ -174,7 +175,7 @@ def target_promoted(request: FollowArgs) -> Conflict:
     )
 
 
-def files_skipped(request: FollowArgs, failures: Sequence[FailedPath]) -> Conflict:
+def files_skipped_error(request: FollowArgs, failures: Sequence[FailedPath]) -> Conflict:
     return Conflict(
         f"the target would be missing files that replication skipped, starting with {failures[0].path}: "
         f"{failures[0].reason}. {request.command('--status')} lists them. Fix them at the source and repeat this "
@@ -182,29 +183,32 @@ def files_skipped(request: FollowArgs, failures: Sequence[FailedPath]) -> Confli
     )
 
 
-def failback_unfinished(request: FollowArgs) -> Conflict:
+def failback_unfinished_error(request: FollowArgs) -> Conflict:
     return Conflict(
         f"the target's own changes are not merged yet: finish the failback first with {request.failback_command()}"
     )
 
 
-def source_not_promoted(request: FollowArgs, source: FollowStatus) -> Conflict:
+def source_not_promoted_error(request: FollowArgs, source: FollowStatus) -> Conflict:
     return Conflict(
-        f"the cluster {source.cluster_id} is not promoted: a failback begins with {request.swapped.promote_command()}"
+        f"the cluster {source.cluster_id} is not promoted: a failback begins with "
+        f"{request.swapped_roles.promote_command()}"
     )
 
 
-def never_a_standby(request: FollowArgs, source: FollowStatus, target: FollowStatus) -> Conflict:
+def never_a_standby_error(request: FollowArgs, source: FollowStatus, target: FollowStatus) -> Conflict:
     what = f"the cluster {source.cluster_id} was not a standby of {target.cluster_id}"
     if target.marker is not None and target.marker.is_promoted:
         return Conflict(
-            f"{what}: --from must be the cluster that was promoted, as in {request.swapped.failback_command()}"
+            f"{what}: --from must be the cluster that was promoted, as in {request.swapped_roles.failback_command()}"
         )
     roots = None if target.marker is None else target.marker.paths
     return Conflict(f"{what}, so there is nothing to fail back: replicate with {request.once_command(roots=roots)}")
 
 
-def not_the_old_source(request: FollowArgs, source: FollowStatus, marker: Marker, target: FollowStatus) -> Conflict:
+def not_the_old_source_error(
+    request: FollowArgs, source: FollowStatus, marker: Marker, target: FollowStatus
+) -> Conflict:
     return Conflict(
         f"the cluster {source.cluster_id} was a standby of {_describe_cluster(marker.source, marker.source_identity)}, "
         f"and {_describe_cluster(target.cluster_id, target.identity)} is neither that cluster nor a restored copy of "
@@ -213,17 +217,17 @@ def not_the_old_source(request: FollowArgs, source: FollowStatus, marker: Marker
     )
 
 
-def standby_of_another(request: FollowArgs, target: FollowStatus, marker: Marker) -> Conflict:
+def standby_of_another_error(request: FollowArgs, target: FollowStatus, marker: Marker) -> Conflict:
     return Conflict(
         f"the cluster {target.cluster_id} is a standby of {marker.source}: promote it first with "
         f"{request.promote_command()}"
     )
 
 
-def target_promoted_later(request: FollowArgs, source: FollowStatus, target: FollowStatus) -> Conflict:
+def target_promoted_later_error(request: FollowArgs, source: FollowStatus, target: FollowStatus) -> Conflict:
     return Conflict(
         f"the cluster {target.cluster_id} was promoted after {source.cluster_id}: swap --from and --to, as in "
-        f"{request.swapped.failback_command()}"
+        f"{request.swapped_roles.failback_command()}"
     )
 
 
@@ -234,14 +238,14 @@ def _drop_history_hint(target: str) -> str:
     )
 
 
-def target_full(request: FollowArgs, error: StorageFull) -> StorageFull:
+def target_full_error(request: FollowArgs, error: StorageFull) -> StorageFull:
     return StorageFull(
         f"the target is full ({error.detail}). To free space on it, {_drop_history_hint(request.target)}, and "
         f"{request.once_command('--delete-before')} applies the source's deletions first"
     )
 
 
-def too_full_to_promote(target: AsyncClient, snapshot: str | None, error: StorageFull) -> StorageFull:
+def too_full_to_promote_error(target: AsyncClient, snapshot: str | None, error: StorageFull) -> StorageFull:
     url = _endpoints_argument(target)
     delete = f"{_format_command('snapshot', 'delete', snapshot or '', '--endpoint', url)} releases the change, and "
     return StorageFull(

@@ -135,7 +135,7 @@ class EventBatch:
                 self.items[index : index + 1] = [item] * (index < length)
             if self.last_event is not None:
                 return False
-            self._add_as_trees(event.revision, changes)
+            self._fall_back_to_tree_diff(event.revision, changes)
         self.changes += changes
         self.last_event = event
         return True
@@ -182,7 +182,7 @@ class EventBatch:
             self._bytes += (item.last.size or 0) * (item.kind != "metadata")
         self.items.append(item)
 
-    def _add_as_trees(self, revision: int, changes: Sequence[Change]) -> None:
+    def _fall_back_to_tree_diff(self, revision: int, changes: Sequence[Change]) -> None:
         """Fall back to comparing the subtrees that the batch's only event changes. If the event renames or copies a
         directory or large file, also set ``is_entangled``, so that the caller avoids sending that data again."""
         self.is_entangled = any(map(is_large_move, changes))

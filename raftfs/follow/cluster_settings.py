@@ -21,7 +21,7 @@ EXTRAS: Final = ("quotas", "settings", "tokens")
 _EXPIRY_SKEW_MS_MAX: Final = 3_600_000  # clock skew can make a replicated token expire later than the original
 
 
-class ExtrasReplicator:
+class ClusterConfigReplicator:
     """Copies the source's tokens, quotas and settings (the *extras*) to the standby."""
 
     def __init__(self, source: AsyncClient, target: Standby) -> None:

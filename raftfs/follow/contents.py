@@ -91,7 +91,7 @@ class SourceReader(NamedTuple):
         return b"".join([await self.read_chunk(new.path, revision, chunk) for chunk in locate_chunks(new.chunks)])
 
 
-class _ChunkRun(SeekableBody):
+class _ConsecutiveChunksBody(SeekableBody):
     """Consecutive chunks of a source file, as the body of one upload."""
 
     def __init__(self, reader: SourceReader, path: str, revision: int, chunks: Sequence[LocatedChunk]) -> None:
@@ -133,7 +133,7 @@ async def stage_contents(
 
     contents: list[StagedContent] = []
     small: list[int] = []
-    runs: list[tuple[list[Slice | Held], int, _ChunkRun]] = []
+    runs: list[tuple[list[Slice | Held], int, _ConsecutiveChunksBody]] = []
     for new, old, revision in files:
         assert new is not None
         parts: list[Slice | Held] = []
@@ -144,7 +144,7 @@ async def stage_contents(
         else:
             for part in _plan_parts(new, old, target.revision):
                 if isinstance(part, list):
-                    runs.append((parts, len(parts), _ChunkRun(reader, new.path, revision, part)))
+                    runs.append((parts, len(parts), _ConsecutiveChunksBody(reader, new.path, revision, part)))
                 parts.append(Held("") if isinstance(part, list) else part)
         contents.append(parts)
 
@@ -154,7 +154,7 @@ async def stage_contents(
         with record_failure((new.path, revision)):
             contents[number] = await reader.read_file(new, revision)
 
-    async def check(body: _ChunkRun) -> None:
+    async def check(body: _ConsecutiveChunksBody) -> None:
         with record_failure(body.version):
             await body.require_readable()
 
@@ -162,7 +162,7 @@ async def stage_contents(
     await for_each((body for _, _, body in runs), check, reader.jobs)
     async with ContentStager(target.client._transport) as stager:
 
-        async def send(run: tuple[list[Slice | Held], int, _ChunkRun]) -> None:
+        async def send(run: tuple[list[Slice | Held], int, _ConsecutiveChunksBody]) -> None:
             parts, number, body = run
             try:
                 if body.version not in (failed or ()):

@@ -13,8 +13,8 @@ from raftfs.client import AsyncClient
 from raftfs.follow import advice
 from raftfs.follow.batch import is_replicated
 from raftfs.follow.failures import FailureList
-from raftfs.follow.source_check import OriginCheck, has_file_from, is_marker_source, verify_source
-from raftfs.follow.step import undo_hidden_changes
+from raftfs.follow.source_check import OriginCheck, is_empty_or_from_source, is_marker_source, verify_source
+from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.models.replication import FollowStatus, Marker
 
@@ -26,10 +26,10 @@ def origin_check_for(target: Standby) -> OriginCheck | None:
     standby's own files are not yet replaced by the source's."""
     marker = target.marker
     is_own = marker.is_returning or (marker.revision is None and target.status.is_hidden)
-    return None if is_own else partial(has_file_from, target.newest_tree, marker.paths)
+    return None if is_own else partial(is_empty_or_from_source, target.newest_tree, marker.paths)
 
 
-class Enrollment:
+class ReplicationSetup:
     def __init__(self, source: AsyncClient, target: Standby, roots: Sequence[str]) -> None:
         self._source, self._target, self._roots = source, target, [*roots]
         self.request = advice.FollowArgs.from_clients(source, target.client, roots)
@@ -42,7 +42,7 @@ class Enrollment:
         if target.status.marker is None:
             if (path := await self._find_conflicting_path(self._roots)) is not None:
                 was_source = source.marker is not None and not source.is_read_only
-                raise advice.target_not_empty(self.request, path, was_source=was_source)
+                raise advice.target_not_empty_error(self.request, path, was_source=was_source)
             await target.commit(self._initial_marker(source))
             await target.reload()
             await self._warn_of_missing_roots()
@@ -58,10 +58,10 @@ class Enrollment:
             self._source, target.marker, self.request, origin_check_for(target), accepts_loss=accepts_loss
         )
         if marker.paths != self._roots and not any_paths:
-            raise advice.paths_mismatch(self.request, marker)
+            raise advice.paths_mismatch_error(self.request, marker)
         return marker
 
-    async def may_start_over(self) -> bool:
+    async def can_reinitialize_standby(self) -> bool:
         """Return True if the paths or the source differ from a promoted standby's, and it has no files to lose."""
         marker = self._target.marker
         if (
@@ -73,7 +73,7 @@ class Enrollment:
         is_other = (marker.source, marker.paths) != (source.cluster_id, self._roots)
         return is_other and not is_marker_source(source.marker, self._target.status)
 
-    async def change_paths(self) -> None:
+    async def change_replicated_paths(self) -> None:
         """Replicate ``roots`` from now on. Files at dropped paths remain and become writable. Added paths get an
         initial copy at the revision that the other paths have reached."""
         target = self._target
@@ -82,12 +82,12 @@ class Enrollment:
         await self._check_source_role()
         marker = await self.verify(any_paths=True)
         if marker.is_returning:
-            raise advice.failback_unfinished(self.request)
+            raise advice.failback_unfinished_error(self.request)
         added = [root for root in self._roots if not is_replicated(root, marker.paths)]
         if (path := await self._find_conflicting_path(added, marker.paths)) is not None:
-            raise advice.target_not_empty(self.request, path)
+            raise advice.target_not_empty_error(self.request, path)
         if target.status.is_hidden:
-            await undo_hidden_changes(target, target.marker)
+            await undo_unpublished_changes(target, target.marker)
         goal = marker.goal if marker.revision is None else marker.revision if added else None
         incomplete = {"revision": None, "time_ms": None} if added else {}
         failures = FailureList(self._roots, target.status.failures).entries if target.status.failures else None
@@ -109,14 +109,14 @@ class Enrollment:
                 False,
             ):
                 return  # resume an interrupted reseed
-            await undo_hidden_changes(target, old)
+            await undo_unpublished_changes(target, old)
         has_files, before = await self._find_conflicting_path(self._roots) is not None, target.status.newest
         if has_files:
             await self._snapshot_old_files(before)
         # Snapshots replicated from another source become the standby's own; otherwise they would be deleted.
         copied = None if is_marker_source(old, source) else target.status.copied.model_copy(update={"snapshots": {}})
         await target.commit(self._initial_marker(source), is_hidden=has_files, copied=copied)
-        await target.reload_checked()
+        await target.reload_and_verify_marker()
         if target.status.shown != before:  # a client has written in the meantime
             await self._snapshot_old_files(target.status.shown)
         await self._warn_of_missing_roots()
@@ -131,14 +131,14 @@ class Enrollment:
         """Return the source's status. Raises Conflict if that cluster cannot be the source of this standby."""
         source, own = await read_status(self._source), self._target.status
         if source.cluster_id == own.cluster_id:
-            raise advice.same_cluster_id(source.cluster_id)
+            raise advice.same_cluster_id_error(source.cluster_id)
         if source.marker is not None and is_marker_source(source.marker, own) and source.is_read_only:
             if own.marker is not None and own.marker.is_returning:
-                raise advice.switchover_unfinished(self.request, source)
+                raise advice.switchover_unfinished_error(self.request, source)
             if not source.marker.is_returning and own.is_read_only and is_marker_source(own.marker, source):
-                raise advice.both_are_standbys(self.request, source.marker)
+                raise advice.both_are_standbys_error(self.request, source.marker)
             if not source.marker.is_returning or not own.is_read_only:
-                raise advice.wrong_direction(self.request, source, source.marker)
+                raise advice.wrong_direction_error(self.request, source, source.marker)
         return source
 
     def _initial_marker(self, source: FollowStatus) -> Marker:

@@ -119,7 +119,11 @@ class FailbackMerge:
         new, old, _ = difference
         assert new is not None
         try:
-            if old is not None and self._common is not None and await self._is_equivalent(new, self._common, old):
+            if (
+                old is not None
+                and self._common is not None
+                and await self._is_same_ignoring_chunking(new, self._common, old)
+            ):
                 return
             while True:
                 with suppress(*_CONCURRENT_CHANGE_ERRORS):
@@ -131,9 +135,9 @@ class FailbackMerge:
         """Write a file at its own path, or as a conflict copy if the promoted cluster has changed that path too."""
         now = await self._current_tree()
         for number in itertools.count():
-            path = await self._candidate_path(now, new.path, number)
+            path = await self._path_or_conflict_path(now, new.path, number)
             theirs = await now.entry(path)
-            if theirs is not None and await self._is_equivalent(new, now, theirs):
+            if theirs is not None and await self._is_same_ignoring_chunking(new, now, theirs):
                 return
             expected = old if path == new.path else None
             if (theirs and theirs.revision) == (expected and expected.revision):
@@ -153,7 +157,7 @@ class FailbackMerge:
         else:
             log.warning("both clusters changed %s: the version from %s is saved as %s", new.path, self._name, path)
 
-    async def _candidate_path(self, now: RemoteTree, path: str, attempt: int) -> str:
+    async def _path_or_conflict_path(self, now: RemoteTree, path: str, attempt: int) -> str:
         """Return the file's own path for attempt 0, and conflict names for later attempts. If the promoted cluster has
         a file where a parent directory should be, that directory gets a conflict name."""
         for above in [*paths.ancestors(path)][-2::-1]:
@@ -162,13 +166,13 @@ class FailbackMerge:
                 if entry is None or entry.type == "directory":
                     break
             if number:
-                return await self._candidate_path(now, other + path.removeprefix(above), attempt)
+                return await self._path_or_conflict_path(now, other + path.removeprefix(above), attempt)
         return self._conflict_name(path, attempt)
 
     def _conflict_name(self, path: str, number: int) -> str:
         return paths.with_name_suffix(path, self._name if number == 1 else f"{self._name} {number}") if number else path
 
-    async def _is_equivalent(self, new: TreeEntry, tree: RemoteTree, theirs: TreeEntry) -> bool:
+    async def _is_same_ignoring_chunking(self, new: TreeEntry, tree: RemoteTree, theirs: TreeEntry) -> bool:
         """Return True if two files differ at most in their chunk boundaries."""
         if is_same_entry(new, theirs):
             return True

@@ -140,7 +140,7 @@ class RetrySchedule:
         self._due_s = time.monotonic() + self._backoff_s
 
     @contextmanager
-    def retrying(self) -> Iterator[None]:
+    def timed_retry_attempt(self) -> Iterator[None]:
         start_s = time.monotonic()
         yield
         self._backoff_s, ended_s = min(2 * self._backoff_s, limits.SKIPPED_FILE_RETRY_S_MAX), time.monotonic()

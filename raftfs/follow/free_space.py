@@ -42,7 +42,7 @@ async def apply_deletions_first(source: RemoteTree, target: Standby) -> None:
     marker = target.marker
     if marker.revision is None or not target.status.is_hidden:
         timeline = (await source.client._bookmark_at(source.revision, marker.bookmark)).timeline
-        marker = target.marker_with(revision=None, time_ms=None, timeline=timeline)
+        marker = target.copy_marker_with(revision=None, time_ms=None, timeline=timeline)
     await remove_extraneous(source, target, marker.model_copy(update={"goal": source.revision}))
 
 

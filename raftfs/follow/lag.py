@@ -117,8 +117,9 @@ async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: in
 
 
 async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
-    """Report to both clusters that the source has lost changes; for the arguments, see ``reporting_lag``. A cluster
-    with data format 4 would store this as zero lag, so it gets no report and shows a silent replicator instead."""
+    """Report to both clusters that the source has lost changes; for the arguments, see ``periodic_lag_reports``. A
+    cluster with data format 4 would store this as zero lag, so it gets no report and shows a silent replicator
+    instead."""
     for cluster in filter(None, (target, source)):
         with suppress(RaftfsError):
             if (await read_status(cluster)).identity is not None:
@@ -135,7 +136,7 @@ async def report_lag(cluster: AsyncClient, source: str, target: str, lag: Lag | 
 
 
 @asynccontextmanager
-async def reporting_lag(
+async def periodic_lag_reports(
     source: AsyncClient, target: AsyncClient | None, name: str, marker: Callable[[], Marker],
     failures: Callable[[], Iterable[FailedPath] | None],
 ) -> AsyncIterator[None]:  # fmt: skip

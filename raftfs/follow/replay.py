@@ -43,14 +43,16 @@ async def apply_batch(reader: SourceReader, target: Standby, batch: EventBatch) 
     assert batch.last_event is not None
     # Replaying a rename or copy of a skipped file would spread the standby's stale contents of that file.
     if batch.is_entangled or any(map(target.failures().is_affected_by, batch.changes)):
-        return await skip_to(reader, target, batch.last_event.revision)
+        return await skip_to_revision(reader, target, batch.last_event.revision)
     step = ReplicationStep(reader, target, batch.last_event.revision)
-    await _add_items(reader, target, step, batch.items)
-    await step.finish(target.marker_at(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline))
+    await _add_changes_to_step(reader, target, step, batch.items)
+    await step.finish(
+        target.marker_for_revision(batch.last_event.revision, batch.last_event.time_ms, batch.last_event.timeline)
+    )
     return None
 
 
-async def skip_to(reader: SourceReader, target: Standby, goal: int) -> None:
+async def skip_to_revision(reader: SourceReader, target: Standby, goal: int) -> None:
     """Bring the standby to the source revision ``goal`` without intermediate versions: replay the renames and copies of
     large files and directories where possible, then copy what still differs. Raises Pruned if events are missing."""
     marker, named, time_ms, timeline = target.marker, set[str](), None, None
@@ -62,25 +64,25 @@ async def skip_to(reader: SourceReader, target: Standby, goal: int) -> None:
                     await _try_move(target, change, goal)
             time_ms, timeline = event.time_ms, event.timeline
     trees = outermost_paths(named if len(named) <= _CHANGED_PATHS_MAX else marker.paths)
-    await _compare_trees(reader, target, trees, target.marker_at(goal, time_ms, timeline))
+    await _update_subtrees_by_diff(reader, target, trees, target.marker_for_revision(goal, time_ms, timeline))
 
 
 async def retry_failures(reader: SourceReader, target: Standby) -> None:
     """Try again to copy the files that replication skipped earlier from the source to the standby. Raises Pruned."""
     async with pinned_revision(reader.source, target.marker.revision):
-        await _compare_trees(
-            reader, target, [one.path for one in target.failures().entries], target.marker_with(goal=None)
+        await _update_subtrees_by_diff(
+            reader, target, [one.path for one in target.failures().entries], target.copy_marker_with(goal=None)
         )
 
 
-async def _compare_trees(reader: SourceReader, target: Standby, trees: Sequence[str], marker: Marker) -> None:
+async def _update_subtrees_by_diff(reader: SourceReader, target: Standby, trees: Sequence[str], marker: Marker) -> None:
     """Update the standby's subtrees to match the source at the revision of ``marker``, then store that marker."""
     goal = marker.revision
     assert goal is not None
     async with pinned_revision(target.client, target.status.newest):
         step = ReplicationStep(reader, target, goal)
         step.failures.clear(set(trees))
-        await _add_items(
+        await _add_changes_to_step(
             reader, target, step, [DirtyPath("tree", goal, Change(change="reset", path=one)) for one in trees]
         )
         await step.finish(marker)
@@ -91,10 +93,10 @@ async def _try_move(target: Standby, change: Change, goal: int) -> None:
     txn = Transaction()
     (txn.rename if change.change == "renamed" else txn.copy)(change.source, change.path, replace=True, parents=True)
     with suppress(*TREE_MISMATCH_ERRORS, InvalidRequest):  # the move depends on a change that was omitted
-        await target.commit(target.marker_with(goal=goal), txn, is_hidden=True)
+        await target.commit(target.copy_marker_with(goal=goal), txn, is_hidden=True)
 
 
-async def compare_and_update(
+async def update_standby_by_full_diff(
     reader: SourceReader, target: Standby, goal: int | None, *, accepts_loss: bool = False
 ) -> None:
     """Compare the whole tree, and update the standby to match the source at revision ``goal`` (None for the latest).
@@ -103,7 +105,7 @@ async def compare_and_update(
         known = Bookmark(revision=0) if accepts_loss else target.marker.bookmark
         timeline = (await reader.source._bookmark_at(goal, known)).timeline
         if target.marker.revision is None:  # a partial initial copy also depends on this timeline
-            await target.commit(target.marker_with(goal=goal, timeline=timeline))
+            await target.commit(target.copy_marker_with(goal=goal, timeline=timeline))
         marker, step = target.marker, ReplicationStep(reader, target, goal)
         step.failures.clear([paths.ROOT])
         for root in marker.paths:
@@ -113,10 +115,10 @@ async def compare_and_update(
             await step.commit_partial()
             time_ms = max(step.newest_ms, marker.time_ms or 0)
         await reader.source.bookmark(Bookmark(revision=goal, timeline=timeline))  # all reads saw one timeline
-        await step.finish(target.marker_at(goal, time_ms, timeline))
+        await step.finish(target.marker_for_revision(goal, time_ms, timeline))
 
 
-async def _add_items(
+async def _add_changes_to_step(
     reader: SourceReader, target: Standby, step: ReplicationStep, items: Sequence[Change | DirtyPath]
 ) -> None:
     """Add renames, copies, removals and changed paths to a step. Paths are looked up on both clusters concurrently."""

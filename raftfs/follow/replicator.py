@@ -14,14 +14,14 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.errors import Diverged, Forbidden, Pruned, SnapshotNotFound, StorageFull, Unavailable, UploadNotFound
 from raftfs.follow import advice, feed, free_space, replay, snapshots
 from raftfs.follow.batch import split_into_batches
-from raftfs.follow.cluster_settings import ExtrasReplicator
+from raftfs.follow.cluster_settings import ClusterConfigReplicator
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.enrollment import Enrollment
+from raftfs.follow.enrollment import ReplicationSetup
 from raftfs.follow.failback_merge import FailbackMerge
 from raftfs.follow.failures import RetrySchedule
-from raftfs.follow.lag import report_lag, reporting_lag
+from raftfs.follow.lag import periodic_lag_reports, report_lag
 from raftfs.follow.source_check import is_marker_source
-from raftfs.follow.step import undo_hidden_changes
+from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import SnapshotEntry
@@ -48,9 +48,9 @@ class Replicator:
         self.accepts_loss = self._must_compare = accepts_loss
         self._snapshots, self._extras = (
             snapshots.SnapshotReplicator(reader, target),
-            ExtrasReplicator(reader.source, target),
+            ClusterConfigReplicator(reader.source, target),
         )
-        self.enrollment = Enrollment(reader.source, target, roots)
+        self.enrollment = ReplicationSetup(reader.source, target, roots)
         self._retries = RetrySchedule(reader.source)
         self._is_full = False  # the last attempt failed for lack of space
         self._freed_at_revision: int | None = None  # the source revision at which ``_free_space`` last ran
@@ -62,7 +62,7 @@ class Replicator:
                 await self._replicate(until)
             except StorageFull as error:
                 self._is_full = True
-                raise advice.target_full(self.enrollment.request, error) from None
+                raise advice.target_full_error(self.enrollment.request, error) from None
             except Diverged:
                 await self.enrollment.verify()
                 raise Unavailable(
@@ -79,12 +79,12 @@ class Replicator:
         reader, target = self._reader, self._target
         await self.merge_if_failing_back()
         if target.status.is_hidden and not target.marker.is_promoted:
-            await undo_hidden_changes(target, target.marker)
+            await undo_unpublished_changes(target, target.marker)
         if not target.marker.is_promoted:
             async with pinned_revision(reader.source) as goal:
                 await free_space.apply_deletions_first(RemoteTree(reader.source, goal), target)
 
-    async def has_non_file_work(self) -> bool:
+    async def may_lack_snapshots_or_config(self) -> bool:
         """Return True unless the standby is known to have the source's snapshots, tokens, quotas and settings."""
         copied, listed = self._target.status.copied, await snapshots.list_user_snapshots(self._reader.source)
         if copied.extras or self._requested_extras or copied.snapshots != {one.name: one.revision for one in listed}:
@@ -109,21 +109,21 @@ class Replicator:
         for report in target.status.lags:  # a report about an earlier source would keep an alert firing forever
             if report.target == name and report.source != target.marker.source:
                 await report_lag(target.client, report.source, name, None)
-        async with reporting_lag(
+        async with periodic_lag_reports(
             reader.source, target.client, name, lambda: target.marker, lambda: target.status.failures
         ):
             await self._extras.replicate()
             if self._is_full and not self.accepts_loss:
                 await self._free_space()
-                await self._skip_ahead("the target was full")
+                await self._skip_intermediate_revisions("the target was full")
             while True:
                 if self._must_compare or target.status.is_hidden or target.marker.revision is None:
-                    await self._compare_trees()
+                    await self._catch_up_by_tree_diff()
                 self._is_full = False
                 try:
                     return await self._watch(until)
                 except Pruned as error:
-                    await self._skip_ahead(f"the source no longer retains one of them: {error}")
+                    await self._skip_intermediate_revisions(f"the source no longer retains one of them: {error}")
                 except UploadNotFound:  # the upload has expired, or another replicator has consumed it
                     raise
                 except replay.TREE_MISMATCH_ERRORS as error:
@@ -145,9 +145,9 @@ class Replicator:
 
     async def _next_snapshot_revision(self) -> int | None:
         """Return the revision of the oldest source snapshot that the standby has not reached."""
-        return self._first_unreached_revision(await snapshots.list_user_snapshots(self._reader.source))
+        return self._first_pending_snapshot_revision(await snapshots.list_user_snapshots(self._reader.source))
 
-    def _first_unreached_revision(self, listed: Sequence[SnapshotEntry]) -> int | None:
+    def _first_pending_snapshot_revision(self, listed: Sequence[SnapshotEntry]) -> int | None:
         marker = self._target.marker
         first = (marker.goal or 0) if marker.revision is None else marker.revision + 1
         return min((one.revision for one in listed if one.revision >= first), default=None)
@@ -157,7 +157,7 @@ class Replicator:
         reader, target, name = self._reader, self._target, self._target.status.cluster_id
         source = await read_status(reader.source)
         if source.marker is None:
-            raise advice.source_mismatch(self.enrollment.request, target.marker, source)
+            raise advice.source_mismatch_error(self.enrollment.request, target.marker, source)
         snapshot = await snapshots.preserve_revision(target.client, "returned", target.status.newest)
         log.info(
             "merging the changes that only %s has%s",
@@ -182,12 +182,12 @@ class Replicator:
             there = {one.name: one.revision for one in await reader.source.snapshot_list()}
             copies = {one: there.get(one, 0) for one in source.copied.snapshots}  # the standby has these snapshots too
             copied = source.copied.model_copy(update={"snapshots": copies})
-            await target.commit(target.marker_with(is_returning=False, goal=common), is_hidden=True, copied=copied)
-            await replay.compare_and_update(reader, target, common)
+            await target.commit(target.copy_marker_with(is_returning=False, goal=common), is_hidden=True, copied=copied)
+            await replay.update_standby_by_full_diff(reader, target, common)
         with suppress(SnapshotNotFound, Forbidden):
             await reader.source.snapshot_delete(f"promoted-at-r{source.shown}")
 
-    async def _compare_trees(self) -> None:
+    async def _catch_up_by_tree_diff(self) -> None:
         """Update the standby by comparing whole trees: to the revision that an interrupted update was aiming for, or
         else to each source snapshot that the standby has not reached and then to the source's latest revision."""
         reader, target = self._reader, self._target
@@ -198,12 +198,12 @@ class Replicator:
         may_resume = not self._must_compare and not self._is_full
         if may_resume and marker.goal is not None and marker.goal <= await reader.source.revision():
             with suppress(Pruned):
-                await replay.compare_and_update(reader, target, marker.goal)
+                await replay.update_standby_by_full_diff(reader, target, marker.goal)
                 return
         while True:
             listed = await snapshots.list_user_snapshots(reader.source)
-            goal = self._first_unreached_revision(listed)
-            await replay.compare_and_update(reader, target, goal, accepts_loss=self.accepts_loss)
+            goal = self._first_pending_snapshot_revision(listed)
+            await replay.update_standby_by_full_diff(reader, target, goal, accepts_loss=self.accepts_loss)
             self.accepts_loss = self._must_compare = False
             self._retries.postpone()
             await self._snapshots.replicate(listed, target.marker.revision or 0)
@@ -211,7 +211,7 @@ class Replicator:
                 log.info("the target has caught up to revision %d of the source", target.marker.revision)
                 return
 
-    async def _skip_ahead(self, reason: str) -> None:
+    async def _skip_intermediate_revisions(self, reason: str) -> None:
         """Update the standby to the source's next snapshot or latest revision, without intermediate versions."""
         reader, target = self._reader, self._target
         if target.status.is_hidden or (reached := target.marker.revision) is None:
@@ -219,7 +219,7 @@ class Replicator:
         try:
             async with pinned_revision(reader.source, await self._next_snapshot_revision()) as goal:
                 if goal > reached:
-                    await replay.skip_to(reader, target, goal)
+                    await replay.skip_to_revision(reader, target, goal)
                     log.info("skipped intermediate versions up to revision %d, because %s", goal, reason)
         except Pruned as error:
             log.info(
@@ -234,7 +234,7 @@ class Replicator:
         async with aclosing(feed.read_ahead(ahead)) as stream:
             async for events in stream:
                 if is_due := time.monotonic() > checked_s + limits.LAG_REPORT_S / 2:
-                    await target.reload_checked()
+                    await target.reload_and_verify_marker()
                     if target.marker.is_promoted:
                         return
                     retained, checked_s = (await target.client.cluster_settings()).history_versions, time.monotonic()
@@ -256,7 +256,7 @@ class Replicator:
                         await self._snapshots.replicate(listed, reached)
                 is_done = until is not None and reached >= until
                 if (until is None or is_done) and self._retries.is_due(target.status.failures or ()):
-                    with self._retries.retrying():
+                    with self._retries.timed_retry_attempt():
                         await replay.retry_failures(reader, target)
                 if is_due or is_done:
                     await self._extras.replicate()

@@ -63,9 +63,7 @@ async def run_with_lease(
     return is_done
 
 
-async def run_with_forced_lease(
-    cluster: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]
-) -> None:
+async def seize_lease_and_run(cluster: AsyncClient, name: str, work: Callable[[], Coroutine[None, None, None]]) -> None:
     """Run ``work`` under a lease, taking the lease from another replicator if necessary."""
 
     async def attempt() -> bool | None:

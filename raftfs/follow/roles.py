@@ -33,11 +33,11 @@ from raftfs.follow.retry_loop import (
     REPLICATOR_LEASE,
     break_lease,
     retry_until_result,
-    run_with_forced_lease,
     run_with_lease,
+    seize_lease_and_run,
 )
 from raftfs.follow.source_check import is_marker_source, is_restored_copy
-from raftfs.follow.step import undo_hidden_changes
+from raftfs.follow.step import undo_unpublished_changes
 from raftfs.follow.target import Standby, read_status
 from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models.replication import Marker
@@ -78,13 +78,13 @@ async def follow(
     replicator = Replicator(reader, standby, chosen, extras, accepts_loss=compare)
     enrollment = replicator.enrollment
     try:
-        if reseed or (_is_promoted(standby) and await enrollment.may_start_over()):
+        if reseed or (_is_promoted(standby) and await enrollment.can_reinitialize_standby()):
             await _run_exclusively(standby, enrollment.reseed)
         elif _is_promoted(standby) and (change_paths or delete_before):
-            raise advice.target_promoted(enrollment.request)
+            raise advice.target_promoted_error(enrollment.request)
         elif change_paths or delete_before:
             await _run_exclusively(
-                standby, enrollment.change_paths if change_paths else replicator.apply_deletions_first
+                standby, enrollment.change_replicated_paths if change_paths else replicator.apply_deletions_first
             )
         return await (_catch_up(source, standby, replicator) if once else _run_until_promoted(standby, replicator))
     except Diverged:
@@ -99,14 +99,14 @@ async def _run_exclusively(standby: Standby, work: Callable[[], Awaitable[None]]
         await standby.reload()
         await work()
 
-    await run_with_forced_lease(standby.client, REPLICATOR_LEASE, reload_and_work)
+    await seize_lease_and_run(standby.client, REPLICATOR_LEASE, reload_and_work)
 
 
 async def _run_until_promoted(standby: Standby, replicator: Replicator) -> Marker:
     async def attempt() -> Marker | None:
         await standby.reload()
         if _is_promoted(standby):
-            log.info("%s", advice.target_promoted(replicator.enrollment.request).detail)
+            log.info("%s", advice.target_promoted_error(replicator.enrollment.request).detail)
             return standby.marker
         if replicator.accepts_loss:  # otherwise it would wait forever for a replicator that does not compare
             await break_lease(standby.client, REPLICATOR_LEASE)
@@ -136,14 +136,14 @@ async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicato
         if replicator.accepts_loss:
             await break_lease(target, REPLICATOR_LEASE)
         if _is_promoted(standby) or await run_with_lease(target, REPLICATOR_LEASE, lambda _: replicator.run(until)):
-            if _is_promoted(standby) and not await _is_unchanged_replica(source, standby, replicator, until):
-                raise advice.target_promoted(replicator.enrollment.request)
+            if _is_promoted(standby) and not await _is_caught_up_and_unmodified(source, standby, replicator, until):
+                raise advice.target_promoted_error(replicator.enrollment.request)
             return standby.marker
         if replicator.accepts_loss or standby.status.marker is None:
             return None
         if not await has_caught_up(source, await replicator.enrollment.verify(), until):
             return None
-        if not await replicator.has_non_file_work():
+        if not await replicator.may_lack_snapshots_or_config():
             return standby.marker
         await break_lease(
             target, REPLICATOR_LEASE
@@ -155,7 +155,9 @@ async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicato
     return await retry_until_result(attempt)
 
 
-async def _is_unchanged_replica(source: AsyncClient, standby: Standby, replicator: Replicator, until: int) -> bool:
+async def _is_caught_up_and_unmodified(
+    source: AsyncClient, standby: Standby, replicator: Replicator, until: int
+) -> bool:
     """Return True if a promoted standby has reached revision ``until`` and has not been modified since."""
     if standby.status.newest != standby.status.shown:
         return False
@@ -197,12 +199,12 @@ async def promote(target: AsyncClient) -> Marker:
 
 
 async def _try_promote(standby: Standby) -> None:
-    marker = standby.marker_with(is_promoted=True, is_returning=False, goal=None)
+    marker = standby.copy_marker_with(is_promoted=True, is_returning=False, goal=None)
     if marker.revision is None and (standby.marker.is_returning or standby.status.is_hidden):  # abandons the failback
         marker.turn = 0
     await standby.commit(marker)
     if standby.status.is_hidden:
-        await standby.reload_checked()
+        await standby.reload_and_verify_marker()
         snapshot = await snapshots.preserve_revision(standby.client, "unfinished", standby.status.newest)
         log.warning(
             "rolling back a partially replicated change%s",
@@ -210,9 +212,9 @@ async def _try_promote(standby: Standby) -> None:
         )
         try:
             await remove_extraneous(RemoteTree(standby.client, standby.status.shown), standby, marker)  # needs no space
-            await undo_hidden_changes(standby, marker)
+            await undo_unpublished_changes(standby, marker)
         except StorageFull as error:
-            raise advice.too_full_to_promote(standby.client, snapshot, error) from None
+            raise advice.too_full_to_promote_error(standby.client, snapshot, error) from None
     if marker.revision is not None:
         await snapshots.preserve_revision(standby.client, "promoted", standby.status.shown)
 
@@ -222,7 +224,7 @@ async def detach(target: AsyncClient, source: AsyncClient | None = None) -> Mark
     both clusters. The source stays writable. Raises NotFound, or Conflict if ``source`` is the wrong cluster."""
     standby = await Standby.load(target)
     if source is not None and not is_marker_source(standby.marker, status := await read_status(source)):
-        raise advice.source_mismatch(
+        raise advice.source_mismatch_error(
             advice.FollowArgs.from_clients(source, target, standby.marker.paths), standby.marker, status
         )
     marker = await promote(target)
@@ -244,7 +246,7 @@ async def fail_back(source: AsyncClient, target: AsyncClient, *, force: bool = F
     """
     promoted, standby = await Standby.load(source), await Standby.load(target)
     if promoted.status.is_read_only:
-        raise advice.source_not_promoted(advice.FollowArgs.from_clients(source, target), promoted.status)
+        raise advice.source_not_promoted_error(advice.FollowArgs.from_clients(source, target), promoted.status)
     await _require_admin(source)
     await _demote_old_source(promoted, standby, force=force)
     return standby.marker.paths
@@ -254,17 +256,17 @@ async def _demote_old_source(new: Standby, old: Standby, *, force: bool = False)
     """Give ``old`` a marker that makes it a standby of ``new``, with a failback merge pending."""
     request, present = advice.FollowArgs.from_clients(new.client, old.client), old.status.marker
     if new.status.cluster_id == old.status.cluster_id:
-        raise advice.same_cluster_id(new.status.cluster_id)
+        raise advice.same_cluster_id_error(new.status.cluster_id)
     if new.status.marker is None:
-        raise advice.never_a_standby(request, new.status, old.status)
+        raise advice.never_a_standby_error(request, new.status, old.status)
     if present is not None and not present.is_promoted:
         if not is_marker_source(present, new.status):
-            raise advice.standby_of_another(request, old.status, present)
+            raise advice.standby_of_another_error(request, old.status, present)
         return
     if present is not None and is_marker_source(present, new.status) and present.turn >= new.marker.turn:
-        raise advice.target_promoted_later(request, new.status, old.status)
+        raise advice.target_promoted_later_error(request, new.status, old.status)
     if not force and not await _is_old_source(new, old):
-        raise advice.not_the_old_source(request, new.status, new.marker, old.status)
+        raise advice.not_the_old_source_error(request, new.status, new.marker, old.status)
     await old.commit(Marker(
         source=new.status.cluster_id, source_identity=new.status.identity, paths=new.marker.paths,
         turn=new.marker.turn + 1, is_returning=True,
@@ -301,7 +303,7 @@ async def switch_over(source: AsyncClient, target: AsyncClient, *, jobs: int = _
     await old.reload()
     await standby.reload()
     if standby.status.failures and not old.status.is_read_only:
-        raise advice.files_skipped(advice.FollowArgs.from_clients(source, target, roots), standby.status.failures)
+        raise advice.files_skipped_error(advice.FollowArgs.from_clients(source, target, roots), standby.status.failures)
     await _demote_old_source(standby, old, force=True)  # the replicator has just verified the source
     replicator = Replicator(SourceReader(source, BandwidthLimiter(()), jobs), standby, roots, None, accepts_loss=False)
 

@@ -13,7 +13,7 @@ from raftfs.backup.pin import pinned_revision
 from raftfs.client import AsyncClient
 from raftfs.errors import AlreadyExists, InvalidRequest, Pruned, SnapshotNotFound
 from raftfs.follow.contents import SourceReader
-from raftfs.follow.step import ReplicationStep, undo_hidden_changes
+from raftfs.follow.step import ReplicationStep, undo_unpublished_changes
 from raftfs.follow.target import Standby
 from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import SnapshotEntry
@@ -89,15 +89,15 @@ class SnapshotReplicator:
         left_s = None if entry.expires_ms is None else max(1.0, entry.expires_ms / 1000 - time.time())
         try:
             if present is None and entry.revision < (marker.revision or 0):
-                await self._rewind_hidden(entry.revision)
+                await self._rewind_standby_invisibly(entry.revision)
             revision = target.status.newest if present is None else present
             await target.client.snapshot_create(entry.name, revision=revision, expires_s=left_s)
         except (AlreadyExists, InvalidRequest, Pruned) as error:
             log.warning("the snapshot %s is not replicated: %s", entry.name, error)
         if target.status.is_hidden:
-            await undo_hidden_changes(target, marker)
+            await undo_unpublished_changes(target, marker)
 
-    async def _rewind_hidden(self, revision: int) -> None:
+    async def _rewind_standby_invisibly(self, revision: int) -> None:
         """Revert the standby to an earlier source revision, unseen by readers, so that it can be snapshotted."""
         source, target = self._reader.source, self._target
         async with pinned_revision(source, revision):

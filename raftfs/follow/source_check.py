@@ -42,7 +42,7 @@ async def verify_source(
     and Diverged if the source has lost changes, unless ``accepts_loss`` is set."""
     status = await read_status(source)
     if not is_marker_source(marker, status):
-        raise advice.source_mismatch(request, marker, status)
+        raise advice.source_mismatch_error(request, marker, status)
     if (
         marker.source_identity is None
         and origin_check is not None
@@ -52,20 +52,20 @@ async def verify_source(
         if not await origin_check(
             [RemoteTree(source, one) for one in revisions if one is not None and one <= status.newest]
         ):
-            raise advice.source_mismatch(request, marker, status)
+            raise advice.source_mismatch_error(request, marker, status)
     completed = marker.model_copy(update={"source_identity": status.identity})
     if accepts_loss:
         return completed
     try:
         timeline = (await source._bookmark_at(marker.bookmark.revision, marker.bookmark)).timeline
     except Diverged:
-        raise advice.source_lost_changes(request, marker) from None
+        raise advice.source_lost_changes_error(request, marker) from None
     if marker.timeline is None and marker.revision is not None:
         # An earlier timestamp does not indicate lost changes, only that the source's clock was set back.
         if (time_ms := await feed.revision_time_ms(source, marker.revision)) is not None and time_ms > (
             marker.time_ms or 0
         ):
-            raise advice.source_lost_changes(request, marker)
+            raise advice.source_lost_changes_error(request, marker)
         completed.timeline, completed.time_ms = timeline, time_ms or marker.time_ms
     return completed
 
@@ -87,7 +87,7 @@ async def file_versions_at(trees: Sequence[RemoteTree], path: str) -> list[TreeE
     return [entry for entry in found if entry is not None and entry.type == "file"]
 
 
-async def has_file_from(target: RemoteTree, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
+async def is_empty_or_from_source(target: RemoteTree, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
     """Return True if the standby's files appear to come from ``source``: one has exactly the creation time of the
     source's file, or there are none."""
     is_empty = True

@@ -85,7 +85,7 @@ class ReplicationStep:
         await self._process_queue()
         failures = None if self._target.status.failures in (None, entries := self.failures.entries) else entries
         if failures:
-            await self._reserve_capacity(0, sum(len(one.model_dump_json().encode()) for one in failures))
+            await self._commit_if_transaction_full(0, sum(len(one.model_dump_json().encode()) for one in failures))
         await self._target.commit(marker, self._txn, is_hidden=False, dates=self._dates, failures=failures)
 
     async def _commit_transaction(self) -> None:
@@ -93,11 +93,11 @@ class ReplicationStep:
         self._start_transaction()
         self._is_split = True
         is_hidden = target.status.is_hidden or target.marker.revision is not None
-        await target.commit(target.marker_with(goal=self._goal), txn, is_hidden=is_hidden, dates=dates)
+        await target.commit(target.copy_marker_with(goal=self._goal), txn, is_hidden=is_hidden, dates=dates)
 
     async def _process_queue(self) -> None:
         waiting, self._queued, self._queued_bytes = self._queued, [], 0
-        files = [one for one in waiting if isinstance(one, EntryDiff) and _has_new_bytes(one)]
+        files = [one for one in waiting if isinstance(one, EntryDiff) and _changes_file_content(one)]
         failed: dict[tuple[str, int], str] = {}
         contents = iter(await stage_contents(self._reader, self.initial_tree, files, failed))
         for item in waiting:
@@ -106,11 +106,11 @@ class ReplicationStep:
             elif item.new is None:
                 assert item.old is not None
                 await self._add_move(Change(change="removed", path=item.old.path))
-            elif _has_new_bytes(item) and (reason := failed.get((item.new.path, item.revision))):
+            elif _changes_file_content(item) and (reason := failed.get((item.new.path, item.revision))):
                 next(contents)
                 self._skip_file(item.new.path, reason, ChunkUnavailable)
             else:
-                if _has_new_bytes(item):
+                if _changes_file_content(item):
                     await self._add_file(item.new, next(contents))
                 else:
                     await self._add_attributes(item.new, item.old)
@@ -120,7 +120,7 @@ class ReplicationStep:
             await self._commit_transaction()
 
     async def _add_move(self, change: Change) -> None:
-        await self._reserve_capacity(1, len(msgspec.json.encode((change.path, change.source))))
+        await self._commit_if_transaction_full(1, len(msgspec.json.encode((change.path, change.source))))
         self.failures.apply_move(change)
         if change.source is None:
             self._txn.remove(change.path, recursive=True)
@@ -133,7 +133,9 @@ class ReplicationStep:
         removed = dict.fromkeys(key for key in (old.metadata if old else ()) if key not in new.metadata)
         has_attributes = bool(new.metadata) or new.type == "file"
         count = (old is None) + bool(removed) + has_attributes
-        await self._reserve_capacity(count, len(msgspec.json.encode((count * [new.path], removed, new.metadata))))
+        await self._commit_if_transaction_full(
+            count, len(msgspec.json.encode((count * [new.path], removed, new.metadata)))
+        )
         if old is None:
             self._txn.mkdir(new.path, parents=True, exist_ok=True)
         if removed:  # a separate operation, because old and new keys together may exceed the limit of one
@@ -146,26 +148,26 @@ class ReplicationStep:
         size = len(msgspec.json.encode((path, kind, metadata)))
         if isinstance(content, bytes):
             # While the step may still be a single transaction, contents that do not fit in the request become uploads.
-            await self._reserve_capacity(1, size + len(content) * self._is_split)
+            await self._commit_if_transaction_full(1, size + len(content) * self._is_split)
             self._txn.write(path, content, content_type=kind, metadata=metadata, parents=True)
         elif self._is_undo and isinstance(old := content[0], Slice) and old.revision is not None:
-            await self._reserve_capacity(1, size)
+            await self._commit_if_transaction_full(1, size)
             self._txn.operations.append(RevertOperation(path=path, revision=old.revision))
         elif len(content) == 1 and isinstance(held := content[0], Held):
-            await self._reserve_capacity(1, size)
+            await self._commit_if_transaction_full(1, size)
             self._txn.operations.append(WriteOperation(
                 path=path, upload=held.upload, size=new.size, content_type=kind, metadata=metadata, parents=True
             ))  # fmt: skip
         else:
             named = sum(len(path.encode()) * isinstance(part, Slice) + _OPERATION_JSON_BYTES // 3 for part in content)
-            await self._reserve_capacity(
+            await self._commit_if_transaction_full(
                 1, size + named + new.size * (new.size <= limits.INLINE_BYTES_MAX)
             )  # in the log
             self._txn.compose(path, content, content_type=kind, metadata=metadata, parents=True)
             self._composed_files += 1
         self._file_bytes += new.size
 
-    async def _reserve_capacity(self, operations: int, json_bytes: int) -> None:
+    async def _commit_if_transaction_full(self, operations: int, json_bytes: int) -> None:
         """Commit the current transaction first if these operations would not fit into it."""
         json_bytes += operations * _OPERATION_JSON_BYTES
         is_full = len(self._txn.operations) + operations > limits.TRANSACTION_OPERATIONS_MAX
@@ -175,7 +177,7 @@ class ReplicationStep:
         self._json_bytes += json_bytes
 
 
-def _has_new_bytes(item: Change | EntryDiff) -> bool:
+def _changes_file_content(item: Change | EntryDiff) -> bool:
     if isinstance(item, Change) or item.new is None or item.new.type != "file":
         return False
     old = item.old
@@ -183,7 +185,7 @@ def _has_new_bytes(item: Change | EntryDiff) -> bool:
     return not has_same_bytes
 
 
-async def undo_hidden_changes(target: Standby, marker: Marker) -> None:
+async def undo_unpublished_changes(target: Standby, marker: Marker) -> None:
     """Revert the standby to the tree that its readers see, using its own history, and store ``marker``."""
     shown = RemoteTree(target.client, target.status.shown)
     step = ReplicationStep(SourceReader(target.client, BandwidthLimiter(()), 1), target, target.marker.goal)

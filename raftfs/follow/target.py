@@ -37,7 +37,7 @@ class Standby:
     async def reload(self) -> None:
         self.status = await read_status(self.client)
 
-    async def reload_checked(self) -> None:
+    async def reload_and_verify_marker(self) -> None:
         """Reload the status. Raises PreconditionFailed if the marker was changed, other than by a promotion."""
         version = self.status.version
         await self.reload()
@@ -60,12 +60,12 @@ class Standby:
         """Return a copy of the list of skipped files."""
         return FailureList(self.marker.paths, self.status.failures or ())
 
-    def marker_with(self, **changes: object) -> Marker:
+    def copy_marker_with(self, **changes: object) -> Marker:
         return self.marker.model_copy(update=changes)
 
-    def marker_at(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
+    def marker_for_revision(self, revision: int, time_ms: int | None, timeline: str | None) -> Marker:
         """Return a copy of the marker which says that the standby has fully replicated this source revision."""
-        return self.marker_with(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
+        return self.copy_marker_with(revision=revision, time_ms=time_ms, timeline=timeline, goal=None)
 
     async def commit(
         self, marker: Marker, txn: Transaction | None = None, *, is_hidden: bool | None = None,

@@ -118,7 +118,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             raise TypeError(f"raftfs:// has no storage option {', '.join(sorted(unknown))}")
         super().__init__(**options)
         self.host = host
-        _reject_revision_with_at(revision, at)
+        _reject_both_revision_and_time(revision, at)
         if isinstance(at, datetime) or (at is not None and is_time(at)):
             at = to_datetime(at, datetime.now().astimezone())  # "1h" counts from now, not from the first read
         self._point_in_time = at if revision is None else revision  # None for the current state
@@ -180,7 +180,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     def _intrans(self, value: bool) -> None:
         pass
 
-    async def _apply_change(self, call: str, *arguments: Any, **options: Any) -> None:
+    async def _apply_or_add_to_transaction(self, call: str, *arguments: Any, **options: Any) -> None:
         """Call the client's write method named ``call``, or add the operation to the current transaction."""
         self._require_writable()
         running = RaftfsTransaction.current(self)
@@ -194,7 +194,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def find_revision(self, revision: int | None = None, at: Moment | None = None) -> int | None:
         """Return the revision at which a call with these arguments reads, or None for the current state. Without
         arguments, the filesystem's own options apply."""
-        _reject_revision_with_at(revision, at)
+        _reject_both_revision_and_time(revision, at)
         if at is not None:
             return await self._resolve_revision(at)
         if revision is not None:
@@ -394,7 +394,9 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
     async def _pipe_file(
         self, path: str, value: bytes, mode: Literal["overwrite", "create"] = "overwrite", **_: Any
     ) -> None:
-        await self._apply_change("write", self._strip_protocol(path), value, parents=True, if_absent=mode == "create")
+        await self._apply_or_add_to_transaction(
+            "write", self._strip_protocol(path), value, parents=True, if_absent=mode == "create"
+        )
 
     async def _put_file(
         self,
@@ -409,22 +411,24 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return
         target = self._strip_protocol(rpath)
         options = {} if self._intrans else {"progress": _adapt_callback(callback)}
-        await self._apply_change("put", lpath, target, parents=True, if_absent=mode == "create", **options)
+        await self._apply_or_add_to_transaction(
+            "put", lpath, target, parents=True, if_absent=mode == "create", **options
+        )
 
     async def _mkdir(self, path: str, create_parents: bool = True, **_: Any) -> None:
-        await self._apply_change("mkdir", self._strip_protocol(path), parents=create_parents)
+        await self._apply_or_add_to_transaction("mkdir", self._strip_protocol(path), parents=create_parents)
 
     async def _makedirs(self, path: str, exist_ok: bool = False) -> None:
         path = self._strip_protocol(path)
         if path != paths.ROOT or not exist_ok:
-            await self._apply_change("mkdir", path, parents=True, exist_ok=exist_ok)
+            await self._apply_or_add_to_transaction("mkdir", path, parents=True, exist_ok=exist_ok)
 
     async def _rmdir(self, path: str) -> None:
-        await self._apply_change("rmdir", self._strip_protocol(path))
+        await self._apply_or_add_to_transaction("rmdir", self._strip_protocol(path))
 
     async def _rm_file(self, path: str, **_: Any) -> None:
         _reject_empty_components(path)
-        await self._apply_change("remove", self._strip_protocol(path))
+        await self._apply_or_add_to_transaction("remove", self._strip_protocol(path))
 
     async def _rm(
         self,
@@ -441,7 +445,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if maxdepth is None:
 
             async def remove(one: str) -> None:
-                await self._apply_change("remove", one, recursive=recursive)
+                await self._apply_or_add_to_transaction("remove", one, recursive=recursive)
 
             await for_each(
                 _outermost_paths(found) if recursive else found, remove, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT
@@ -463,12 +467,12 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         if await self._isdir(source):
             await self._makedirs(target, exist_ok=True)
         else:
-            await self._apply_change("copy", source, target, replace=True, parents=True)
+            await self._apply_or_add_to_transaction("copy", source, target, replace=True, parents=True)
 
     async def _mv(self, path1: str | list[str], path2: str | list[str], **_: Any) -> None:
         """Move each file or directory atomically, replacing its target. If ``path2`` is a directory, move into it."""
         _reject_empty_components(path1)
-        if isinstance(path1, str) and isinstance(path2, str) and await self.is_name(path1):
+        if isinstance(path1, str) and isinstance(path2, str) and await self.is_literal_path(path1):
             await self._rename(path1, path2)
         elif isinstance(path1, list) and isinstance(path2, list):
             for source, target in zip(path1, path2, strict=True):
@@ -483,7 +487,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
             return
         if path2.endswith("/") or await self._isdir(target):
             target = paths.join(target, paths.split(source)[1])
-        await self._apply_change("rename", source, target, replace=True, parents=True)
+        await self._apply_or_add_to_transaction("rename", source, target, replace=True, parents=True)
 
     mv = sync_wrapper(_mv)
     rmdir = sync_wrapper(_rmdir)
@@ -551,7 +555,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
         return datetime.fromtimestamp(self.info(path)["mtime"], UTC)
 
 
-def _reject_revision_with_at(revision: int | None, at: Moment | None) -> None:
+def _reject_both_revision_and_time(revision: int | None, at: Moment | None) -> None:
     if revision is not None and at is not None:
         raise InvalidRequest("revision and at are mutually exclusive: pass only one of them", outcome="not_applied")
 

@@ -24,7 +24,7 @@ _CHARACTER_CLASS: Final = re.compile(r"\[!?\]?[^]]*\]|\[")
 class LiteralPathFileSystem(AsyncFileSystem):
     """Overrides the fsspec methods that accept glob patterns, so that an existing path is taken literally."""
 
-    async def is_name(self, path: str) -> bool:
+    async def is_literal_path(self, path: str) -> bool:
         """Return True if the string is a literal path, not a pattern."""
         return not has_magic(path) or await self._exists(path)
 
@@ -60,7 +60,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
             known += 1
         pattern = "/".join([*map(escape, parts[:known]), *parts[known:]])
         if has_magic(pattern) and maxdepth is None:
-            options["matching"] = _loosen_pattern(pattern)
+            options["matching"] = _to_superset_pattern(pattern)
         return await super()._glob(pattern, maxdepth, **options)
 
     async def _copy(
@@ -69,7 +69,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
     ) -> None:  # fmt: skip
         if isinstance(path2, str) and await self._is_pattern_like_path(path1):
             found = await self._expand_literal_path(path1, recursive, maxdepth)
-            path1, path2 = found, _find_targets(path1, found, path2, await self._isdir(path2))
+            path1, path2 = found, _destination_paths(path1, found, path2, await self._isdir(path2))
         await super()._copy(path1, path2, recursive, on_error, maxdepth, **options)
 
     async def _get(
@@ -79,7 +79,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
         if not isinstance(lpath, list) and await self._is_pattern_like_path(rpath):
             lpath = make_path_posix(lpath)
             found = await self._expand_literal_path(rpath, recursive, maxdepth)
-            rpath, lpath = found, _find_targets(rpath, found, lpath, os.path.isdir(lpath))
+            rpath, lpath = found, _destination_paths(rpath, found, lpath, os.path.isdir(lpath))
         return await super()._get(rpath, lpath, recursive, callback, maxdepth, **options)
 
     async def _is_pattern_like_path(self, path: Any) -> bool:
@@ -102,7 +102,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
             found = sorted({name, *below})
             if not recursive or maxdepth is not None:
                 found = [one for one in found if not os.path.isdir(one)]
-            lpath, rpath = found, _find_targets(lpath, found, rpath, await self._isdir(rpath))
+            lpath, rpath = found, _destination_paths(lpath, found, rpath, await self._isdir(rpath))
         elif isinstance(lpath, str):
             lpath = _escape_existing_prefix(lpath)
         elif not isinstance(rpath, list):
@@ -110,7 +110,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
         return await super()._put(lpath, rpath, recursive, callback, batch_size, maxdepth, **options)
 
 
-def _loosen_pattern(pattern: str) -> str:
+def _to_superset_pattern(pattern: str) -> str:
     """Return a pattern that matches a superset, without character classes, for which the store's rules may differ."""
     return "/".join(_CHARACTER_CLASS.sub("?", part) for part in pattern.rstrip("/").split("/"))
 
@@ -124,7 +124,7 @@ def _escape_existing_prefix(pattern: str | os.PathLike[str]) -> str:
     return "/".join([*map(escape, parts[:known]), *parts[known:]])
 
 
-def _find_targets(source: str, found: list[str], target: str, is_directory: bool) -> list[str]:
+def _destination_paths(source: str, found: list[str], target: str, is_directory: bool) -> list[str]:
     """Return the target of each path found under ``source``, which goes into ``target`` if that is a directory, unless
     ``source`` ends with a slash."""
     into = (is_directory or trailing_sep(target)) and not trailing_sep(source)

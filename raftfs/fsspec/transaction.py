@@ -16,7 +16,7 @@ from fsspec.asyn import AsyncFileSystem, sync
 
 from raftfs.client import Transaction
 from raftfs.client.api.open_files import ModeLetter
-from raftfs.client.http.responses import map_already_exists
+from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models import Entry
 
@@ -63,7 +63,7 @@ class RaftfsTransaction:
             if commit and unfinished:
                 raise ValueError(f"nothing was changed, because these files are still open: {', '.join(unfinished)}")
             if commit and self.changes.operations:
-                with map_already_exists(not self.changes.conditions):
+                with translate_if_absent_failure(not self.changes.conditions):
                     sync(self.fs.loop, self.fs.client.commit, self.changes)
         finally:
             for file in self.spooled_files:

@@ -39,9 +39,9 @@ class AllowedHosts:
 
     def accepts_without_dns(self, host: str) -> bool:
         name = _normalize_host(host)
-        return _is_never_public(name) or name in self._known
+        return _is_ip_or_non_public_name(name) or name in self._known
 
-    def rejection(self, host: str) -> Forbidden:
+    def rejection_error(self, host: str) -> Forbidden:
         return unknown_host_error(host, self._setting)
 
 
@@ -72,7 +72,7 @@ def _to_idna(name: str) -> str:
     return name
 
 
-def _is_never_public(name: str) -> bool:
+def _is_ip_or_non_public_name(name: str) -> bool:
     """Return True for IP addresses and for names outside the public DNS: those without a dot and those below
     ``localhost``. Browsers treat a name that ends in a number as an address."""
     last = name.rpartition(".")[2]

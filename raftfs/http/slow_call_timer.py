@@ -36,7 +36,7 @@ class SlowCallTimer:
 
     def _fall_back_overdue_calls(self) -> None:
         loop, self._timer = asyncio.get_running_loop(), None
-        slow_s = self._timeout.adjusted_s(limits.SLOW_S)
+        slow_s = self._timeout.load_adjusted_timeout_s(limits.SLOW_S)
         for call, sent_s in list(self._sent_s.items()):
             if sent_s + slow_s > loop.time():
                 self._timer = loop.call_at(sent_s + slow_s, self._fall_back_overdue_calls)

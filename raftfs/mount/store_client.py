@@ -54,7 +54,7 @@ def apply_changes(metadata: Mapping[str, str], changes: MetadataChanges) -> dict
     return {name: value for name, value in merged.items() if value is not None}
 
 
-class ObservedEntry(NamedTuple):
+class EntryAtRevision(NamedTuple):
     """An entry as the store had it at ``revision``, from a request that was sent at ``sent_s`` (event loop time)."""
 
     entry: Entry
@@ -81,47 +81,47 @@ class MountClient(AsyncClient):
         return MultiplexedTransport(self.options)  # a program is blocked on each request, so latency matters most
 
     @cached_property
-    def _downloads(self) -> Transport:
+    def _download_transport(self) -> Transport:
         return Transport(self.options)  # spreads the long reads of all mounts over the members
 
     async def close(self) -> None:
-        await self._downloads.aclose()
+        await self._download_transport.aclose()
         await super().close()
 
-    async def read_entry(self, path: str, *, is_directory: bool = False) -> ObservedEntry:
+    async def read_entry(self, path: str, *, is_directory: bool = False) -> EntryAtRevision:
         """Return the entry at a normalized path, or raise NotFound. A correct ``is_directory`` hint saves a request."""
         sent_s = asyncio.get_running_loop().time()
 
-        async def consume(response: NodeResponse) -> ObservedEntry:
+        async def consume(response: NodeResponse) -> EntryAtRevision:
             url = str(response.url)
             revision = (
                 responses.parse_int_header(response.headers, _REVISION_HEADER, url)
                 if self.pinned_revision is None
                 else self.pinned_revision
             )
-            return ObservedEntry(responses.parse_entry(path, response.headers, url), revision, sent_s)
+            return EntryAtRevision(responses.parse_entry(path, response.headers, url), revision, sent_s)
 
-        query = encoding.read_query("linearizable", None, self.pinned_revision)
+        query = encoding.query_for_read("linearizable", None, self.pinned_revision)
         return await self._send_head(path, consume, is_directory=is_directory, query=query)
 
-    async def read_small_file(self, path: str) -> tuple[ObservedEntry, bytes] | None:
+    async def read_small_file(self, path: str) -> tuple[EntryAtRevision, bytes] | None:
         """Return the current entry and data of a small file. Return None if there is no small file at the path, or if
         the store rejects the request for a reason that ``read_entry`` will report."""
         sent_s = asyncio.get_running_loop().time()
 
-        async def consume(response: NodeResponse) -> tuple[ObservedEntry, bytes] | None:
+        async def consume(response: NodeResponse) -> tuple[EntryAtRevision, bytes] | None:
             url = str(response.url)
             entry = responses.parse_entry(path, response.headers, url)
             if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_response(response)) != entry.size:
                 return None
-            return ObservedEntry(
+            return EntryAtRevision(
                 entry, responses.parse_int_header(response.headers, _REVISION_HEADER, url), sent_s
             ), data
 
         if self.pinned_revision is not None:
             return None
         try:
-            return await self._transport.send(Request("GET", encoding.file_target(path)), consume)
+            return await self._transport.send(Request("GET", encoding.file_url_path(path)), consume)
         except TRANSIENT_ERRORS:
             raise
         except RaftfsError:
@@ -130,11 +130,11 @@ class MountClient(AsyncClient):
     async def read_directory_page(self, path: str, limit: int, cursor: str | None = None) -> EntryList:
         return await self.list_page(path, limit=limit, cursor=cursor, revision=self.pinned_revision)
 
-    async def read_version(self, observed: ObservedEntry, start: int, stop: int) -> bytes:
+    async def read_version(self, observed: EntryAtRevision, start: int, stop: int) -> bytes:
         """Read a range of the observed version, whatever is at its path now. Raise Pruned if the store no longer has
         that version, and Conflict if the path had a different one at that revision."""
         query = {"revision": str(observed.revision)}
-        download = await open_download(self._downloads, observed.entry.path, query, None, start, stop)
+        download = await open_download(self._download_transport, observed.entry.path, query, None, start, stop)
         async with aclosing(download):
             if download.pinned.etag != f'"r{observed.entry.revision}"':
                 raise Conflict(f"{observed.entry.path} had a different version at revision {observed.revision}")
@@ -169,7 +169,7 @@ class MountClient(AsyncClient):
         """Lock or unlock a byte range. Return the store's revision, or None if the server is too old to report it.
         Raise LeaseHeld if another owner has a conflicting lock, or LeaseLost."""
         lease.check()
-        return await self._post_for_revision("/v1/locks", LockRequest(
+        return await self._post_and_return_revision("/v1/locks", LockRequest(
             **target._asdict(), type=requested.kind, lease=lease.name, token=lease.token, owner=requested.owner,
             start=requested.start, stop=requested.stop,
         ))  # fmt: skip
@@ -177,7 +177,7 @@ class MountClient(AsyncClient):
     async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int | None:
         """Request the delegation of a file's locks under an unused ``number``. Return and raise like ``lock``."""
         body = DelegationRequest(**target._asdict(), lease=lease.name, token=lease.token, number=number)
-        return await self._post_for_revision("/v1/delegations", body)
+        return await self._post_and_return_revision("/v1/delegations", body)
 
     async def return_delegation(
         self, target: LockTarget, lease: HeldLease, number: int, locks: list[RangeLock] | None
@@ -189,13 +189,13 @@ class MountClient(AsyncClient):
             for owner, kind, start, stop in locks
         ]  # fmt: skip
         body = DelegationReturn(**target._asdict(), lease=lease.name, token=lease.token, number=number, locks=decided)
-        await self._post_for_revision("/v1/delegations/return", body)
+        await self._post_and_return_revision("/v1/delegations/return", body)
 
     async def delegations(self, lease: HeldLease) -> list[DelegationEntry]:
         request = Request("GET", "/v1/delegations", query={"lease": lease.name, "token": str(lease.token)})
         return (await self._fetch_json(request, DelegationList)).delegations
 
-    async def _post_for_revision(self, target: str, body: LockRequest | DelegationRequest) -> int | None:
+    async def _post_and_return_revision(self, target: str, body: LockRequest | DelegationRequest) -> int | None:
         """POST a request whose response has no body, and return the store's revision if the response has it."""
 
         async def consume(response: NodeResponse) -> int | None:

@@ -40,7 +40,7 @@ from raftfs.mount.cache.view import CachedView
 from raftfs.mount.content.unsaved_files import LocalCopy, UnsavedFiles
 from raftfs.mount.kernel import errnos
 from raftfs.mount.kernel.channel import FuseError
-from raftfs.mount.store_client import TRANSIENT_ERRORS, MetadataChanges, ObservedEntry, apply_changes
+from raftfs.mount.store_client import TRANSIENT_ERRORS, EntryAtRevision, MetadataChanges, apply_changes
 
 log = logging.getLogger(__name__)
 
@@ -143,7 +143,7 @@ class Writeback:
             path=paths.normalize(self._view.child_path(parent, name)), name=name, type=kind, size=0, revision=0,
             created_ms=now_ms, modified_ms=now_ms, metadata=metadata, content_type=content_type,
         )  # fmt: skip
-        node = self._tree.add_unsaved(parent, name, ObservedEntry(entry, 0))
+        node = self._tree.add_unsaved(parent, name, EntryAtRevision(entry, 0))
         self._view.touch_directory(parent)
         self._queued[node] = None
         if lease is not None:
@@ -199,7 +199,7 @@ class Writeback:
     def _remove_name_from_parent(self, node: Inode) -> None:
         assert node.parent is not None, "a program has just named it"
         self._view.touch_directory(node.parent)
-        node.parent.remove_possible_name(node.name)
+        node.parent.drop_possible_child_name(node.name)
 
     # Saving
 
@@ -271,7 +271,7 @@ class Writeback:
                 if (rejection := self._rejections.get(node)) is None:
                     self._write_local_copy(item, _PARENT_DELETED_REASON)
                 else:
-                    self._copy_rejected_file(item, rejection.error)
+                    self._back_up_rejected_file(item, rejection.error)
                     del self._rejections[node]  # so that ``_dequeue`` does not delete the copy
                 node.save_errno = errno.ENOENT
                 self._dequeue(node)
@@ -326,7 +326,7 @@ class Writeback:
                 "contents_revision": result.revision,
                 "metadata": apply_changes(item.node.entry.metadata, item.changes),
             })  # fmt: skip
-            self._mark_saved(item, ObservedEntry(entry, committed.revision))
+            self._mark_saved(item, EntryAtRevision(entry, committed.revision))
 
     async def _resolve_rejection(self, item: _BatchItem, error: RaftfsError) -> None:
         """Handle the rejection of a single file or directory.
@@ -339,7 +339,7 @@ class Writeback:
         if (ancestor := next((one for one in _ancestors_upward(node) if one in self._rejections), None)) is not None:
             raise self._rejections[ancestor].error
         if isinstance(error, (NotFound, NotADirectory)):
-            if not await self._view.has_moved(node, item.path):
+            if not await self._view.has_directory_moved(node, item.path):
                 self._discard(item, error, _PARENT_DELETED_REASON)
             return
         if isinstance(error, LeaseLost) or not isinstance(error, _NAME_TAKEN_ERRORS):
@@ -358,9 +358,9 @@ class Writeback:
                 item.path, item.data, content_type=node.entry.content_type, metadata=metadata
             )
             self._view.validator.note_own_change(entry.revision, entry.revision)
-            self._mark_saved(item, ObservedEntry(entry, entry.revision))
+            self._mark_saved(item, EntryAtRevision(entry, entry.revision))
 
-    def _mark_saved(self, item: _BatchItem, observed: ObservedEntry) -> None:
+    def _mark_saved(self, item: _BatchItem, observed: EntryAtRevision) -> None:
         node = item.node
         if node.parent is not None:
             node.parent.names_revision = max(node.parent.names_revision, observed.revision)
@@ -390,10 +390,10 @@ class Writeback:
             path = self._tree.path(node)
             if node.content is not None and path is not None:
                 item = _BatchItem(node, path, {}, node.content.new_file_data())
-                content_hash, directory = self._copy_rejected_file(item, rejection.error)
+                content_hash, directory = self._back_up_rejected_file(item, rejection.error)
                 self._rejections[node] = rejection._replace(content_hash=content_hash, folder=directory)
 
-    def _copy_rejected_file(self, item: _BatchItem, error: RaftfsError) -> tuple[int, Path | None]:
+    def _back_up_rejected_file(self, item: _BatchItem, error: RaftfsError) -> tuple[int, Path | None]:
         """Write a local copy of a rejected file, unless the existing copy has the same data and reason. Return the
         ``content_hash`` and ``folder`` for ``_Rejection``."""
         before = self._rejections.get(item.node)
@@ -416,7 +416,7 @@ class Writeback:
         self._just_rejected.add(node)
         before = self._rejections.get(node)
         backoff_s = _BACKOFF_S_MIN if before is None else min(2 * before.backoff_s, _BACKOFF_S_MAX)
-        content_hash, directory = self._copy_rejected_file(item, error)
+        content_hash, directory = self._back_up_rejected_file(item, error)
         self._rejections[node] = _Rejection(error, now_s + backoff_s, backoff_s, content_hash, directory)
         self._rejected_in = {one: at_s for one, at_s in self._rejected_in.items() if at_s > now_s - _BACKOFF_S_MIN}
         if node.parent is not None:

@@ -65,12 +65,12 @@ class Connection(asyncio.BufferedProtocol):
     def buffer_updated(self, nbytes: int) -> None:
         self._filled_bytes += nbytes
         if self._long_frame is None:
-            self._parse_short_buffer()
+            self._parse_buffered_frames()
         elif self._filled_bytes == len(self._long_frame):
             frame, self._long_frame, self._filled_bytes = self._long_frame, None, 0
             self._deliver_frame(frame)
 
-    def _parse_short_buffer(self) -> None:
+    def _parse_buffered_frames(self) -> None:
         """Deliver the complete frames in the buffer for short frames. Give an incomplete long frame its own buffer."""
         start, end = 0, self._filled_bytes
         while end - start >= LENGTH.size and not self.closed:

@@ -31,7 +31,7 @@ class AdaptiveTimeout:
             self._peak_s = 0.0
         return 0.0
 
-    def adjusted_s(self, wait_s: float) -> float:
+    def load_adjusted_timeout_s(self, wait_s: float) -> float:
         """Return the timeout ``wait_s``, lengthened for the current load by a factor of at most ``LATE_WAITS_MAX``."""
         return min(wait_s + LATE_TIMES * self.recent_delay_s(), LATE_WAITS_MAX * wait_s) if self._peak_s else wait_s
 

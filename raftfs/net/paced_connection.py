@@ -131,7 +131,7 @@ class PacedConnection(Connection):
         else:
             self.enqueue([frame])
 
-    def withdraw(self, frame: QueuedFrame) -> None:
+    def dequeue_if_unsent(self, frame: QueuedFrame) -> None:
         """Remove a frame from its queue, unless part of it has already been sent."""
         if frame.unsent_bytes == frame.size:
             for queue in self._queues:
@@ -195,14 +195,14 @@ class PacedConnection(Connection):
             pieces.append(_record_header(_MARK_RECORD))
         if not frame.unsent_bytes:
             self._in_flight.append((self.window.marks_sent, self._queues[queue].popleft()))
-            self._record_arrivals(now_s)
+            self._record_acknowledged_frames(now_s)
         if size != frame.size:
             self._sample_throughput(frame.size - frame.unsent_bytes, frame.size, frame.started_s, now_s)
         self._flush()
         for piece in [b"".join(pieces)] if size <= SHORT_BYTES else pieces:
             self._write(piece)
 
-    def _record_arrivals(self, now_s: float) -> None:
+    def _record_acknowledged_frames(self, now_s: float) -> None:
         while self._in_flight and self._in_flight[0][0] <= self.window.marks_acknowledged:
             self._in_flight.popleft()[1].arrived_s = now_s
 
@@ -248,7 +248,7 @@ class PacedConnection(Connection):
         elif kind == _ACK_RECORD and self.window.marks_acknowledged < self.window.marks_sent:
             self.delivered_s = now_s
             self.window.record_ack(now_s)
-            self._record_arrivals(now_s)
+            self._record_acknowledged_frames(now_s)
             self._send_queued()
         elif kind == _PROGRESS_RECORD:
             self.delivered_s = now_s

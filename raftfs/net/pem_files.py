@@ -38,7 +38,7 @@ def diagnose_pem_files(cert: Path | None, key: Path | None = None, ca: Path | No
     for path, needed in ((cert, _CERTIFICATE_TEXT), (key or cert, _KEY_TEXT), (ca, _CERTIFICATE_TEXT)):
         if path is not None and needed not in contents[path]:
             return f"{path} should contain {needed}, but contains {' and '.join(contents[path]) or 'no PEM data'}"
-    return None if cert is None else _find_mismatch(cert, key or cert, ca)
+    return None if cert is None else _describe_cert_key_mismatch(cert, key or cert, ca)
 
 
 def _describe_contents(data: bytes) -> Sequence[str]:
@@ -76,7 +76,7 @@ def _is_der_certificate(data: bytes) -> bool:
     return True
 
 
-def _find_mismatch(cert: Path, key: Path, ca: Path | None) -> str | None:
+def _describe_cert_key_mismatch(cert: Path, key: Path, ca: Path | None) -> str | None:
     """Return an error message if the certificate, key and CA do not belong together, otherwise None."""
     data = key.read_bytes()
     if any(mark in data for mark in _ENCRYPTED_KEY_MARKERS):

@@ -154,7 +154,7 @@ class MultiplexedPool:
         transport.set_protocol(multiplexed.connection)
         multiplexed.connection.connection_made(transport)
         if old is not None:
-            old.retire()
+            old.close_when_idle()
 
     def _on_connection_lost(self, multiplexed: MultiplexedConnection) -> None:
         if self._connections.get(multiplexed.node) is multiplexed:
@@ -270,9 +270,9 @@ class MultiplexedConnection:
         elif not self.connection.closed:
             self.connection.send(_encode(FramedRequest(number, CANCEL_METHOD, UPGRADE_TARGET, _NO_HEADERS)))
         if self._is_retired:
-            self.retire()
+            self.close_when_idle()
 
-    def retire(self) -> None:
+    def close_when_idle(self) -> None:
         """Close the connection after its last response, because a newer one has replaced it."""
         self._is_retired = True
         if not self._callbacks:
@@ -292,7 +292,7 @@ class MultiplexedConnection:
         if on_response is not None:  # otherwise the request was abandoned
             on_response(response)
         if self._is_retired:
-            self.retire()
+            self.close_when_idle()
 
     def _on_connection_lost(self, connection: Connection) -> None:
         callbacks, self._callbacks = self._callbacks, {}

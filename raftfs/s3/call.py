@@ -159,18 +159,18 @@ class S3Call:
             raise await self.not_found_error()
         return entry
 
-    async def settings_for(self, path: str) -> BucketSettings:
+    async def bucket_settings_for(self, path: str) -> BucketSettings:
         """Return the settings of the bucket that contains ``path``."""
         return await self.bucket_cache.read(f"/{path.split('/')[1]}")
 
     async def version_header(self, entry: Entry, bucket: str | None = None) -> dict[str, str]:
         """Return the object's version id header, or no header if ``bucket`` (default: the request's) is unversioned."""
-        settings = await self.settings_for(self.bucket_path if bucket is None else bucket_path(bucket))
+        settings = await self.bucket_settings_for(self.bucket_path if bucket is None else bucket_path(bucket))
         return settings.version_header(entry)
 
     async def new_version_header(self, revision: int) -> dict[str, str]:
         """Return the version id header for an object just written, or no header unless versioning is enabled."""
-        settings = await self.settings_for(self.bucket_path)
+        settings = await self.bucket_settings_for(self.bucket_path)
         return {"x-amz-version-id": str(revision)} if settings.is_versioning_enabled else {}
 
 

@@ -50,7 +50,7 @@ class DeleteCondition(NamedTuple):
 
     def check(self, entry: Entry) -> None:
         """Raise PreconditionFailed unless the object meets the preconditions."""
-        if self.etag is not None and not etag_matches(self.etag, attributes.stored_sums(entry).etag):
+        if self.etag is not None and not etag_matches(self.etag, attributes.stored_checksums(entry).etag):
             raise S3Error("PreconditionFailed", Condition="If-Match")
         if self.size not in (None, entry.size):
             raise S3Error("PreconditionFailed", Condition="x-amz-if-match-size")
@@ -85,7 +85,7 @@ def check_read_conditions(headers: Headers, entry: Entry, *, prefix: str = "") -
     is "not modified", or "" if it must be sent. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
     if not any(prefix + name in headers for name in _READ_CONDITION_HEADERS):
         return ""
-    etag, modified = attributes.stored_sums(entry).etag, last_modified(entry)
+    etag, modified = attributes.stored_checksums(entry).etag, last_modified(entry)
 
     def header_value(name: str) -> str | None:
         return ", ".join(headers.getall(prefix + name)) if prefix + name in headers else None
@@ -114,7 +114,7 @@ async def write_condition(call: S3Call) -> WriteCondition:
         entry = await call.store.stat(call.path)
     except (NotFound, NotADirectory):
         raise await call.not_found_error() from None
-    if not etag_matches(if_match, attributes.stored_sums(entry).etag):
+    if not etag_matches(if_match, attributes.stored_checksums(entry).etag):
         raise S3Error("PreconditionFailed", Condition="If-Match")
     return WriteCondition(if_match=entry.revision)
 

@@ -14,7 +14,7 @@ from functools import lru_cache, partial
 from typing import Final, NamedTuple, TypeAlias
 
 from raftfs import http, limits
-from raftfs.client.http.encoding import file_target
+from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.client.http.responses import parse_entry
 from raftfs.errors import BadAnswer, RaftfsError
@@ -89,7 +89,7 @@ class S3FastPath:
         if verified is None or self._keys.cached_secret(verified.access_key) != verified.secret:
             return None
         get = _PendingGet(self, call, verified)
-        read = self._keys.store_for_secret(verified.secret).start_read(verified.node_target, get.on_response)
+        read = self._keys.client_for_secret(verified.secret).start_read(verified.node_target, get.on_response)
         if read is None:
             return None
         get.sent_s = read.sent_s
@@ -115,7 +115,7 @@ class S3FastPath:
         except S3Error:  # the slow path reports it
             return None
         found = _VerifiedGet(
-            claim.credential.access_key, secret, claim.valid_from, claim.valid_until, path, file_target(path),
+            claim.credential.access_key, secret, claim.valid_from, claim.valid_until, path, file_url_path(path),
             bucket_path(request.bucket), wants_checksum(request),
         )  # fmt: skip
         if claim.is_presigned:
@@ -163,10 +163,10 @@ class _PendingGet:
             return None
         headers, _, body = split_raw_response(payload)
         try:
-            head = _head_prefix(verified.path, headers, len(body), settings, verified.with_sums)
+            head = _head_before_request_id(verified.path, headers, len(body), settings, verified.with_sums)
         except (RaftfsError, ValueError):  # the slow path reports it
             return None
-        return b"".join((head, new_request_id().encode(), _head_suffix(int(time.time())), body))
+        return b"".join((head, new_request_id().encode(), _head_after_request_id(int(time.time())), body))
 
 
 @lru_cache(1024)
@@ -185,11 +185,13 @@ def _is_request_eligible(request: S3Request) -> bool:
         return False
     if "Authorization" in request.headers:
         return request.query_text in _KNOWN_QUERIES
-    return signature_v4.has_only_signature(request.query)
+    return signature_v4.has_only_presign_parameters(request.query)
 
 
 @lru_cache(1024)
-def _head_prefix(path: str, stable: InternedHeaders, size: int, settings: BucketSettings, with_sums: bool) -> bytes:
+def _head_before_request_id(
+    path: str, stable: InternedHeaders, size: int, settings: BucketSettings, with_sums: bool
+) -> bytes:
     """Return the serialized response head up to the value of the request id. ``stable`` comes from the leader's
     response. Raise BadAnswer for a wrong length, and ValueError like ``encode_response_head``."""
     if stable.get("Content-Length") != str(size):
@@ -203,6 +205,6 @@ def _head_prefix(path: str, stable: InternedHeaders, size: int, settings: Bucket
 
 
 @lru_cache(1)
-def _head_suffix(now_s: int) -> bytes:
+def _head_after_request_id(now_s: int) -> bytes:
     """Return the part of the response head that follows the request id, formatted as ``encode_response_head`` does."""
     return f"\r\nDate: {http_date(now_s)}\r\nServer: {SERVER_NAME}\r\n\r\n".encode()

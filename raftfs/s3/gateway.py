@@ -101,7 +101,7 @@ class S3Gateway:
             return await self._handle_anonymous(request)
         scheme = signature_v2 if is_v2 else signature_v4
         signer, payload = await self._authenticate(lambda secret_of: scheme.authenticate(request, secret_of, now))
-        request.restore_headers()
+        request.copy_headers_from_query()
         operation, call = find_operation(request), self._make_call(request, signer, payload)
         call.check_common_headers()
         return await operation.handler(call)
@@ -117,7 +117,7 @@ class S3Gateway:
 
     async def _handle_anonymous(self, request: S3Request) -> Response:
         """Handle an unsigned request. The nodes decide whether its path is publicly readable."""
-        request.restore_headers()
+        request.copy_headers_from_query()
         operation = find_operation(request)
         if operation.name not in _ANONYMOUS_OPERATIONS or "versionId" in request.query:
             raise S3Error("AccessDenied", f"{operation.name} requires a signed request.")
@@ -136,9 +136,17 @@ class S3Gateway:
 
     def _make_call(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
         anonymous = self._keys.anonymous_store
-        store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.store_for_secret(signer.secret)
+        store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_secret(signer.secret)
         return S3Call(
-            request, store, anonymous, signer, payload, self._bucket_cache, self._settings, self._defer, self._receivers
+            request,
+            store,
+            anonymous,
+            signer,
+            payload,
+            self._bucket_cache,
+            self._settings,
+            self._run_cleanup_in_background,
+            self._receivers,
         )
 
     async def _handle_health_check(self, path: str) -> Response:
@@ -176,7 +184,7 @@ class S3Gateway:
             return {}
         return dict(cors.response_headers(cors.from_json(settings.cors), request)) if settings.cors else {}
 
-    def _defer(self, work: Coroutine[None, None, None]) -> None:
+    def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:
         """Run cleanup in the background. Skip it if too much is pending: the data it would delete also expires."""
         if len(self._deferred_tasks) >= _DEFERRED_TASKS_MAX:
             work.close()

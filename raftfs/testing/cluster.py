@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, Any, Self
 from raftfs.errors import ConfigError, RaftfsError, UpgradeUnfinished
 from raftfs.net.tls import client_context
 from raftfs.net.tokens import read_or_create_token
-from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, dir_option, lock_cluster
+from raftfs.testing.layout import FRONTEND, S3, ClusterLayout, format_dir_option, lock_cluster
 from raftfs.testing.ports import PORTS_PER_BLOCK, free_block, is_port_free
 from raftfs.testing.processes import ParentExitPipe, Process, spawn, stop_all
 
@@ -365,7 +365,9 @@ class LocalCluster:
     def _require_process(self, name: str) -> Process:
         process = self.process(name)
         if process is None:
-            raise ClusterError(f"{name} is not running; start it with `raftfs dev start {name} {dir_option(self.dir)}`")
+            raise ClusterError(
+                f"{name} is not running; start it with `raftfs dev start {name} {format_dir_option(self.dir)}`"
+            )
         return process
 
     def _should_run(self, name: str) -> bool:
@@ -394,7 +396,9 @@ class LocalCluster:
         deadline = time.monotonic() + timeout_s
         while (leader := self._query_roles()[0]) is None:
             if time.monotonic() > deadline:
-                raise ClusterError(f"no leader after {timeout_s:g} s; see `raftfs dev logs {dir_option(self.dir)}`")
+                raise ClusterError(
+                    f"no leader after {timeout_s:g} s; see `raftfs dev logs {format_dir_option(self.dir)}`"
+                )
             time.sleep(_POLL_S)
         return leader
 

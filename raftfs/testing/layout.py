@@ -227,7 +227,7 @@ class ClusterLayout:
             return "another program: stop that program"
         home = directory_of(pid)  # each server runs in its own directory
         if home is not None and ClusterLayout.exists(home.parent):
-            return f"the cluster in {home.parent}: stop it with `raftfs dev down {dir_option(home.parent)}`"
+            return f"the cluster in {home.parent}: stop it with `raftfs dev down {format_dir_option(home.parent)}`"
         return f"`{textwrap.shorten(command_of(pid), _COMMAND_CHARS_MAX)}`: stop it with `kill {pid}`"
 
     @staticmethod
@@ -284,7 +284,8 @@ class ClusterLayout:
             return cls(dir=directory.resolve(), **values)
         except FileNotFoundError:
             raise NoCluster(
-                f"there is no local cluster in {directory}: start one with `raftfs dev up {dir_option(directory)}`"
+                f"there is no local cluster in {directory}: start one with `raftfs dev up "
+                f"{format_dir_option(directory)}`"
             ) from None
         except (ValueError, KeyError, TypeError) as error:
             if isinstance(error, ConfigError):
@@ -292,7 +293,7 @@ class ClusterLayout:
             raise ConfigError(f"{path} is corrupt ({error}): delete the directory to start a new cluster") from None
 
 
-def dir_option(directory: Path) -> str:
+def format_dir_option(directory: Path) -> str:
     """Return the shell-quoted ``--dir`` option of ``raftfs dev`` for this directory."""
     return f"--dir {shlex.quote(str(directory))}"
 

@@ -72,12 +72,12 @@ class DavRequest:
             raise DavError(404, f"{self.path} does not exist")
         return entry
 
-    async def find_locks(self) -> ActiveLocks:
+    async def fetch_active_locks(self) -> ActiveLocks:
         return ActiveLocks(await self.locker.list_locks(), self.caller, self.if_header.lock_tokens)
 
-    async def find_with_locks(self) -> tuple[Entry | None, ActiveLocks]:
+    async def fetch_entry_and_locks(self) -> tuple[Entry | None, ActiveLocks]:
         """Return the entry at the request's path (or None) and the current locks, for methods that write."""
-        return await asyncio.gather(view.find_entry(self.store, self.path), self.find_locks())
+        return await asyncio.gather(view.find_entry(self.store, self.path), self.fetch_active_locks())
 
     async def check_preconditions(self, entry: Entry | None, locks: ActiveLocks | None = None) -> None:
         """Raise DavError if a precondition fails for ``entry``, the request's target. Reads pass no ``locks``."""
@@ -90,11 +90,11 @@ class DavRequest:
             known = path == self.path or not self.if_header.has_etag_condition
             return path, entry if known else await view.find_entry(self.store, path)
 
-        if not await self.if_header.is_satisfied(locks or await self.find_locks(), resolve):
+        if not await self.if_header.is_satisfied(locks or await self.fetch_active_locks(), resolve):
             raise DavError(412, "the precondition in the If header failed")
 
     @property
-    def is_version_conditional(self) -> bool:
+    def requires_matching_version(self) -> bool:
         """True if the request may change only the file version that its client has seen."""
         return conditions.has_version_condition(self.headers) or self.if_header.has_etag_condition
 

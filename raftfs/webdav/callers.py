@@ -68,7 +68,7 @@ class CallerAuth:
         """Ask the nodes whether access control is enabled. Raises Unauthorized if they reject the current caller."""
         return (await self.store.whoami()).name is not None
 
-    async def probe_cluster(self) -> str | None:
+    async def probe_for_cluster_error(self) -> str | None:
         """Return the reason why the cluster is not responding, or None if it responds."""
         _caller_token.set(None)
         try:

@@ -18,7 +18,7 @@ from raftfs.webdav.callers import CallerAuth
 from raftfs.webdav.errors import DavError, from_store_error
 from raftfs.webdav.locks import DavLockManager
 from raftfs.webdav.space import SpaceMeter
-from raftfs.webdav.xml import dav
+from raftfs.webdav.xml import dav_element
 
 log = logging.getLogger(__name__)
 
@@ -64,7 +64,7 @@ class WebdavGateway:
 
     async def _dispatch(self, request: http.Request) -> Response:
         if request.target in _HEALTH_CHECK_TARGETS and request.method in ("GET", "HEAD"):
-            fault = await self._auth.probe_cluster() if request.target == "/?readyz" else None
+            fault = await self._auth.probe_for_cluster_error() if request.target == "/?readyz" else None
             if fault is not None:
                 raise DavError(503, fault)
             return Response(b"ok\n", content_type="text/plain; charset=utf-8")
@@ -78,7 +78,7 @@ class WebdavGateway:
             and not await self._hosts.accepts_host(host)
             and not await self._auth.has_access_control()
         ):
-            raise self._hosts.rejection(host)
+            raise self._hosts.rejection_error(host)
         return await handler(DavRequest(request, self._auth.store, self._locker, caller, self._space))
 
 
@@ -86,16 +86,16 @@ async def _drain_short_body(body: RequestBody) -> None:
     """Read the unused rest of a short body, so that the connection can be reused. After a long body it is closed."""
     if not body.is_complete and body.size is not None and body.size <= _DRAIN_BYTES_MAX:
         with suppress(RaftfsError):
-            await body.try_buffer()
+            await body.try_buffer_whole_body()
 
 
 def _error_response(request: http.Request, error: DavError) -> Response:
     response = Response(status=error.status, headers=error.headers)
     if error.condition:
-        about = "".join(dav("href", quote_path(path)) for path in error.hrefs)
+        about = "".join(dav_element("href", quote_path(path)) for path in error.hrefs)
         # Only a full disk or an exceeded quota needs more explanation than the condition name.
         message = xml.element(_MESSAGE_ELEMENT, xml.escape(error.detail)) if error.status == 507 else ""
-        response.body = xml.document("error", dav(error.condition, about) + message)
+        response.body = xml.document("error", dav_element(error.condition, about) + message)
         response.headers["Content-Type"] = reading.XML_TYPE
     else:
         response.body = f"{error.detail}\n".encode("utf-8", "backslashreplace")

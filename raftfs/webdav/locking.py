@@ -15,7 +15,7 @@ from raftfs.webdav.errors import DavError
 from raftfs.webdav.locks import ActiveLocks, DavLock, LockLease, encode_owner, locked_error
 from raftfs.webdav.properties import activelock_xml
 from raftfs.webdav.reading import XML_TYPE
-from raftfs.webdav.xml import DAV, dav
+from raftfs.webdav.xml import DAV, dav_element
 
 _LOCK_TTL_S_DEFAULT: Final = 600.0
 _LOCK_TTL_S_MAX: Final = 3600.0  # clients refresh their locks, so a crashed client's lock can expire soon
@@ -26,7 +26,7 @@ async def lock(call: DavRequest) -> Response:
     """Acquire a lock, or refresh one if there is no body. Locking a nonexistent path creates an empty file."""
     document, ttl_s = await call.read_xml(), _parse_timeout(call.header("Timeout"))
     depth = call.depth("infinity", "0")
-    entry, locks = await call.find_with_locks()
+    entry, locks = await call.fetch_entry_and_locks()
     await call.check_preconditions(entry, locks)
     if document is None:
         return _lock_response(await _refresh_lock(call, locks, ttl_s), 200)
@@ -90,12 +90,12 @@ def _parse_timeout(text: str) -> float:
 
 def _lock_response(lock: DavLock, status: int, *, is_new: bool = False) -> Response:
     headers = {"Lock-Token": f"<{lock.token}>"} if is_new else {}
-    body = xml.document("prop", dav("lockdiscovery", activelock_xml(lock)))
+    body = xml.document("prop", dav_element("lockdiscovery", activelock_xml(lock)))
     return Response(body, status=status, headers=headers, content_type=XML_TYPE)
 
 
 async def unlock(call: DavRequest) -> Response:
-    token, locks = call.header("Lock-Token").strip(), await call.find_locks()
+    token, locks = call.header("Lock-Token").strip(), await call.fetch_active_locks()
     if not (token.startswith("<") and token.endswith(">")):
         raise DavError(400, "the Lock-Token header must contain the lock token in angle brackets")
     found = locks.find_by_token(token[1:-1], call.path)

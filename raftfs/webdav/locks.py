@@ -113,16 +113,16 @@ class ActiveLocks:
         self._locks = sorted(locks, key=lambda lock: lock.fencing_token)
         self._caller, self._submitted = caller, submitted
 
-    def covering(self, path: str) -> list[DavLock]:
+    def locks_covering(self, path: str) -> list[DavLock]:
         """Return the locks on a path and the deep locks above it, except any that conflict with an older lock."""
-        return self._effective_locks([lock for lock in self._locks if lock.covers(path)])
+        return self._drop_conflicting_later_locks([lock for lock in self._locks if lock.covers(path)])
 
-    def at_or_below(self, path: str) -> list[DavLock]:
+    def locks_at_or_below(self, path: str) -> list[DavLock]:
         """Return the visible locks whose root is at or below a path."""
         return [lock for lock in self._locks if not lock.is_hidden and paths.is_inside(lock.root, path)]
 
     def find_by_token(self, token: str, path: str) -> DavLock | None:
-        return next((lock for lock in self.covering(path) if lock.token == token), None)
+        return next((lock for lock in self.locks_covering(path) if lock.token == token), None)
 
     def find_conflict(self, new: DavLock) -> DavLock | None:
         """Return an earlier lock that conflicts with ``new``, or None."""
@@ -134,13 +134,17 @@ class ActiveLocks:
         """Return the lease under which to change the entry at ``path``, if any. Raises DavError if a lock applies that
         belongs to another caller or that the request did not submit. Pass ``name`` if the entry is created or removed,
         which also changes its parent directory, and ``below`` if everything inside it changes too."""
-        covering = self.covering(path)
+        covering = self.locks_covering(path)
         applicable = [*covering]
         if name and path != paths.ROOT:
             above = paths.split(path)[0]
-            applicable += [lock for lock in self.covering(above) if lock not in covering]
+            applicable += [lock for lock in self.locks_covering(above) if lock not in covering]
         if below:
-            applicable += [lock for lock in self._effective_locks(self.at_or_below(path)) if lock not in applicable]
+            applicable += [
+                lock
+                for lock in self._drop_conflicting_later_locks(self.locks_at_or_below(path))
+                if lock not in applicable
+            ]
         held = [lock for lock in applicable if self._is_held(lock)]
         missing = []
         for root, locks in groupby(
@@ -157,7 +161,7 @@ class ActiveLocks:
         return lock.token in self._submitted and lock.caller == self._caller
 
     @staticmethod
-    def _effective_locks(found: Sequence[DavLock]) -> list[DavLock]:
+    def _drop_conflicting_later_locks(found: Sequence[DavLock]) -> list[DavLock]:
         """Drop the locks that conflict with an earlier one. They lost a race and will soon be released."""
         at, below = defaultdict[str, set[DavLock]](set), defaultdict[str, set[DavLock]](set)
         effective = []
@@ -191,13 +195,13 @@ class DavLockManager:
 
     async def list_locks(self) -> list[DavLock]:
         """Return all locks that are visible to the caller or to the gateway."""
-        leases, more = await asyncio.gather(self._store.lease_list(), self._list_hidden())
+        leases, more = await asyncio.gather(self._store.lease_list(), self._list_leases_with_gateway_token())
         known = {lease.name: lease for lease in (*more, *leases)}
         seen = {lease.name for lease in leases}
         locks = [lock for lease in known.values() if (lock := _lock_from_lease(lease)) is not None]
         return [lock if lock.lease_name in seen else lock._replace(is_hidden=True, owner="") for lock in locks]
 
-    async def _list_hidden(self) -> list[LeaseEntry]:
+    async def _list_leases_with_gateway_token(self) -> list[LeaseEntry]:
         try:
             return [] if self._own_client is None else await self._own_client.lease_list()
         except Unauthorized:  # the gateway's token was revoked or has expired, which must not fail the request

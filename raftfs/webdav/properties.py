@@ -22,7 +22,7 @@ from raftfs.webdav.conditions import etag
 from raftfs.webdav.errors import DavError
 from raftfs.webdav.locks import ActiveLocks, DavLock
 from raftfs.webdav.space import SpaceUsage
-from raftfs.webdav.xml import DAV, dav, escape
+from raftfs.webdav.xml import DAV, dav_element, escape
 
 DEFAULT_CONTENT_TYPE: Final = "application/octet-stream"
 _XML_NAME_START_CHARS: Final = (
@@ -42,11 +42,11 @@ class Resource(NamedTuple):
     space: SpaceUsage | None = None
 
 
-def _file_property(show: Callable[[Entry], str]) -> Callable[[Resource], str | None]:
+def _file_only_property_getter(show: Callable[[Entry], str]) -> Callable[[Resource], str | None]:
     return lambda subject: show(subject.entry) if subject.entry.type == "file" else None
 
 
-def _quota_property(show: Callable[[SpaceUsage], int | None]) -> Callable[[Resource], str | None]:
+def _quota_property_getter(show: Callable[[SpaceUsage], int | None]) -> Callable[[Resource], str | None]:
     def text(resource: Resource) -> str | None:
         found = None if resource.space is None else show(resource.space)
         return None if found is None else str(found)
@@ -65,19 +65,26 @@ def _last_modified_date(resource: Resource) -> str | None:
 
 
 _SUPPORTED_LOCKS: Final = "".join(
-    dav("lockentry", dav("lockscope", dav(scope)) + dav("locktype", dav("write"))) for scope in ("exclusive", "shared")
+    dav_element(
+        "lockentry", dav_element("lockscope", dav_element(scope)) + dav_element("locktype", dav_element("write"))
+    )
+    for scope in ("exclusive", "shared")
 )
 _LIVE_PROPERTIES: Final[Mapping[str, Callable[[Resource], str | None]]] = {
     DAV + "creationdate": _creation_date,
-    DAV + "getcontentlength": _file_property(lambda entry: str(entry.size)),
-    DAV + "getcontenttype": _file_property(lambda entry: escape(entry.content_type or DEFAULT_CONTENT_TYPE)),
-    DAV + "getetag": _file_property(lambda entry: escape(etag(entry))),
+    DAV + "getcontentlength": _file_only_property_getter(lambda entry: str(entry.size)),
+    DAV + "getcontenttype": _file_only_property_getter(
+        lambda entry: escape(entry.content_type or DEFAULT_CONTENT_TYPE)
+    ),
+    DAV + "getetag": _file_only_property_getter(lambda entry: escape(etag(entry))),
     DAV + "getlastmodified": _last_modified_date,
-    DAV + "resourcetype": lambda subject: dav("collection") if subject.entry.type == "directory" else "",
+    DAV + "resourcetype": lambda subject: dav_element("collection") if subject.entry.type == "directory" else "",
     DAV + "supportedlock": lambda _: _SUPPORTED_LOCKS,
-    DAV + "lockdiscovery": lambda subject: "".join(map(activelock_xml, subject.locks.covering(subject.entry.path))),
-    DAV + "quota-available-bytes": _quota_property(lambda space: space.free),
-    DAV + "quota-used-bytes": _quota_property(lambda space: space.used),
+    DAV + "lockdiscovery": lambda subject: "".join(
+        map(activelock_xml, subject.locks.locks_covering(subject.entry.path))
+    ),
+    DAV + "quota-available-bytes": _quota_property_getter(lambda space: space.free),
+    DAV + "quota-used-bytes": _quota_property_getter(lambda space: space.used),
 }
 """Name → a function that returns the property's value as XML, or None if the entry does not have the property."""
 
@@ -88,11 +95,13 @@ _ALLPROP_NAMES: Final = [name for name in _LIVE_PROPERTIES if name not in QUOTA_
 
 def activelock_xml(lock: DavLock) -> str:
     ttl_s = max(0, round(lock.expires_ms / 1000 - datetime.now(UTC).timestamp()))
-    return dav("activelock", "".join((
-        dav("locktype", dav("write")), dav("lockscope", dav("exclusive" if lock.exclusive else "shared")),
-        dav("depth", "infinity" if lock.deep else "0"), dav("owner", xml.sanitize(lock.owner)),
-        dav("timeout", f"Second-{ttl_s}"), dav("locktoken", dav("href", lock.token)),
-        dav("lockroot", dav("href", quote_path(lock.root))),
+    return dav_element("activelock", "".join((
+        dav_element("locktype", dav_element("write")),
+        dav_element("lockscope", dav_element("exclusive" if lock.exclusive else "shared")),
+        dav_element("depth", "infinity" if lock.deep else "0"),
+        dav_element("owner", xml.escape_if_malformed(lock.owner)), dav_element("timeout", f"Second-{ttl_s}"),
+        dav_element("locktoken", dav_element("href", lock.token)),
+        dav_element("lockroot", dav_element("href", quote_path(lock.root))),
     )))  # fmt: skip
 
 
@@ -145,10 +154,13 @@ def response_xml(entry: Entry, results: Mapping[int, Sequence[str]]) -> str:
     """Return the ``response`` element for an entry. ``results`` maps each status to its properties, as XML."""
     shown = {status: found for status, found in results.items() if found} or {200: ()}
     stats = "".join(
-        dav("propstat", dav("prop", "".join(found)) + dav("status", f"HTTP/1.1 {status} {_REASON_PHRASES[status]}"))
+        dav_element(
+            "propstat",
+            dav_element("prop", "".join(found)) + dav_element("status", f"HTTP/1.1 {status} {_REASON_PHRASES[status]}"),
+        )
         for status, found in shown.items()
     )
-    return dav("response", dav("href", href(entry)) + stats)
+    return dav_element("response", dav_element("href", href(entry)) + stats)
 
 
 _REASON_PHRASES: Final = {

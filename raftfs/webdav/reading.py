@@ -44,7 +44,7 @@ async def get(call: DavRequest) -> Response:
         return await _directory_listing(call)
     part = await _requested_range(call)
     try:
-        entry, download = await call.store.open_version(call.path, byte_range=part)
+        entry, download = await call.store.open_file_download(call.path, byte_range=part)
     except IsADirectory:
         return await _directory_listing(call)
     except (NotFound, NotADirectory):
@@ -106,7 +106,7 @@ async def propfind(call: DavRequest) -> Response:
     depth, query = call.depth("infinity", "0", "1"), PropfindQuery(await call.read_xml())
     entry = await call.require_entry()
     await call.check_preconditions(entry)
-    locks = await call.find_locks() if query.needs_locks else ActiveLocks((), "", ())
+    locks = await call.fetch_active_locks() if query.needs_locks else ActiveLocks((), "", ())
     is_directory = entry.type == "directory"
     space = await call.space.measure(call.store, call.path) if query.needs_space and is_directory else None
 

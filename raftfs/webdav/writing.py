@@ -59,7 +59,7 @@ async def put(call: DavRequest) -> Response:
             raise DavError(400 if name == "Content-Range" else 415, f"PUT with {name} is not supported")
     digests = DigestVerifier(call.headers)
     seen, upload = await _prepare_put(call), ""
-    data = await call.body.try_buffer()
+    data = await call.body.try_buffer_whole_body()
     try:
         if data is None:
             upload = make_upload_name()
@@ -111,7 +111,7 @@ async def _write_file(
 
 async def _prepare_put(call: DavRequest) -> tuple[Entry | None, LockLease | None]:
     """Check a PUT's preconditions and locks, and return the file it replaces and the lease to use. Raises DavError."""
-    entry, locks = await call.find_with_locks()
+    entry, locks = await call.fetch_entry_and_locks()
     if call.has_trailing_slash or (entry is not None and entry.type == "directory"):
         raise DavError(405, f"{call.path} is a directory")
     await call.check_preconditions(entry, locks)
@@ -130,9 +130,9 @@ def _missing_parent_error(path: str) -> DavError:
 
 
 async def mkcol(call: DavRequest) -> Response:
-    if await call.body.try_buffer() != b"":
+    if await call.body.try_buffer_whole_body() != b"":
         raise DavError(415, "MKCOL with a request body is not supported")
-    entry, locks = await call.find_with_locks()
+    entry, locks = await call.fetch_entry_and_locks()
     if entry is not None:
         raise DavError(405, f"{call.path} already exists")
     await call.check_preconditions(entry, locks)
@@ -149,15 +149,15 @@ async def mkcol(call: DavRequest) -> Response:
 async def delete(call: DavRequest) -> Response:
     if call.path == paths.ROOT:
         raise DavError(403, "the root directory cannot be deleted")
-    found, locks = await call.find_with_locks()
+    found, locks = await call.fetch_entry_and_locks()
     entry = call.require_exists(found)
     if entry.type == "directory":
         call.depth("infinity")
     await call.check_preconditions(entry, locks)
     claim = locks.check_writable(call.path, name=True, below=True)
-    seen = entry.revision if call.is_version_conditional else None
+    seen = entry.revision if call.requires_matching_version else None
     await call.store.remove(call.path, recursive=entry.type == "directory", if_match=seen, lease=claim)
-    await call.locker.release(locks.at_or_below(call.path))
+    await call.locker.release(locks.locks_at_or_below(call.path))
     return Response(status=204)
 
 
@@ -165,7 +165,7 @@ async def delete(call: DavRequest) -> Response:
 async def copy_or_move(call: DavRequest) -> Response:
     """Copy or move a file or directory on the server side, without transferring its data."""
     moves = call.method == "MOVE"
-    target, (found, locks) = call.destination, await call.find_with_locks()
+    target, (found, locks) = call.destination, await call.fetch_entry_and_locks()
     source = call.require_exists(found)
     is_shallow = source.type == "directory" and call.depth("infinity", *(() if moves else ("0",))) == "0"
     existing = await view.find_entry(call.store, target)
@@ -185,7 +185,7 @@ async def copy_or_move(call: DavRequest) -> Response:
         changes.mkdir(target)
         changes.set_metadata(target, source.metadata)
     else:
-        seen = source.revision if call.is_version_conditional else None
+        seen = source.revision if call.requires_matching_version else None
         (changes.rename if moves else changes.copy)(call.path, target, replace=overwrites, if_match=seen)
     try:
         await call.store.commit(changes, lease=claim)
@@ -196,7 +196,7 @@ async def copy_or_move(call: DavRequest) -> Response:
     except (Conflict, InvalidRequest) as error:  # a copy into itself, or one with too many entries
         raise DavError(403, error.detail) from None
     if moves:
-        await call.locker.release(locks.at_or_below(call.path))
+        await call.locker.release(locks.locks_at_or_below(call.path))
     return Response(status=201 if existing is None else 204)
 
 
@@ -204,14 +204,14 @@ async def copy_or_move(call: DavRequest) -> Response:
 async def proppatch(call: DavRequest) -> Response:
     """Update properties atomically: all that the request names, or none."""
     updates = properties.parse_proppatch(await call.read_xml())
-    found, locks = await call.find_with_locks()
+    found, locks = await call.fetch_entry_and_locks()
     entry = call.require_exists(found)
     await call.check_preconditions(entry, locks)
     claim = locks.check_writable(call.path)
     failed = {change.name: 403 for change in updates if not properties.is_dead_property_name(change.name)}
     if not failed:
         changed = {change.name: change.value for change in updates}
-        seen = entry.revision if call.is_version_conditional else None
+        seen = entry.revision if call.requires_matching_version else None
         try:
             await call.store.set_metadata(call.path, changed, if_match=seen, lease=claim)
         except (InvalidRequest, TooLarge):  # too much metadata for one file

@@ -66,7 +66,7 @@ def element(name: str, content: str = "") -> str:
     return f"<{tag}{declared}>{content}</{tag}>" if content else f"<{tag}{declared}/>"
 
 
-def dav(local: str, content: str = "") -> str:
+def dav_element(local: str, content: str = "") -> str:
     """Return an element in the DAV: namespace."""
     return f"<D:{local}>{content}</D:{local}>" if content else f"<D:{local}/>"
 
@@ -93,7 +93,7 @@ def serialize_content(found: Element) -> str:
     return "".join(_content_pieces(found))
 
 
-def sanitize(content: str) -> str:
+def escape_if_malformed(content: str) -> str:
     """Validate stored XML content, which another client may have changed, and escape it if it is not well-formed."""
     try:
         return serialize_content(parse(f"<a>{content}</a>"))

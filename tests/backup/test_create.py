@@ -16,7 +16,7 @@ import pytest
 from raftfs import backup, errors
 from raftfs.backup.bundle_catalog import BundleCatalog, BundleIndex
 from raftfs.backup.manifest import ManifestReader
-from raftfs.backup.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, reporting_full_disk
+from raftfs.backup.store import BACKUPS_DIR, UNFINISHED_DIR, BackupDirectory, translate_disk_full_error
 from raftfs.client import AsyncClient, Progress
 from raftfs.client.export_pages import TreePage
 from raftfs.server.chunks import hash_chunk
@@ -94,7 +94,7 @@ async def test_bundle_index_checks_the_existence_of_each_bundle_only_once(tmp_pa
         return target.has_object(digest)
 
     with closing(target), closing(index), target.open_manifest(done.backup.name) as file:
-        index.add_existing(ManifestReader(file, done.backup.name).bundled_chunks(), exists)
+        index.add_if_bundle_exists(ManifestReader(file, done.backup.name).bundled_chunks(), exists)
         assert sorted(checked) == sorted(target.objects())
         assert len(checked) == 2
         assert all(index.find(hash_chunk(b"%d" % number).hex(), 1) for number in range(40))
@@ -110,9 +110,9 @@ async def test_bundle_catalog_finds_small_chunks_that_moved_to_other_paths(tmp_p
     with closing(target), target.open_manifest(done.backup.name) as file, closing(BundleCatalog(target)) as catalog:
         chunks = {chunk.digest: chunk for chunk in ManifestReader(file, done.backup.name).bundled_chunks()}
         digests = [hash_chunk(name.encode()).hex() for name in names]
-        catalog.advance_to("/04", digests, more=False)
+        catalog.scan_manifest_up_to("/04", digests, more=False)
         assert catalog.find(digests[3], 2) == chunks[digests[3]]
-        catalog.advance_to("/09", digests, more=False)
+        catalog.scan_manifest_up_to("/09", digests, more=False)
         for digest in (digests[7], digests[0], digests[19]):  # from the current, an earlier and a later path
             assert catalog.find(digest, 2) == chunks[digest]
         assert catalog.find(hash_chunk(b"new").hex(), 3) is None
@@ -340,9 +340,9 @@ async def test_corrupt_manifest_does_not_corrupt_later_backups(tmp_path: Path, c
 def test_full_local_disk_is_distinguished_from_a_full_store(tmp_path: Path) -> None:
     with (
         pytest.raises(errors.StorageFull, match="the local disk"),
-        reporting_full_disk(tmp_path),
+        translate_disk_full_error(tmp_path),
         open("/dev/full", "wb", buffering=0) as file,
     ):
         file.write(b"x")
-    with pytest.raises(errors.StorageFull, match="n1 is full"), reporting_full_disk(tmp_path):
+    with pytest.raises(errors.StorageFull, match="n1 is full"), translate_disk_full_error(tmp_path):
         raise errors.StorageFull("n1 is full")

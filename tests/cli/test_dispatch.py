@@ -111,7 +111,7 @@ def test_global_options_are_also_accepted_after_every_command() -> None:
 )
 def test_last_occurrence_of_an_option_wins(words: str, tmp_path: Path) -> None:
     assert run([*words.split(), "--dir", str(tmp_path)]) == exit_codes.NOT_FOUND
-    assert connection.options() == {"endpoints": None, "token": "b", "direct": True, "ca": "c"}
+    assert connection.client_kwargs() == {"endpoints": None, "token": "b", "direct": True, "ca": "c"}
 
 
 def test_misplaced_version_option_is_explained(capsys: pytest.CaptureFixture[str]) -> None:

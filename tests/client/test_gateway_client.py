@@ -80,7 +80,7 @@ class RelayGateway:
         self.relayed_bytes = 0
 
     async def respond(self, request: Request) -> Response:
-        entry, download = await self._fs.open_version("/f")
+        entry, download = await self._fs.open_file_download("/f")
         return Response(self._count_relayed(download.zero_copy_parts()), headers={"Content-Length": str(entry.size)})
 
     async def _count_relayed(

@@ -66,7 +66,7 @@ def _run_scenario(args: argparse.Namespace, folder: Path) -> DeployReport:
     built = building.result()
     fleet = Fleet(ALL)
     try:
-        with fleet.network.enter_hub():
+        with fleet.network.enter_hub_namespace():
             fleet.boot([*NODES, *FRONTENDS])
             trial = Scenario(fleet, built, folder, seed)
             try:

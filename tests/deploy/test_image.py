@@ -34,7 +34,7 @@ def test_compose_services_retain_a_file_across_a_restart(fleet, tmp_path):
     run(folder, "for name in n1 n2 n3 frontend; do raftfs certs issue certs $name --host localhost; done")
     run(folder, "chown 7400 certs/n?.key certs/frontend.key")
     project = ComposeProject(image, folder)
-    on_host = fleet.network.inside(MACHINE_BY_SERVICE["frontend"])
+    on_host = fleet.network.netns_exec_prefix(MACHINE_BY_SERVICE["frontend"])
     try:
         project.up()
         wait_until_healthy(project, image)

@@ -24,7 +24,7 @@ from pathlib import Path
 from raftfs import errors, limits
 from raftfs.client import AsyncClient, Slice, Transaction
 from raftfs.fault_injection.nemesis.faults import Nemesis
-from raftfs.fault_injection.nemesis.machine import RunReservation, TmpfsDisk, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from raftfs.fault_injection.nemesis.observer import ClusterObserver
 from raftfs.fault_injection.nemesis.schedule import generate_schedule
@@ -58,17 +58,17 @@ class SiteNetwork:
         self._names = {HUB: HUB} | {name: site + name for name in (*NODES, *FRONTENDS)}
         self.addresses = {name: network.addresses[host] for name, host in self._names.items()}
 
-    def inside(self, name):
-        return self._network.inside(self._names[name])
+    def netns_exec_prefix(self, name):
+        return self._network.netns_exec_prefix(self._names[name])
 
     def drop(self, drops):
-        self._network.drop([(self._names[one], self._names[other]) for one, other in drops])
+        self._network.add_drop_rules([(self._names[one], self._names[other]) for one, other in drops])
 
     def restore(self, drops):
-        self._network.restore([(self._names[one], self._names[other]) for one, other in drops])
+        self._network.remove_drop_rules([(self._names[one], self._names[other]) for one, other in drops])
 
     def lose(self, name, percent):
-        self._network.lose(self._names[name], percent)
+        self._network.add_packet_loss(self._names[name], percent)
 
     def break_connections(self, name):
         return self._network.break_connections(self._names[name])
@@ -176,14 +176,14 @@ class TwoSiteRun:
             wanted = await source.client.revision()
             await self._wait_for_status(target, lambda status: (status.marker.revision or 0) >= wanted)
             await asyncio.sleep(self._rng.uniform(0, 2))
-            self._network.drop(cut := _pairs_between(REPLICATORS, source.hosts))
+            self._network.add_drop_rules(cut := _pairs_between(REPLICATORS, source.hosts))
             for _ in range(5):
                 await source.write_once()
                 await asyncio.sleep(0.1)
             for task in working:
                 task.cancel()
         output = json.loads(await self._run_follow("--to", target.urls, "--promote", "--json"))
-        self._network.restore(cut)
+        self._network.remove_drop_rules(cut)
         for process in self._replicators.values():
             assert await asyncio.to_thread(process.wait_gone, RECOVERY_S_MAX), (
                 "a replicator goes on after the promotion"
@@ -213,7 +213,7 @@ class TwoSiteRun:
 
     def _start_replicator(self, host: str, words: Sequence[str]) -> None:
         self._replicators = {name: one for name, one in self._replicators.items() if one.alive}
-        program = [*self._network.inside(host), *self._program]
+        program = [*self._network.netns_exec_prefix(host), *self._program]
         self._replicators[host] = spawn(
             ["follow", *words], log=self._directory / f"{host}.log", exit_pipe=None, program=program
         )
@@ -250,19 +250,19 @@ class TwoSiteRun:
             "cut answers": list(itertools.product(target.hosts, REPLICATORS)),
         }.get(kind, [])
         victims = [*self._replicators.values()]
-        network.drop(drops)
+        network.add_drop_rules(drops)
         if kind == "freeze":  # for longer than the lease, so that it resumes while its successor runs
             victims, lasts_s = await self._lease_holders(target), limits.REPLICATOR_LEASE_S + lasts_s
         for process in victims if kind in ("kill", "freeze") else ():
             process.send(signal.SIGKILL if kind == "kill" else signal.SIGSTOP)
         for host in REPLICATORS:
-            network.lose(host, 20 * (kind == "loss"))
+            network.add_packet_loss(host, 20 * (kind == "loss"))
             if kind == "reset":
                 network.break_connections(host)
         await asyncio.sleep(lasts_s)
-        network.restore(drops)
+        network.remove_drop_rules(drops)
         for host in REPLICATORS:
-            network.lose(host, -20 * (kind == "loss"))
+            network.add_packet_loss(host, -20 * (kind == "loss"))
             if kind == "kill":
                 self._start_replicator(host, words)
         for process in victims if kind == "freeze" else ():
@@ -283,7 +283,7 @@ def _pairs_between(some: Sequence[str], others: Sequence[str]) -> list[tuple[str
 def run(seed: int, seconds: float, directory: Path, script: Path | None = None) -> Counter:
     """Return event counts. Raises AssertionError on a violation. ``script`` replaces the replicator program."""
     check_prerequisites()
-    claim, servers = RunReservation(), {}
+    claim, servers = RunIdReservation(), {}
     network = NamespaceNetwork(
         claim.run_id, [*(site + host for site in "ab" for host in (*NODES, *FRONTENDS)), *REPLICATORS]
     )
@@ -306,7 +306,7 @@ def run(seed: int, seconds: float, directory: Path, script: Path | None = None) 
 
     try:
         network.up()
-        with network.enter_hub():
+        with network.enter_hub_namespace():
             for site in "ab":
                 (directory / site).mkdir(parents=True)
                 disks = {name: TmpfsDisk(claim.directory / f"{site}{name}") for name in NODES}

@@ -97,12 +97,12 @@ async def replicate_until_logged(caplog, text: str, source, target) -> str:
     return found[0]
 
 
-@scenario_for(advice.same_cluster_id, ())
+@scenario_for(advice.same_cluster_id_error, ())
 async def test_identical_cluster_ids_are_rejected(operator, pair):
     await operator.fail_and_resolve(pair[0], pair[0], "--once", saying="the same cluster id")
 
 
-@scenario_for(advice.wrong_direction, (0,))
+@scenario_for(advice.wrong_direction_error, (0,))
 async def test_advice_for_the_wrong_direction_swaps_source_and_target(operator, pair):
     a, b = pair
     await a.write("/d/new", b"")
@@ -110,7 +110,7 @@ async def test_advice_for_the_wrong_direction_swaps_source_and_target(operator, 
     await assert_is_standby(a, b, "/d/common", "/d/new")
 
 
-@scenario_for(advice.both_are_standbys, (0, 1))
+@scenario_for(advice.both_are_standbys_error, (0, 1))
 async def test_advice_for_mutual_standbys_promotes_one_of_them(operator, clusters, pair):
     a, b = pair
     saved = clusters.log_length(b)
@@ -121,7 +121,7 @@ async def test_advice_for_mutual_standbys_promotes_one_of_them(operator, cluster
     await assert_is_standby(a, rolled_back, "/d/common")
 
 
-@scenario_for(advice.switchover_unfinished, (0,))
+@scenario_for(advice.switchover_unfinished_error, (0,))
 async def test_advice_completes_an_interrupted_switchover(operator, pair, caplog):
     a, b = pair
     await (await Standby.load(a)).commit(Marker(source="b", paths=["/d"], turn=2, is_returning=True))
@@ -130,14 +130,14 @@ async def test_advice_completes_an_interrupted_switchover(operator, pair, caplog
     await assert_is_standby(b, a, "/d/common")
 
 
-@scenario_for(advice.target_not_empty, (0,))
+@scenario_for(advice.target_not_empty_error, (0,))
 async def test_advice_reseeds_a_target_that_is_not_empty(operator, clusters):
     a, b = await clusters.new("a", "/new"), await clusters.new("b", "/own")
     await operator.fail_and_resolve(a, b, "--once", saying="/own, which replication would destroy")
     await assert_is_standby(a, b, "/new")
 
 
-@scenario_for(advice.target_not_empty, (0,), (1,))
+@scenario_for(advice.target_not_empty_error, (0,), (1,))
 async def test_advice_fails_back_or_reseeds_a_target_that_was_the_source(operator, pair):
     a, b = pair
     await promote(b)
@@ -146,7 +146,7 @@ async def test_advice_fails_back_or_reseeds_a_target_that_was_the_source(operato
     await assert_is_standby(b, a, "/d/common", *["/d/late"] * (operator.remedy == (0,)))
 
 
-@scenario_for(advice.source_mismatch, (0, 1), (2,))
+@scenario_for(advice.source_mismatch_error, (0, 1), (2,))
 async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clusters, pair):
     a, b = pair
     restored = await clusters.restored(a, "c")
@@ -159,7 +159,7 @@ async def test_advice_for_a_different_source_fails_back_or_reseeds(operator, clu
         await assert_is_standby(b, restored, "/d/common", "/d/late")
 
 
-@scenario_for(advice.paths_mismatch, (0,), (1,))
+@scenario_for(advice.paths_mismatch_error, (0,), (1,))
 async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
     a, b = pair
     await a.write("/it's new/f", b"", parents=True)
@@ -168,7 +168,7 @@ async def test_advice_for_different_paths_keeps_or_changes_them(operator, pair):
 
 
 @pytest.mark.parametrize("words", [("--once", "/d"), ("--status",)])
-@scenario_for(advice.source_lost_changes, (0, 1), (2,))
+@scenario_for(advice.source_lost_changes_error, (0, 1), (2,))
 async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, clusters, pair, words):
     original, b = pair
     saved = clusters.log_length(original)
@@ -183,7 +183,7 @@ async def test_advice_keeps_or_discards_changes_that_the_source_lost(operator, c
         await assert_is_standby(b, a, "/d/common", "/d/lost", "/d/new")
 
 
-@scenario_for(advice.target_promoted, (0,), (1,))
+@scenario_for(advice.target_promoted_error, (0,), (1,))
 async def test_advice_for_a_promoted_target_fails_back_or_reseeds(operator, pair):
     a, b = pair
     await promote(b)
@@ -196,7 +196,7 @@ async def test_advice_for_a_promoted_target_fails_back_or_reseeds(operator, pair
         await assert_is_standby(b, a, "/d/common", "/d/at a", "/d/at b")
 
 
-@scenario_for(advice.failback_unfinished, (0,))
+@scenario_for(advice.failback_unfinished_error, (0,))
 async def test_advice_completes_an_unfinished_failback(operator, pair):
     a, b = pair
     await promote(b)
@@ -205,7 +205,7 @@ async def test_advice_completes_an_unfinished_failback(operator, pair):
     await assert_is_standby(b, a, "/d/common")
 
 
-@scenario_for(advice.source_not_promoted, (0,))
+@scenario_for(advice.source_not_promoted_error, (0,))
 async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
     a, b = pair
     await operator.fail_and_resolve(b, a, "--back", "--once", saying="is not promoted")
@@ -213,7 +213,7 @@ async def test_advice_promotes_the_standby_before_a_failback(operator, pair):
 
 
 @pytest.mark.parametrize("is_promoted", [False, True])
-@scenario_for(advice.never_a_standby, (0,))
+@scenario_for(advice.never_a_standby_error, (0,))
 async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standby(operator, pair, is_promoted):
     a, b = pair
     if is_promoted:
@@ -222,7 +222,7 @@ async def test_advice_resolves_a_failback_from_a_cluster_that_was_never_a_standb
     await assert_is_standby(*((b, a) if is_promoted else (a, b)), "/d/common")
 
 
-@scenario_for(advice.not_the_old_source, (0,))
+@scenario_for(advice.not_the_old_source_error, (0,))
 async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, clusters, pair):
     b, other = pair[1], await clusters.new("c", "/d/other")
     await promote(b)
@@ -230,7 +230,7 @@ async def test_advice_forces_a_failback_to_an_unrelated_cluster(operator, cluste
     await assert_is_standby(b, other, "/d/common", "/d/other")
 
 
-@scenario_for(advice.standby_of_another, (0,))
+@scenario_for(advice.standby_of_another_error, (0,))
 async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(operator, clusters, pair):
     (a, b), c = pair, await clusters.new("c")
     await catch_up((a, c), ["/d"])
@@ -240,7 +240,7 @@ async def test_advice_promotes_the_standby_of_a_third_cluster_before_a_failback(
     await assert_is_standby(b, c, "/d/common")
 
 
-@scenario_for(advice.target_promoted_later, (0,))
+@scenario_for(advice.target_promoted_later_error, (0,))
 async def test_advice_swaps_the_clusters_if_the_target_was_promoted_later(operator, pair):
     a, b = pair
     await promote(b)
@@ -257,7 +257,7 @@ async def free_space_after_deletion(clusters, site, path: str) -> None:
     clusters.set_full(site, False)
 
 
-@scenario_for(advice.target_full, (0, 1))
+@scenario_for(advice.target_full_error, (0, 1))
 async def test_advice_frees_space_on_a_full_target(operator, clusters, pair, caplog):
     a, b = pair
     await a.write("/d/new", b"new")
@@ -270,7 +270,7 @@ async def test_advice_frees_space_on_a_full_target(operator, clusters, pair, cap
     await assert_is_standby(a, b, "/d/new")
 
 
-@scenario_for(advice.too_full_to_promote, (0, 1, 2))
+@scenario_for(advice.too_full_to_promote_error, (0, 1, 2))
 async def test_advice_frees_space_for_a_promotion(operator, clusters):
     a, b = await clusters.new("a"), await clusters.new("b", version=4)
     await a.write("/d/large", bytes(range(256)) * 2000, parents=True)
@@ -284,7 +284,7 @@ async def test_advice_frees_space_for_a_promotion(operator, clusters):
     assert not (await read_status(b)).is_read_only
 
 
-@scenario_for(advice.files_skipped, (0, 1))
+@scenario_for(advice.files_skipped_error, (0, 1))
 async def test_advice_promotes_a_standby_despite_skipped_files(operator, clusters):
     a, b = await clusters.new("a", "/f"), await clusters.new("b")
     await write_long_path(a)
@@ -307,7 +307,7 @@ async def fill_bucket(operator, source, *words: str) -> None:
     assert code == 0, message
 
 
-@scenario_for(advice.bucket_not_empty, (0,))
+@scenario_for(advice.bucket_not_empty_error, (0,))
 async def test_advice_uses_another_prefix_if_the_bucket_is_not_empty(operator, clusters, provider):
     a = await clusters.new("a", "/f")
     with provider.connect() as bucket:
@@ -316,7 +316,7 @@ async def test_advice_uses_another_prefix_if_the_bucket_is_not_empty(operator, c
     assert {"/own", "/copy/f"} <= provider.files.keys()
 
 
-@scenario_for(advice.bucket_inside_source, ())
+@scenario_for(advice.bucket_inside_source_error, ())
 async def test_bucket_stored_inside_the_source_is_rejected(operator, clusters, provider):
     await operator.fail_and_resolve(
         await clusters.new("a", f"/copy/{MARKER}"), BUCKET, "--once", saying="is stored inside"
@@ -324,7 +324,7 @@ async def test_bucket_stored_inside_the_source_is_rejected(operator, clusters, p
 
 
 @pytest.mark.parametrize("is_legacy", [False, True])
-@scenario_for(advice.source_mismatch, (0,))
+@scenario_for(advice.source_mismatch_error, (0,))
 async def test_advice_reseeds_a_bucket_from_a_different_source(operator, clusters, provider, is_legacy):
     staging, production = await clusters.new("a", "/f", "/staging"), await clusters.new("a", "/f", "/invoice")
     await fill_bucket(operator, production, "--once")
@@ -339,7 +339,7 @@ async def test_advice_reseeds_a_bucket_from_a_different_source(operator, cluster
     assert provider.files.keys() == {"/f", "/staging"}
 
 
-@scenario_for(advice.paths_mismatch, (0,), (1,))
+@scenario_for(advice.paths_mismatch_error, (0,), (1,))
 async def test_advice_keeps_or_changes_the_paths_of_a_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/d/f", "/e/f")
     await fill_bucket(operator, a, "--once", "/d")
@@ -347,7 +347,7 @@ async def test_advice_keeps_or_changes_the_paths_of_a_bucket(operator, clusters,
     assert provider.files.keys() == {"/d/f", *["/e/f"] * (operator.remedy == (1,))}
 
 
-@scenario_for(advice.source_lost_changes, (0,))
+@scenario_for(advice.source_lost_changes_error, (0,))
 async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator, clusters, provider):
     original = await clusters.new("a", "/kept")
     saved = clusters.log_length(original)
@@ -359,7 +359,7 @@ async def test_advice_discards_changes_in_a_bucket_that_the_source_lost(operator
     assert provider.files.keys() == {"/kept", "/new"}
 
 
-@scenario_for(advice.target_promoted, (0,))
+@scenario_for(advice.target_promoted_error, (0,))
 async def test_advice_reseeds_a_promoted_bucket(operator, clusters, provider):
     a = await clusters.new("a", "/old")
     await fill_bucket(operator, a, "--once")

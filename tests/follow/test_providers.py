@@ -13,7 +13,7 @@ from raftfs import errors, limits
 from raftfs.client import Slice, Transaction
 from raftfs.follow import read_status
 from raftfs.follow.bucket import follow_to_bucket, read_record
-from raftfs.follow.bucket.object_headers import legacy_form
+from raftfs.follow.bucket.object_headers import legacy_metadata_headers
 from raftfs.follow.tree_comparison import RemoteTree
 from tests.follow.fake_s3_provider import MARKER, S3Object, S3Rejection, S3Request, etag_of, running_provider
 from tests.follow.standby_checker import read_tree
@@ -99,7 +99,7 @@ async def test_corrupt_object_from_an_earlier_release_is_not_used_as_a_copy_sour
     provider.conditions = "ignored"
     written = await source.write("/a", random_bytes(1, LARGE))
     await catch_up(source, target)
-    form = legacy_form(await RemoteTree(source, written.revision).entry("/a"))
+    form = legacy_metadata_headers(await RemoteTree(source, written.revision).entry("/a"))
     headers = {f"x-amz-meta-{name}": text for name, text in form["Metadata"].items()}
     provider.objects["a"] = S3Object(other := random_bytes(2, LARGE), headers, etag_of(other))
     await source.rename("/a", "/b")

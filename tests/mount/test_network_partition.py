@@ -14,7 +14,7 @@ import pytest
 
 from raftfs import LocalCluster
 from raftfs.compatibility.version_numbers import FORMAT_VERSION
-from raftfs.fault_injection.nemesis.machine import CannotRun, RunReservation, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.mount.conftest import MountProcess, skip_unless_mountable
 
@@ -102,12 +102,12 @@ def machines(tmp_path: Path) -> Iterator[NetworkedMounts]:
         if os.environ.get("RAFTFS_TEST_ALL"):
             raise
         pytest.skip(str(error))
-    claim = RunReservation()
+    claim = RunIdReservation()
     network = NamespaceNetwork(claim.run_id, ["one", "other"])
     mounted: list[MountProcess] = []
     try:
         network.up()
-        with network.enter_hub(), LocalCluster(nodes=1) as cluster, cluster.client() as fs:
+        with network.enter_hub_namespace(), LocalCluster(nodes=1) as cluster, cluster.client() as fs:
             while fs.cluster_status().format != FORMAT_VERSION:
                 time.sleep(0.05)
             port = cluster.url.rpartition(":")[2]
@@ -160,7 +160,7 @@ def test_partitioned_machine_is_fenced_and_its_append_is_applied_once(machines: 
     assert log.read_line() == "open"
     busy = SteppedProgram(BUSY_LOCKER_SCRIPT, machines.one / "delegated", "FROM ONE")
     assert busy.read_line() == "locked"
-    machines.network.drop([(HUB, "one")])
+    machines.network.add_drop_rules([(HUB, "one")])
     log.resume()
     waiting = SteppedProgram(LOCKER_SCRIPT, machines.other / "delegated", "from other")
     assert waiting.read_line() == "locked"

@@ -156,7 +156,7 @@ class FakeCluster:
 
     def missing_chunks(self, name: str) -> int | None:
         """Return the number of chunks that a member reports as missing."""
-        missing = self.services[name].backfill.missing
+        missing = self.services[name].backfill.missing_chunk_totals
         return None if missing is None else missing.chunks
 
     async def backfill(self, name: str) -> None:

@@ -68,7 +68,7 @@ def create(
             return await backup.create(client, Path(target), report=report, concurrency=jobs)
 
         with output.exit_on_broken_pipe():
-            done = connection.run(work)
+            done = connection.run_with_client(work)
     _print_backup_summary(done, to_stdout=target == STDIO)
 
 
@@ -131,7 +131,7 @@ def restore(
             "--path",
             metavar="PATH",
             help="Restore only this path; the cluster need not be empty. Repeatable.",
-            callback=store_paths.strip_prefix,
+            callback=store_paths.strip_store_prefix,
         ),
     ] = None,
     to: Annotated[
@@ -140,7 +140,7 @@ def restore(
             "--to",
             metavar="PATH",
             help="Restore the single --path to this path instead.",
-            callback=store_paths.strip_prefix,
+            callback=store_paths.strip_store_prefix,
         ),
     ] = None,
     replace: Annotated[
@@ -173,7 +173,7 @@ def restore(
                 name=backup, report=report, concurrency=jobs,
             )  # fmt: skip
 
-        done = connection.run(work)
+        done = connection.run_with_client(work)
     output.result(
         done,
         f"restored {done.backup.name}: {done.written} written, {done.same} already present, {done.skipped} "
@@ -192,7 +192,7 @@ def list_(directory: BackupDir, json: output.Json = False) -> None:
         for info in infos
     ]
     headings = ("NAME", "REVISION", "TIME", "FILES", "DIRECTORIES", "BYTES")
-    output.result({"backups": infos}, *output.columns([headings, *rows], right=[1, 3, 4, 5]))
+    output.result({"backups": infos}, *output.align_columns([headings, *rows], right=[1, 3, 4, 5]))
 
 
 @app.command()

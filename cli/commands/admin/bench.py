@@ -85,18 +85,25 @@ def bench(
     """
     top = f"/bench-{os.urandom(4).hex()}"
     plan = WorkerPlan(
-        connection.options(), top, "put", range(clients), _files_per_client(size, clients), size, seconds, consistency
+        connection.client_kwargs(),
+        top,
+        "put",
+        range(clients),
+        _files_per_client(size, clients),
+        size,
+        seconds,
+        consistency,
     )
-    connection.run(lambda client: client.mkdir(top))
+    connection.run_with_client(lambda client: client.mkdir(top))
     if not output.is_json_mode():
         output.say(f"writing to {top} for {seconds:g} s, then reading for {seconds:g} s")
     try:
         found = _run_benchmark(plan, min(processes, clients))
     finally:
-        connection.run(lambda client: _remove_directory(client, top))
+        connection.run_with_client(lambda client: _remove_directory(client, top))
     parameters = {"size": size, "clients": clients, "processes": processes, "seconds": seconds}
     headings = ("OPERATION", "OPS/S", "MIB/S", "P50 MS", "P90 MS", "P99 MS", "MAX MS", "ERRORS")
-    lines = output.columns([headings, *map(_table_row, found)], right=range(1, len(headings)))
+    lines = output.align_columns([headings, *map(_table_row, found)], right=range(1, len(headings)))
     output.result({**parameters, "results": found}, *lines)
     if not output.is_json_mode() and any(one["client_busy"] >= _CPU_SATURATED for one in found):
         output.say(
@@ -121,7 +128,7 @@ def _run_benchmark(plan: WorkerPlan, processes: int) -> list[dict[str, Any]]:
     shares = [range(number, len(plan.clients), processes) for number in range(processes)]
     plans = [replace(plan, clients=share) for share in shares]
     if processes == 1:
-        return [_summarize(work, plan, [_run_worker(replace(plan, work=work))]) for work in ("put", "get")]
+        return [_summarize_samples(work, plan, [_run_worker(replace(plan, work=work))]) for work in ("put", "get")]
     from concurrent.futures import ProcessPoolExecutor
     from multiprocessing import get_context
 
@@ -133,11 +140,11 @@ def _run_benchmark(plan: WorkerPlan, processes: int) -> list[dict[str, Any]]:
         for work in ("put", "get"):
             begin_s = time.monotonic() + _START_DELAY_S
             samples = list(pool.map(_run_worker, [replace(each, work=work, begin_s=begin_s) for each in plans]))
-            found.append(_summarize(work, plan, samples))
+            found.append(_summarize_samples(work, plan, samples))
         return found
 
 
-def _summarize(work: str, plan: WorkerPlan, samples: Sequence[WorkerResult]) -> dict[str, Any]:
+def _summarize_samples(work: str, plan: WorkerPlan, samples: Sequence[WorkerResult]) -> dict[str, Any]:
     latencies_ms = sorted(latency_s * 1000 for sample in samples for latency_s in sample.latencies_s)
     first = next((sample.first_error for sample in samples if sample.first_error is not None), None)
     if not latencies_ms:

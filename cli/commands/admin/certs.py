@@ -33,7 +33,7 @@ def ca(
     """
     from raftfs.net.certificates import make_ca
 
-    _print_created(make_ca(folder, subject=name, days=days))
+    _print_created_certificate(make_ca(folder, subject=name, days=days))
 
 
 @app.command()
@@ -57,7 +57,7 @@ def issue(
     """
     from raftfs.net.certificates import issue as make
 
-    _print_created(make(folder, name, hosts=host or [], days=days, replace=replace))
+    _print_created_certificate(make(folder, name, hosts=host or [], days=days, replace=replace))
 
 
 @app.command()
@@ -74,10 +74,10 @@ def show(
         for file, c in found
     ]
     headings = ("FILE", "SUBJECT", "NAMES", "ISSUER", "EXPIRES", "DAYS LEFT")
-    output.result([_as_json(*one) for one in found], *output.columns([headings, *rows], right=[5]))
+    output.result([_as_json(*one) for one in found], *output.align_columns([headings, *rows], right=[5]))
 
 
-def _print_created(path: Path) -> None:
+def _print_created_certificate(path: Path) -> None:
     from raftfs.net.certificates import read
 
     certificate = read(path)[0]

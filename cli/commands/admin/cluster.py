@@ -37,7 +37,7 @@ def status() -> None:
     last applied Raft log entry. LAG: number of log entries that the member is behind the leader. MISSING: number of
     chunks that the member has yet to fetch. FORMATS: data format versions that the member's release supports.
     """
-    found = connection.run(lambda client: client.cluster_status())
+    found = connection.run_with_client(lambda client: client.cluster_status())
     output.result(found, *_status_lines(found))
 
 
@@ -50,7 +50,7 @@ def capacity() -> None:
     placement slots. SLOTS: number of slots assigned to the member. MISSING: data in those slots that the member has yet
     to fetch.
     """
-    found = connection.run(lambda client: client.cluster_placement())
+    found = connection.run_with_client(lambda client: client.cluster_placement())
     output.result(found, *_placement_lines(found))
 
 
@@ -79,7 +79,7 @@ def place(
     if without and with_all:
         raise typer.BadParameter("--without and --with-all cannot be used together")
     number, draining = _parse_copies(copies), [] if with_all else without or None
-    report = connection.run(
+    report = connection.run_with_client(
         lambda client: (
             client.cluster_placement(copies=number, without=draining, with_members=with_members or (), plan=True)
             if dry_run
@@ -139,7 +139,7 @@ def replace(
     """Replace a lost member with a node that has an empty data directory. The cluster permanently rejects the old data
     directory."""
     _add_and_await_voter(
-        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_WaitPrinter().show), wait
+        lambda client: client.cluster_replace(member, peer, url, force=force, on_wait=_WaitReasonPrinter().show), wait
     )
 
 
@@ -153,7 +153,7 @@ def move(
     """Change the addresses of a member, keeping its data. Start its node with the new addresses first."""
     if peer is None and url is None:
         raise InvalidRequest("specify the member's new address with --peer, --url or both")
-    found = connection.run(lambda client: client.cluster_move(member, peer, url))
+    found = connection.run_with_client(lambda client: client.cluster_move(member, peer, url))
     output.result(found, f"{found.id}: {found.peer}, {found.url}")
 
 
@@ -166,7 +166,9 @@ def remove(
 
     The command first waits, for at most --timeout, until all of the member's chunks are replicated to other members.
     """
-    connection.run(lambda client: client.cluster_remove(member, force=force, on_wait=_WaitPrinter().show))
+    connection.run_with_client(
+        lambda client: client.cluster_remove(member, force=force, on_wait=_WaitReasonPrinter().show)
+    )
     output.result({"removed": member}, f"{member}: removed")
 
 
@@ -183,7 +185,7 @@ def transfer(
         await client.cluster_transfer(to)
         return await client.cluster_status()
 
-    found = connection.run(work)
+    found = connection.run_with_client(work)
     output.result({"leader": found.leader}, f"leader: {found.leader.id if found.leader else 'not elected yet'}")
 
 
@@ -204,9 +206,13 @@ def wait(
     if erased:
         if away:
             raise typer.BadParameter("--erased and --away cannot be used together")
-        output.result(connection.run(wait_until_erased), "all forgotten versions have been erased from all members")
+        output.result(
+            connection.run_with_client(wait_until_erased), "all forgotten versions have been erased from all members"
+        )
         return
-    found = connection.run(lambda client: client.cluster_wait(away or (), on_wait=_WaitPrinter().show))
+    found = connection.run_with_client(
+        lambda client: client.cluster_wait(away or (), on_wait=_WaitReasonPrinter().show)
+    )
     there = ", ".join(member.id for member in found.members if member.id not in (away or ()))
     lost = max((member.lost_chunks or 0 for member in found.members), default=0)
     but = f", except for at least {plural(lost, 'chunk')} lost on all members (see `raftfs doctor`)" if lost else ""
@@ -225,7 +231,7 @@ def settings(
     Overwritten and deleted versions are kept for history_age_s seconds, up to history_versions versions per file.
     """
     updates = dict(map(_parse_setting, changes or []))
-    found = connection.run(
+    found = connection.run_with_client(
         lambda client: client.cluster_configure(updates) if updates else client.cluster_settings()
     ).model_dump()
     output.result(found, *(f"{name}={value}" for name, value in found.items()))
@@ -238,7 +244,7 @@ def _parse_setting(text: str) -> tuple[str, int | None]:
     return name, int(value) if value else None
 
 
-class _WaitPrinter:
+class _WaitReasonPrinter:
     """Prints why a command is waiting, throttled to a readable rate."""
 
     def __init__(self) -> None:
@@ -256,7 +262,7 @@ def _add_and_await_voter(change: Callable[[AsyncClient], Awaitable[Member]], wai
     async def work(client: AsyncClient) -> Member:
         deadline, last_line = WaitDeadline(), ""
         member = await change(client)
-        line = _progress_text(member)
+        line = _catch_up_progress_text(member)
         while wait and member.role == "learner":
             if line != last_line:
                 output.say(line)
@@ -270,15 +276,15 @@ def _add_and_await_voter(change: Callable[[AsyncClient], Awaitable[Member]], wai
             if member.id not in found:
                 raise NotFound(f"{member.id} was removed from the cluster while it was catching up")
             member = found[member.id]
-            line = _progress_text(member)
+            line = _catch_up_progress_text(member)
         return member
 
-    member = connection.run(work)
+    member = connection.run_with_client(work)
     later = ", becomes a voter when it has caught up" if member.role == "learner" else ""
     output.result(member, f"{member.id}: {member.role}{later}")
 
 
-def _progress_text(member: Member) -> str:
+def _catch_up_progress_text(member: Member) -> str:
     if not member.reachable:
         reason = f" ({member.refused})" if member.refused else ""
         return f"{member.id}: waiting for its node at {member.peer}{reason}"
@@ -298,7 +304,7 @@ def _status_lines(found: ClusterStatus) -> list[str]:
             "rejoining" if member.rejoining else member.role,
             "yes" if member.reachable else "NO",
             *("-" if value is None else value for value in (member.applied_index, member.lag, member.missing_chunks)),
-            _format_range(member.formats),
+            _supported_formats_text(member.formats),
             member.url,
             member.peer,
         )
@@ -308,7 +314,7 @@ def _status_lines(found: ClusterStatus) -> list[str]:
         f"cluster {found.cluster_id}: leader {leader}, term {found.term}, revision {found.revision}, "
         f"format {'-' if found.format is None else found.format}, quorum {health}"
         + (f", identity {found.identity}" if found.identity else ""),
-        *output.columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
+        *output.align_columns([_STATUS_HEADINGS, *rows], right=[3, 4, 5]),
         *_problem_lines(found),
     ]
 
@@ -332,7 +338,8 @@ def _problem_lines(found: ClusterStatus) -> list[str]:
             if m.differs
         ),
         *(
-            f"the clock of {m.id} is {_hms(m.clock_ahead_ms)} {'ahead of' if m.clock_ahead_ms > 0 else 'behind'} the "
+            f"the clock of {m.id} is {_format_h_mm_ss(m.clock_ahead_ms)} "
+            f"{'ahead of' if m.clock_ahead_ms > 0 else 'behind'} the "
             "cluster's time"
             for m in found.members
             if m.clock_ahead_ms is not None and abs(m.clock_ahead_ms) > limits.CLOCK_WRONG_MS
@@ -357,7 +364,10 @@ def _problem_lines(found: ClusterStatus) -> list[str]:
             if m.lost_chunks
         ),
         *(
-            [f"stored timestamps are {_hms(found.time_ahead_ms)} ahead of the members' clocks: expiry is paused"]
+            [
+                f"stored timestamps are {_format_h_mm_ss(found.time_ahead_ms)} ahead of the members' "
+                "clocks: expiry is paused"
+            ]
             if found.time_ahead_ms
             else []
         ),
@@ -385,7 +395,7 @@ def _placement_lines(found: PlacementReport) -> list[str]:
     lines = [
         f"large files are stored on {where}: {output.human_bytes(found.used_bytes)} used, capacity "
         f"{size(found.capacity_bytes)}",
-        *output.columns([head, *rows], right=[*range(1, len(head) - 1)]),
+        *output.align_columns([head, *rows], right=[*range(1, len(head) - 1)]),
     ]
     if plan is not None:
         lines.append(
@@ -402,11 +412,11 @@ def _placement_lines(found: PlacementReport) -> list[str]:
     return lines
 
 
-def _hms(ms: int) -> str:
+def _format_h_mm_ss(ms: int) -> str:
     return str(timedelta(seconds=abs(ms) // 1000))
 
 
-def _format_range(supported: FormatRange | None) -> str:
+def _supported_formats_text(supported: FormatRange | None) -> str:
     if supported is None:
         return "-"
     return str(supported.max) if supported.min == supported.max else f"{supported.min}-{supported.max}"

@@ -32,7 +32,7 @@ def doctor(
     """
     local = [] if config is None else _check_local_node_config(config)
     try:
-        found = connection.run(lambda client: _diagnose(client, local))
+        found = connection.run_with_client(lambda client: _diagnose(client, local))
     except (Unavailable, DeadlineExceeded):
         for line in (line for finding in local for line in _finding_lines(finding)):  # may explain the outage
             output.say(line)

@@ -36,11 +36,11 @@ _OPTIONS_BY_MODE: Final = {
 """For each option that selects a mode, the options allowed with it (besides the connection options)."""
 
 
-def _text(*names: str, metavar: str, help: str) -> Any:
+def _text_option(*names: str, metavar: str, help: str) -> Any:
     return typer.Option(*names, metavar=metavar, help=help, show_default=False)
 
 
-def _flag(name: str, help: str) -> Any:
+def _flag_option(name: str, help: str) -> Any:
     return typer.Option(name, help=help)
 
 
@@ -50,22 +50,31 @@ def follow(
         list[str] | None, typer.Argument(metavar="[PATH]...", help="Paths to replicate. Default: /.")
     ] = None,
     source: Annotated[
-        str | None, _text("--from", metavar="URL", help="The source cluster. Default: as for --endpoint.")
+        str | None, _text_option("--from", metavar="URL", help="The source cluster. Default: as for --endpoint.")
     ] = None,
-    to: Annotated[str | None, _text("--to", metavar="URL", help="The standby cluster, or s3://BUCKET/PREFIX.")] = None,
-    to_token: Annotated[str | None, _text(metavar="TOKEN", help="Access token for the target, or @FILE.")] = None,
-    to_ca: Annotated[str | None, _text(metavar="FILE", help="CA certificate of the target. Default: --ca.")] = None,
-    to_cert: Annotated[str | None, _text(metavar="FILE", help="Client certificate for the target.")] = None,
-    to_key: Annotated[str | None, _text(metavar="FILE", help="Private key for --to-cert.")] = None,
+    to: Annotated[
+        str | None, _text_option("--to", metavar="URL", help="The standby cluster, or s3://BUCKET/PREFIX.")
+    ] = None,
+    to_token: Annotated[
+        str | None, _text_option(metavar="TOKEN", help="Access token for the target, or @FILE.")
+    ] = None,
+    to_ca: Annotated[
+        str | None, _text_option(metavar="FILE", help="CA certificate of the target. Default: --ca.")
+    ] = None,
+    to_cert: Annotated[str | None, _text_option(metavar="FILE", help="Client certificate for the target.")] = None,
+    to_key: Annotated[str | None, _text_option(metavar="FILE", help="Private key for --to-cert.")] = None,
     rate: Annotated[
         list[str] | None,
-        _text(metavar="[TIMES=]SIZE", help="Bandwidth limit in bytes per second: 50M, or 08:00-18:00=5M. Repeatable."),
+        _text_option(
+            metavar="[TIMES=]SIZE", help="Bandwidth limit in bytes per second: 50M, or 08:00-18:00=5M. Repeatable."
+        ),
     ] = None,
     jobs: Annotated[
         int, typer.Option(min=1, max=limits.CLIENT_TRANSFERS_AT_ONCE_MAX, help="Number of parallel transfers.")
     ] = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     extras: Annotated[
-        list[str] | None, _text("--with", metavar="KIND", help="Also replicate tokens, quotas or settings. Repeatable.")
+        list[str] | None,
+        _text_option("--with", metavar="KIND", help="Also replicate tokens, quotas or settings. Repeatable."),
     ] = None,
     once: Annotated[bool, typer.Option("--once", help="Exit once the target has caught up with the source.")] = False,
     compare: Annotated[
@@ -78,17 +87,23 @@ def follow(
     back: Annotated[
         bool, typer.Option("--back", help="Fail back: make the old source a standby of the promoted cluster.")
     ] = False,
-    force: Annotated[bool, _flag("--force", "With --back: accept a cluster that was not the original source.")] = False,
-    change_paths: Annotated[bool, _flag("--change-paths", "Change the replicated paths to those given.")] = False,
+    force: Annotated[
+        bool, _flag_option("--force", "With --back: accept a cluster that was not the original source.")
+    ] = False,
+    change_paths: Annotated[
+        bool, _flag_option("--change-paths", "Change the replicated paths to those given.")
+    ] = False,
     reseed: Annotated[
-        bool, _flag("--reseed", "Replace all files on the target with a fresh copy of the source.")
+        bool, _flag_option("--reseed", "Replace all files on the target with a fresh copy of the source.")
     ] = False,
     delete_before: Annotated[
-        bool, _flag("--delete-before", "Apply deletions first, to free space on a full target.")
+        bool, _flag_option("--delete-before", "Apply deletions first, to free space on a full target.")
     ] = False,
-    detach: Annotated[bool, _flag("--detach", "Stop replication permanently, leaving both clusters writable.")] = False,
+    detach: Annotated[
+        bool, _flag_option("--detach", "Stop replication permanently, leaving both clusters writable.")
+    ] = False,
     forget: Annotated[
-        str | None, _text(metavar="NAME", help="Remove a retired target from the source's status and metrics.")
+        str | None, _text_option(metavar="NAME", help="Remove a retired target from the source's status and metrics.")
     ] = None,
 ) -> None:
     """Replicate a cluster asynchronously to a standby cluster or an S3 bucket.
@@ -105,21 +120,23 @@ def follow(
     given |= {"--compare": compare, "--status": status, "--promote": promote, "--back": back, "--forget": forget}
     given |= {"--force": force, "--detach": detach}
     given |= {"--change-paths": change_paths, "--reseed": reseed, "--delete-before": delete_before}
-    mode = _choose_mode({name for name, value in given.items() if value})
+    mode = _selected_mode_option({name for name, value in given.items() if value})
     if source is not None:
         connection.set_endpoints([source])
     kinds = [kind.strip() for text in extras for kind in text.split(",")] if extras else None if back else []
     how: dict[str, Any] = {"jobs": jobs, "extras": kinds, "compare": compare, "once": once}
     how |= {"change_paths": change_paths, "reseed": reseed, "delete_before": delete_before, "rates": rate or ()}
     secrets = {"token": to_token, "ca": to_ca, "cert": to_cert, "key": to_key}
-    connection.run(partial(_run_mode, mode=mode, given=given, secrets=secrets, how=how), show_hint=False)
+    connection.run_with_client(
+        partial(_run_follow_mode, mode=mode, given=given, secrets=secrets, how=how), show_hint=False
+    )
 
 
-async def _run_mode(
+async def _run_follow_mode(
     client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
 ) -> None:
-    """Run ``mode`` (see ``_choose_mode``). ``given`` has all options, ``secrets`` the target's credentials, and ``how``
-    the keyword arguments that control the replication."""
+    """Run ``mode`` (see ``_selected_mode_option``). ``given`` has all options, ``secrets`` the target's credentials,
+    and ``how`` the keyword arguments that control the replication."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
     logging.getLogger("raftfs.follow").setLevel(logging.INFO)
     to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
@@ -132,12 +149,12 @@ async def _run_mode(
         unsupported |= {"--promote with --from": given["--promote"] and has_source}
         if names := [name for name, value in unsupported.items() if value]:
             raise typer.BadParameter(f"a bucket target does not support {', '.join(names)}")
-        return await _run_bucket_mode(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
+        return await _run_with_bucket_target(client, to, secrets["ca"], mode, paths, how, has_source=has_source)
     async with _target_client(client, to, **secrets) as target:
         return await _ClusterPair(client, target, has_source).run_mode(mode, paths, how, force=given["--force"])
 
 
-def _choose_mode(given: set[str]) -> str | None:
+def _selected_mode_option(given: set[str]) -> str | None:
     """Return the option that selects the mode, or None for normal replication. Raises BadParameter."""
     mode = next((name for name in _OPTIONS_BY_MODE if name in given), None)
     if mode is not None and (others := given - {mode} - _OPTIONS_BY_MODE[mode]):
@@ -151,10 +168,10 @@ def _choose_mode(given: set[str]) -> str | None:
 
 def _target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
     """Return a client for the target. The source's token and certificate are never sent to the target."""
-    from raftfs.client.options import create_ignoring_env, resolve_endpoints
+    from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
     options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
-    return create_ignoring_env(type(source), options)
+    return create_client_ignoring_env(type(source), options)
 
 
 @dataclass
@@ -175,11 +192,11 @@ class _ClusterPair:
         if mode == "--detach":
             marker = await following.detach(self.target, self.source if self.has_source else None)
             lines = [] if self.has_source else ["if the source is still running, repeat this command with --from"]
-            return _show_state(marker, await self._failed_paths(), *lines)
+            return _show_standby_state(marker, await self._failed_paths(), *lines)
         if mode == "--back":
             paths = await following.fail_back(self.source, self.target, force=force)
         marker = await following.follow(self.source, self.target, paths, **how)
-        _show_state(marker, failures := await self._failed_paths())
+        _show_standby_state(marker, failures := await self._failed_paths())
         if failures and how["once"]:
             raise typer.Exit(exit_codes.FAILURE)
         return None
@@ -201,10 +218,10 @@ class _ClusterPair:
             lag.failed_files = sum(one.files for one in status.failures or ())
             lines = [f"replication lag: {_describe_lag(lag)}"]
         else:
-            lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {_describe_report(lag)}"]
+            lines = [] if lag is None else [f"last report, {age_s:.0f} s ago: {_describe_lag_report(lag)}"]
         if age_s is not None and age_s > 6 * limits.LAG_REPORT_S:
             lines.append(f"NO replicator has reached both clusters for {age_s:.0f} s")
-        _show_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
+        _show_standby_state(marker, status.failures or [], *lines, lag=lag, report_age_s=age_s)
 
     async def _promote(self, jobs: int) -> None:
         from raftfs.follow import promote, read_status, switch_over
@@ -212,14 +229,16 @@ class _ClusterPair:
         if self.has_source:
             marker = await switch_over(self.source, self.target, jobs=jobs)
             line = f"the cluster {marker.source} is now read-only; use --back to make it a standby"
-            return _show_state(marker, await self._failed_paths(), line)
+            return _show_standby_state(marker, await self._failed_paths(), line)
         lag, age_s = _reported_lag_and_age_s(await read_status(self.target))
         when = output.local_time(round((time.time() - (age_s or 0)) * 1000))
-        lines = [] if lag is None else [f"last report, at {when}: {_describe_report(lag)}"]
-        return _show_state(await promote(self.target), await self._failed_paths(), *lines, lag=lag, report_age_s=age_s)
+        lines = [] if lag is None else [f"last report, at {when}: {_describe_lag_report(lag)}"]
+        return _show_standby_state(
+            await promote(self.target), await self._failed_paths(), *lines, lag=lag, report_age_s=age_s
+        )
 
 
-async def _run_bucket_mode(
+async def _run_with_bucket_target(
     source: AsyncClient, url: str, ca: str | None, mode: str | None, paths: list[str], how: dict[str, Any], *,
     has_source: bool,
 ) -> None:  # fmt: skip
@@ -244,7 +263,7 @@ async def _run_bucket_mode(
     if lag is not None:
         lag.failed_files = sum(one.files for one in failures)
         lines = [f"replication lag: {_describe_lag(lag)}"]
-    _show_state(record.marker, failures, *lines, lag=lag)
+    _show_standby_state(record.marker, failures, *lines, lag=lag)
     if mode not in ("--status", "--promote", "--detach") and record.left_out:
         raise typer.Exit(exit_codes.FAILURE)
 
@@ -257,7 +276,8 @@ async def _show_lag_reports(source: AsyncClient, forget: str | None) -> None:
         await forget_target(source, forget)
     status = await read_status(source)
     lines = [
-        f"{one.target} replicates from {one.source}; last report, {one.age_s:.0f} s ago: {_describe_report(one.lag)}"
+        f"{one.target} replicates from {one.source}; last report, {one.age_s:.0f} s ago: "
+        f"{_describe_lag_report(one.lag)}"
         for one in status.lags
     ]
     output.result({"lags": status.lags}, *lines or [f"no replicator is reporting to the cluster {status.cluster_id}"])
@@ -279,7 +299,7 @@ def _parse_rate(text: str) -> Rate:
     return Rate(size, datetime.time(first, minute), datetime.time(last % 24, last_minute))
 
 
-def _describe_report(lag: Lag) -> str:
+def _describe_lag_report(lag: Lag) -> str:
     if lag.is_diverged:
         return (
             "replication STOPPED: the source has lost changes. Run --status with --from and --to to see the next steps"
@@ -301,7 +321,7 @@ def _describe_failure(failure: FailedPath) -> str:
     return f"NOT replicated: {what}: {failure.reason}"
 
 
-def _show_state(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
+def _show_standby_state(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
     """Print a standby marker and the skipped files. ``more`` adds lines of text, and ``fields`` adds JSON fields."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
     role = f"is promoted; it used to replicate {what}" if marker.is_promoted else f"replicates {what}"

@@ -69,7 +69,7 @@ def fsck(
 
 
 def _check_cluster() -> None:
-    reports = connection.run(_scrub_members)
+    reports = connection.run_with_client(_scrub_members)
     output.result({"members": reports}, *(line for report in reports for line in _scrub_report_lines(report)))
     if any(report.lost_chunks or _count_unrepaired(report) for report in reports):
         raise typer.Exit(exit_codes.CORRUPT_DATA)
@@ -81,9 +81,11 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
     """Have every member verify all its data, then allow a limited time for repairs."""
     deadline, last_line, polls_left = WaitDeadline(), "", round(limits.FSCK_REPAIR_S_MAX / limits.FSCK_POLL_S)
     reports = await client.cluster_scrub(start=True)
-    while any(report.running for report in reports) or (polls_left > 0 and any(map(_may_still_change, reports))):
+    while any(report.running for report in reports) or (
+        polls_left > 0 and any(map(_is_scrub_result_provisional, reports))
+    ):
         polls_left -= not any(report.running for report in reports)
-        awaited = ", ".join(report.id for report in reports if report.running or _may_still_change(report))
+        awaited = ", ".join(report.id for report in reports if report.running or _is_scrub_result_provisional(report))
         read = [report.bytes for report in reports]
         await deadline.sleep(limits.FSCK_POLL_S, read, f"verification of the data on {awaited}")
         failure = ""
@@ -99,7 +101,7 @@ async def _scrub_members(client: AsyncClient) -> list[ScrubReport]:
     return reports
 
 
-def _may_still_change(report: ScrubReport) -> bool:
+def _is_scrub_result_provisional(report: ScrubReport) -> bool:
     """True if repairs are pending or the member is unreachable, as it is while restarting with a new database."""
     return not report.reachable or _count_unrepaired(report) > report.lost_chunks + report.lost_contents
 

@@ -69,14 +69,14 @@ def recover(
         if found.pending is not None:
             _resume_recovery(found, found.pending, dry_run)
             return
-        others = [*map(_load_survey, compare or [])]
+        others = [*map(_load_recovery_survey, compare or [])]
         survey = found.survey(read_chunks=verify, others=others)
         surveys = [survey, *others]
         if not json:
             output.emit(*_survey_lines(survey, found.last_recovery))
         best = choose(surveys)
         if not json:
-            output.emit(*_comparison_lines(surveys, best))
+            output.emit(*_node_comparison_lines(surveys, best))
         if dry_run:
             if json:
                 seen = msgspec.to_builtins(survey)
@@ -116,7 +116,7 @@ def resolve_data_dir(config: Path | None, data_dir: Path | None) -> tuple[Path, 
     return values.data_dir, values
 
 
-def _load_survey(path: Path) -> Survey:
+def _load_recovery_survey(path: Path) -> Survey:
     from raftfs.server.offline.recovery import Survey
 
     try:
@@ -213,7 +213,7 @@ def _survey_lines(survey: Survey, last: Recovery | None) -> list[str]:
         lines.append(
             f"CAUTION: {survey.id} had been removed from the cluster. It is missing all writes since its removal"
         )
-    return [*lines, *_uncommitted_lines(survey), *_loss_lines(survey), *_caution_lines(survey)]
+    return [*lines, *_uncommitted_lines(survey), *_loss_lines(survey), *_recovery_warning_lines(survey)]
 
 
 def _uncommitted_lines(survey: Survey) -> list[str]:
@@ -249,22 +249,24 @@ def _describe_lost_file(one: Lost) -> str:
     return f"{one.path}  {plural(one.size, 'byte')}{at}: {plural(one.missing_bytes, 'byte')} missing"
 
 
-def _caution_lines(survey: Survey) -> list[str]:
+def _recovery_warning_lines(survey: Survey) -> list[str]:
     return [
         "unknown: this node cannot detect writes that the other members acknowledged after its last log entry. "
         f"If it was partitioned or stopped before the others failed, all writes after {_utc_str(survey.last_entry_ms)} "
         "are lost",
-        f"(last term, last index) of this node: {survey.log_rank}. If several members survived, use --compare to "
+        f"(last term, last index) of this node: {survey.last_term_and_index}. If several members "
+        "survived, use --compare to "
         "choose one: "
         "the node with the highest values may be missing entries that another knows to be committed",
     ]
 
 
-def _comparison_lines(surveys: Sequence[Survey], best: Survey) -> list[str]:
+def _node_comparison_lines(surveys: Sequence[Survey], best: Survey) -> list[str]:
     if len(surveys) == 1:
         return []
     shown = ", ".join(
-        f"{s.id} {s.log_rank}, applied {s.applied_index}, missing {plural(s.missing_bytes, 'byte')}" for s in surveys
+        f"{s.id} {s.last_term_and_index}, applied {s.applied_index}, missing {plural(s.missing_bytes, 'byte')}"
+        for s in surveys
     )
     return [f"survivors, by (last term, last index): {shown}. Recover {best.id}"]
 

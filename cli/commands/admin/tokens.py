@@ -85,7 +85,7 @@ def create(
         )
         return created, await _has_access_control(client)
 
-    token, has_auth = connection.run(work)
+    token, has_auth = connection.run_with_client(work)
     where = {} if certificate else {"secret" if s3 else "token": token} if file is None else {"file": str(file)}
     shown = f"authorized client certificates for {name}" if file is None else f"created token {name} (saved in {file})"
     if token is not None and file is None:
@@ -102,7 +102,7 @@ def list_tokens() -> None:
     async def work(client: AsyncClient) -> tuple[list[TokenEntry], bool]:
         return await client.token_list(), await _has_access_control(client)
 
-    found, has_auth = connection.run(work)
+    found, has_auth = connection.run_with_client(work)
     rows = [
         (
             one.name,
@@ -115,7 +115,7 @@ def list_tokens() -> None:
         for one in found
     ]
     headings = ("NAME", "TYPE", "PERMISSIONS", "CREATED", "EXPIRES", "REQUESTS/S")
-    output.result(found, *output.columns([headings, *rows], right=[5]))
+    output.result(found, *output.align_columns([headings, *rows], right=[5]))
     _warn_if_auth_disabled(has_auth)
 
 
@@ -136,13 +136,15 @@ def revoke(
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
     works after the token has been revoked."""
     should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
-    has_auth = connection.run(_has_access_control)  # checked first, because the caller may revoke its own token
+    has_auth = connection.run_with_client(
+        _has_access_control
+    )  # checked first, because the caller may revoke its own token
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
-        found = connection.run(partial(_find_shares, name))
+        found = connection.run_with_client(partial(_find_shares, name))
         with_shares = bool(shares) or (should_prompt and bool(found) and _confirm_revoking_shares(name, found))
-        connection.run(partial(_revoke, name, with_shares))
+        connection.run_with_client(partial(_revoke, name, with_shares))
         revoked[name], kept[name] = (found, []) if with_shares else ([], found)
     fields = {
         "revoked": names,
@@ -151,12 +153,16 @@ def revoke(
     }
     output.result(
         fields,
-        *(f"{name}: revoked" + (f", with {_shares_text(found)}" if found else "") for name, found in revoked.items()),
+        *(
+            f"{name}: revoked" + (f", with {_share_count_text(found)}" if found else "")
+            for name, found in revoked.items()
+        ),
     )
     for name, found in kept.items():
         if found and shares is None and not output.is_json_mode():
             output.say(
-                f"raftfs: {_shares_text(found)} created by {name} can still be used. If the token was stolen, run: "
+                f"raftfs: {_share_count_text(found)} created by {name} can still be used. If the "
+                "token was stolen, run: "
                 f"raftfs token revoke --shares {name}"
             )
     _warn_if_auth_disabled(has_auth)
@@ -173,15 +179,15 @@ async def _revoke(name: str, with_shares: bool, client: AsyncClient) -> None:
 
 
 def _confirm_revoking_shares(name: str, found: list[ShareEntry]) -> bool:
-    output.say(f"{name} created {_shares_text(found)}:")
-    for line in output.columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN_MAX]]):
+    output.say(f"{name} created {_share_count_text(found)}:")
+    for line in output.align_columns([(f"  {one.name}", one.type, one.path) for one in found[:_SHARES_SHOWN_MAX]]):
         output.say(line)
     if len(found) > _SHARES_SHOWN_MAX:
         output.say(f"  and {len(found) - _SHARES_SHOWN_MAX:,} more")
     return typer.confirm("Revoke the shares too? Do so if the token was stolen", err=True)
 
 
-def _shares_text(shares: list[ShareEntry]) -> str:
+def _share_count_text(shares: list[ShareEntry]) -> str:
     return "1 share" if len(shares) == 1 else f"{len(shares):,} shares"
 
 
@@ -189,7 +195,7 @@ def _shares_text(shares: list[ShareEntry]) -> str:
 @connection.with_client_options
 def whoami() -> None:
     """Show your authenticated name and your permissions."""
-    found = connection.run(lambda client: client.whoami())
+    found = connection.run_with_client(lambda client: client.whoami())
     output.result(found, f"{found.name or 'anonymous (access control is disabled)'}: {_grants_text(found)}")
 
 

@@ -50,13 +50,13 @@ def tx(
     async def commit(client: AsyncClient) -> TransactionResult:
         return await client.commit(Transaction(request))
 
-    done = connection.run(commit)
+    done = connection.run_with_client(commit)
     output.result(done, f"committed at revision {done.revision}")
 
 
 @connection.with_client_options
 def meta(
-    path: Annotated[str, store_paths.argument(help="A file or directory.")],
+    path: Annotated[str, store_paths.path_argument(help="A file or directory.")],
     changes: Annotated[
         list[str] | None,
         typer.Argument(metavar="[KEY=VALUE...]", help="Keys to set; KEY= deletes a key. Other keys are unchanged."),
@@ -73,7 +73,7 @@ def meta(
         if not key or not equals:
             raise InvalidRequest(f"{change!r} is not of the form KEY=VALUE")
         updates[key] = value or None
-    entry = connection.run(
+    entry = connection.run_with_client(
         lambda client: client.set_metadata(path, updates, content_type=content_type, if_match=if_match)
     )
     output.result(entry, *(f"{key}={value}" for key, value in sorted(entry.metadata.items())))
@@ -81,7 +81,7 @@ def meta(
 
 @connection.with_client_options
 def quota(
-    path: Annotated[str, store_paths.argument(help="A directory.")] = "/",
+    path: Annotated[str, store_paths.path_argument(help="A directory.")] = "/",
     files: Annotated[
         str | None, typer.Option(metavar="N", help="Maximum number of files in the directory tree, or `none`.")
     ] = None,
@@ -95,7 +95,7 @@ def quota(
     if all_:
         if (path, files, size) != ("/", None, None):
             raise InvalidRequest("--all lists all quotas and cannot be combined with a path, --files or --bytes")
-        _print_quotas(connection.run(lambda client: client.quota_list()))
+        _print_quotas(connection.run_with_client(lambda client: client.quota_list()))
         return
     updates = {
         name: _parse_limit(text) for name, text in (("files_max", files), ("bytes_max", size)) if text is not None
@@ -107,10 +107,10 @@ def quota(
             return found
         return await client.set_quota(path, **{"files_max": found.files_max, "bytes_max": found.bytes_max, **updates})
 
-    found = connection.run(change)
+    found = connection.run_with_client(change)
     rows = [("files", found.files, found.files_max), ("bytes", found.bytes, found.bytes_max)]
     shown = [(what, there, "(no limit)" if most is None else f"of {most}") for what, there, most in rows]
-    output.result(found, *output.columns(shown, right=[1]))
+    output.result(found, *output.align_columns(shown, right=[1]))
 
 
 def _limit_text(limit: int | None) -> int | str:
@@ -119,7 +119,9 @@ def _limit_text(limit: int | None) -> int | str:
 
 def _print_quotas(quotas: list[Quota]) -> None:
     rows = [(one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max), one.path) for one in quotas]
-    output.result({"quotas": quotas}, *output.table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4)))
+    output.result(
+        {"quotas": quotas}, *output.format_table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4))
+    )
 
 
 def _parse_limit(text: str) -> int | None:

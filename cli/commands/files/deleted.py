@@ -37,7 +37,7 @@ def show_deleted(path: str, glob: str | None, *, human: bool, null: bool) -> Non
         elif not is_first:
             output.say("to restore an entry, run `raftfs undelete PATH`")
 
-    connection.run(show)
+    connection.run_with_client(show)
 
 
 def _table_lines(found: list[Version], *, human: bool) -> list[str]:
@@ -50,4 +50,4 @@ def _table_lines(found: list[Version], *, human: bool) -> list[str]:
         )
         for one in found
     ]
-    return output.table(_HEADINGS, rows, right=[1, 2])
+    return output.format_table(_HEADINGS, rows, right=[1, 2])

@@ -57,7 +57,7 @@ def diff(
         raise InvalidRequest(f"--revision and --at require OLD to be in the store, but {old} is a local path")
 
     async def compare(client: AsyncClient) -> bool:
-        revision = await revisions.resolve(client, since, at)
+        revision = await revisions.resolve_revision(client, since, at)
         if new is None and await _is_or_was_directory(client, sides[0].path, revision):
             if revision is None:
                 raise InvalidRequest(
@@ -76,7 +76,7 @@ def diff(
             )
         return await _compare_trees(client, *sides)
 
-    if not connection.run(compare):
+    if not connection.run_with_client(compare):
         raise typer.Exit(_EXIT_DIFFERENT)
 
 

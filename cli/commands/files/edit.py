@@ -37,7 +37,7 @@ class UnsavedEdit(RaftfsError):
 
 
 @connection.with_client_options
-def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not exist, it is created.")]) -> None:
+def edit(path: Annotated[str, store_paths.path_argument(help="A file. If it does not exist, it is created.")]) -> None:
     """Edit a file with $VISUAL, $EDITOR or vi.
 
     The file is saved only if no other client has changed it in the meantime. If saving fails, your edits are kept in a
@@ -46,7 +46,7 @@ def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not 
     name = paths.normalize(path)
     copy = local_path(_create_edit_directory(), paths.split(name)[1] or "root")
     try:
-        before = connection.run(lambda client: _download_for_edit(client, name, copy))
+        before = connection.run_with_client(lambda client: _download_for_edit(client, name, copy))
     except BaseException:
         _remove_edit_directory(copy)
         raise
@@ -55,15 +55,17 @@ def edit(path: Annotated[str, store_paths.argument(help="A file. If it does not 
     new = copy.read_bytes() if copy.exists() else old
     if new == old and (before is not None or not new):
         if time.monotonic() - started_s < _EDITOR_RUN_S_MIN:
-            output.say(f"no changes. If the editor is still open, save the file there, then {_put_hint(copy, name)}")
+            output.say(
+                f"no changes. If the editor is still open, save the file there, then {_manual_upload_hint(copy, name)}"
+            )
         else:
             _remove_edit_directory(copy)
             output.say("no changes")
         return
     try:
-        entry = connection.run(lambda client: _upload_if_unchanged(client, name, new, before))
+        entry = connection.run_with_client(lambda client: _upload_if_unchanged(client, name, new, before))
     except (Exception, KeyboardInterrupt) as error:
-        advice = f"your edits are in {copy}; {_put_hint(copy, name)}"
+        advice = f"your edits are in {copy}; {_manual_upload_hint(copy, name)}"
         if not isinstance(error, RaftfsError):
             raise UnsavedEdit(f"{name} was not saved ({str(error) or 'interrupted'}): {advice}") from error
         error.detail = f"{name} was not saved: {error.detail}; {advice}"
@@ -121,7 +123,7 @@ async def _upload_if_unchanged(client: AsyncClient, path: str, data: bytes, befo
     return await client.write(path, data, **condition)
 
 
-def _put_hint(copy: Path, path: str) -> str:
+def _manual_upload_hint(copy: Path, path: str) -> str:
     return f"run `raftfs put {shlex.quote(str(copy))} {shlex.quote(path)}` to overwrite the stored file"
 
 

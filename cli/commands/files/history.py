@@ -23,7 +23,7 @@ Name = Annotated[str, typer.Argument(metavar="NAME", help="Name of the snapshot.
 
 @connection.with_client_options
 def history(
-    path: Annotated[str, store_paths.argument(help="A file or directory, which may have been deleted.")],
+    path: Annotated[str, store_paths.path_argument(help="A file or directory, which may have been deleted.")],
     limit: Annotated[int, typer.Option(min=1, max=PAGE_ENTRIES_MAX, help="Maximum number of versions.")] = 100,
     before: Annotated[
         int | None, typer.Option(metavar="REVISION", help="Show only versions before this revision.")
@@ -57,15 +57,17 @@ def history(
         return
 
     async def fetch_versions(client: AsyncClient) -> VersionList:
-        revision = await revisions.resolve(client, None, at)
+        revision = await revisions.resolve_revision(client, None, at)
         end = before if revision is None else revision + 1
         return await client.history(path, limit=limit, before=end)
 
-    found = connection.run(fetch_versions)
+    found = connection.run_with_client(fetch_versions)
     if not found.versions and found.next is None and before is None:
         raise NotFound(f"no history for {path}: the path never existed, or its history has expired")
-    rows = [(one.at, one.size, output.recorded_time(one.modified_ms), _version_end_text(one)) for one in found.versions]
-    output.result(found, *output.table(("REVISION", "SIZE", "MODIFIED", "UNTIL"), rows, right=[0, 1]))
+    rows = [
+        (one.at, one.size, output.local_time_or_dash(one.modified_ms), _version_end_text(one)) for one in found.versions
+    ]
+    output.result(found, *output.format_table(("REVISION", "SIZE", "MODIFIED", "UNTIL"), rows, right=[0, 1]))
     if found.next is not None and not output.is_json_mode():
         output.say(f"to see older versions, add --before {found.next}")
 
@@ -78,7 +80,7 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool
             exact = revision
         return await client.forget(path, exact, as_replicator=as_replicator)
 
-    done = connection.run(forget)
+    done = connection.run_with_client(forget)
     if not done.versions:
         raise NotFound(f"the history has no version of {path} at revision {revision}")
     output.result(
@@ -88,7 +90,7 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool
     )
     if wait:
         # An empty ``detail`` means that no snapshot contains this version.
-        connection.run(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
+        connection.run_with_client(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
         if not output.is_json_mode():
             output.say("erased from all members")
 
@@ -101,9 +103,10 @@ def _version_end_text(version: Version) -> str:
 
 @connection.with_client_options
 def undelete(
-    path: Annotated[str, store_paths.argument(help="The file or directory to restore.")],
+    path: Annotated[str, store_paths.path_argument(help="The file or directory to restore.")],
     target: Annotated[
-        str | None, store_paths.argument(metavar="DST", help="Restore it to this path. Default: its original path.")
+        str | None,
+        store_paths.path_argument(metavar="DST", help="Restore it to this path. Default: its original path."),
     ] = None,
     revision: Annotated[
         str | None,
@@ -122,10 +125,10 @@ def undelete(
     """
 
     async def restore(client: AsyncClient) -> Entry:
-        chosen = await revisions.resolve(client, revision, at)
+        chosen = await revisions.resolve_revision(client, revision, at)
         return await client.undelete(path, target, revision=chosen, replace=replace, parents=True)
 
-    entry = connection.run(restore)
+    entry = connection.run_with_client(restore)
     output.result(entry, f"restored {entry.path}")
 
 
@@ -149,17 +152,17 @@ def create(
     """Create a snapshot of the whole file tree. To read from it, pass its name to --at or --revision."""
 
     async def take(client: AsyncClient) -> SnapshotEntry:
-        chosen = await revisions.resolve(client, revision, at)
+        chosen = await revisions.resolve_revision(client, revision, at)
         return await client.snapshot_create(name, revision=chosen, expires_s=expires)
 
-    _show_snapshots([connection.run(take)])
+    _show_snapshots([connection.run_with_client(take)])
 
 
 @snapshot_app.command("list")
 @connection.with_client_options
 def list_() -> None:
     """List all snapshots with their revisions."""
-    _show_snapshots(connection.run(lambda client: client.snapshot_list()))
+    _show_snapshots(connection.run_with_client(lambda client: client.snapshot_list()))
 
 
 def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
@@ -167,12 +170,14 @@ def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
         (one.name, one.revision, output.local_time(one.created_ms), output.local_time(one.expires_ms))
         for one in snapshots
     ]
-    output.result({"snapshots": snapshots}, *output.table(("NAME", "REVISION", "CREATED", "EXPIRES"), rows, right=[1]))
+    output.result(
+        {"snapshots": snapshots}, *output.format_table(("NAME", "REVISION", "CREATED", "EXPIRES"), rows, right=[1])
+    )
 
 
 @snapshot_app.command()
 @connection.with_client_options
 def delete(name: Name) -> None:
     """Delete a snapshot. Versions that were kept only for this snapshot then expire under the history settings."""
-    connection.run(lambda client: client.snapshot_delete(name))
+    connection.run_with_client(lambda client: client.snapshot_delete(name))
     output.result({"deleted": name}, f"deleted snapshot {name}")

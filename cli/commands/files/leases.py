@@ -68,7 +68,7 @@ def run(
         async with client.lease(name, ttl_s=ttl, timeout=wait) as lease:
             return await _run_under_lease(lease, command)
 
-    raise typer.Exit(connection.run(hold))
+    raise typer.Exit(connection.run_with_client(hold))
 
 
 async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
@@ -106,19 +106,21 @@ async def _run_under_lease(lease: AsyncLease, command: list[str]) -> int:
 @connection.with_client_options
 def list_() -> None:
     """List all leases with their fencing tokens and holders."""
-    found = connection.run(lambda client: client.lease_list())
+    found = connection.run_with_client(lambda client: client.lease_list())
     rows = [
         (one.name, one.token, one.holder, output.local_time(one.acquired_ms), output.local_time(one.expires_ms))
         for one in found
     ]
-    output.result({"leases": found}, *output.table(("NAME", "TOKEN", "HOLDER", "ACQUIRED", "EXPIRES"), rows, right=[1]))
+    output.result(
+        {"leases": found}, *output.format_table(("NAME", "TOKEN", "HOLDER", "ACQUIRED", "EXPIRES"), rows, right=[1])
+    )
 
 
 @app.command()
 @connection.with_client_options
 def release(name: Name) -> None:
     """Forcibly release a lease. Further writes that its holder makes under the lease are rejected."""
-    connection.run(lambda client: client.lease_release(name))
+    connection.run_with_client(lambda client: client.lease_release(name))
     output.result({"released": name}, f"released {name}")
 
 

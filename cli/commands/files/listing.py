@@ -41,7 +41,7 @@ class _ListFormat(NamedTuple):
 @connection.with_read_options
 def ls(
     listed: Annotated[
-        list[str] | None, store_paths.argument(metavar="PATH", help="Directories and files. Default: /.")
+        list[str] | None, store_paths.path_argument(metavar="PATH", help="Directories and files. Default: /.")
     ] = None,
     long: Annotated[bool, typer.Option("--long", "-l", help="Also show size, revision and modification time.")] = False,
     human: HumanSizes = False,
@@ -81,7 +81,7 @@ def ls(
         else:
             await _print_listings(client, given, style, options)
 
-    connection.run(show)
+    connection.run_with_client(show)
 
 
 async def _print_listing(client: AsyncClient, path: str, style: _ListFormat, options: dict[str, Any]) -> None:
@@ -166,11 +166,11 @@ def _emit_entries(entries: list[Entry], top: str, style: _ListFormat) -> None:
         )
         for entry, name in zip(entries, names, strict=True)
     ]
-    output.emit(*output.columns(rows, right=[1, 2]))
+    output.emit(*output.align_columns(rows, right=[1, 2]))
 
 
 @connection.with_read_options
-def tree(path: Annotated[str, store_paths.argument(help="A directory.")] = "/") -> None:
+def tree(path: Annotated[str, store_paths.path_argument(help="A directory.")] = "/") -> None:
     """Show a directory and its contents as a tree."""
 
     async def show(client: AsyncClient) -> None:
@@ -181,7 +181,7 @@ def tree(path: Annotated[str, store_paths.argument(help="A directory.")] = "/") 
         entries = [entry async for page in pages for entry in page.entries]
         output.emit(paths.normalize(path), *_tree_lines(entries, paths.normalize(path)))
 
-    connection.run(show)
+    connection.run_with_client(show)
 
 
 def _tree_lines(entries: list[Entry], top: str) -> list[str]:
@@ -205,21 +205,21 @@ def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
 
 
 @connection.with_read_options
-def stat(path: Annotated[str, store_paths.argument(help="A file or directory.")]) -> None:
+def stat(path: Annotated[str, store_paths.path_argument(help="A file or directory.")]) -> None:
     """Show the details of a file or directory, with its metadata."""
-    entry = connection.run(lambda client: client.stat(path, **connection.read_options()))
+    entry = connection.run_with_client(lambda client: client.stat(path, **connection.read_options()))
     rows: list[tuple[str, object]] = [
         ("path", entry.path),
         ("type", entry.type),
         ("size", entry.size),
         ("revision", entry.revision),
-        ("created", output.recorded_time(entry.created_ms)),
-        ("modified", output.recorded_time(entry.modified_ms)),
+        ("created", output.local_time_or_dash(entry.created_ms)),
+        ("modified", output.local_time_or_dash(entry.modified_ms)),
     ]
     if entry.content_type:
         rows.append(("content type", entry.content_type))
     rows += [(f"metadata {key}", value) for key, value in sorted(entry.metadata.items())]
-    output.result(entry, *output.columns(rows))
+    output.result(entry, *output.align_columns(rows))
 
 
 class _DirectorySize:
@@ -231,7 +231,7 @@ class _DirectorySize:
 @connection.with_read_options
 def du(
     measured: Annotated[
-        list[str] | None, store_paths.argument(metavar="PATH", help="Directories and files. Default: /.")
+        list[str] | None, store_paths.path_argument(metavar="PATH", help="Directories and files. Default: /.")
     ] = None,
     human: HumanSizes = False,
     summarize: Annotated[bool, typer.Option("--summarize", "-s", help="Show only a total for each PATH.")] = False,
@@ -262,7 +262,7 @@ def du(
                 emit([left for entry in page.entries for left in _add_to_totals(stack, entry)])
             emit(_pop_finished_directories(stack, None))
 
-    connection.run(show)
+    connection.run_with_client(show)
     if as_json is not None:
         as_json.finish(next=None)
 
@@ -290,7 +290,7 @@ def _pop_finished_directories(stack: list[_DirectorySize], path: str | None) -> 
 @connection.with_read_options
 def find(
     tops: Annotated[
-        list[str] | None, store_paths.argument(metavar="PATH", help="Where to search. Default: /.")
+        list[str] | None, store_paths.path_argument(metavar="PATH", help="Where to search. Default: /.")
     ] = None,
     name: Annotated[
         str | None,
@@ -345,7 +345,7 @@ def find(
         if output.is_json_mode():
             shown.finish(next=None, revision=revision)
 
-    connection.run(show)
+    connection.run_with_client(show)
 
 
 def _emit_lines(names: Iterable[str]) -> None:

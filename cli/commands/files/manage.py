@@ -31,7 +31,7 @@ NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST
 
 @connection.with_client_options
 def mkdir(
-    directories: Annotated[list[str], store_paths.argument(metavar="PATH...")],
+    directories: Annotated[list[str], store_paths.path_argument(metavar="PATH...")],
     parents: Annotated[
         bool,
         typer.Option(
@@ -45,12 +45,12 @@ def mkdir(
         for path in directories:
             yield await client.mkdir(path, parents=parents, exist_ok=parents)
 
-    _apply_all(create, "created")
+    _apply_and_print_changes(create, "created")
 
 
 @connection.with_client_options
 def rm(
-    removed: Annotated[list[str], store_paths.argument(metavar="PATH...")],
+    removed: Annotated[list[str], store_paths.path_argument(metavar="PATH...")],
     recursive: Recursive = False,
     force: Annotated[bool, typer.Option("--force", "-f", help="Ignore files that do not exist.")] = False,
     if_match: Annotated[
@@ -72,7 +72,7 @@ def rm(
             else:
                 yield paths.normalize(path)
 
-    _apply_all(remove, "removed", "removed")
+    _apply_and_print_changes(remove, "removed", "removed")
 
 
 async def _expand_patterns(client: AsyncClient, words: list[str], *, recursive: bool, force: bool) -> list[str]:
@@ -109,7 +109,7 @@ def mv(arguments: SourcesAndTarget, no_replace: NoReplace = False) -> None:
         for source, target in await _plan_targets(client, stored):
             yield await client.rename(source, target, replace=not no_replace, parents=True)
 
-    _apply_all(move, "moved to")
+    _apply_and_print_changes(move, "moved to")
 
 
 @connection.with_client_options
@@ -135,7 +135,7 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
         return
 
     async def copy(client: AsyncClient) -> AsyncIterator[Entry]:
-        if not recursive and (directory := next(filter(None, map(targets.strip_dot_suffix, stored[:-1])), None)):
+        if not recursive and (directory := next(filter(None, map(targets.strip_slash_dot, stored[:-1])), None)):
             raise IsADirectory(f"{directory} is a directory")
         moves = await _plan_targets(client, stored, contents=True)
         for source, _ in moves:
@@ -144,15 +144,15 @@ def cp(arguments: SourcesAndTarget, recursive: Recursive = False, no_replace: No
         for source, target in moves:
             yield await client.copy(source, target, replace=not no_replace, parents=True)
 
-    _apply_all(copy, "created")
+    _apply_and_print_changes(copy, "created")
 
 
 @connection.with_client_options
 def compose(
-    target: Annotated[str, store_paths.argument(metavar="DST", help="A path in the store.")],
+    target: Annotated[str, store_paths.path_argument(metavar="DST", help="A path in the store.")],
     parts: Annotated[
         list[str],
-        store_paths.argument(
+        store_paths.path_argument(
             metavar="PART...",
             help="A file in the store. PATH@OFFSET+LENGTH selects a byte range, and PATH@OFFSET everything from "
             "OFFSET on. "
@@ -177,7 +177,7 @@ def compose(
         yield await client.compose(target, found, parents=True)
 
     targets.reject_local_paths([target])
-    _apply_all(join, "created")
+    _apply_and_print_changes(join, "created")
 
 
 async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: bool = False) -> list[tuple[str, str]]:
@@ -186,14 +186,14 @@ async def _plan_targets(client: AsyncClient, arguments: list[str], *, contents: 
         raise InvalidRequest("two paths are required: SRC and DST")
     sources, target = targets.split_off_target(arguments, "")
     sources = await store_paths.expand_globs(client, sources)
-    into = targets.implies_directory(sources, target) or await is_store_directory(client, target)
+    into = targets.target_must_be_directory(sources, target) or await is_store_directory(client, target)
     plan = []
     for source in sources:
-        if contents and (directory := targets.strip_dot_suffix(source)) is not None:
+        if contents and (directory := targets.strip_slash_dot(source)) is not None:
             plan += await _plan_directory_merge(client, paths.normalize(directory), paths.normalize(target))
         else:
             plan.append((paths.normalize(source), targets.remote_target(source, target, into=into)))
-    targets.reject_duplicates(goal for _, goal in plan)
+    targets.reject_duplicate_targets(goal for _, goal in plan)
     return plan
 
 
@@ -212,7 +212,9 @@ async def _plan_directory_merge(client: AsyncClient, directory: str, target: str
     return plan
 
 
-def _apply_all(changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], verb: str, field: str = "entries") -> None:
+def _apply_and_print_changes(
+    changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], verb: str, field: str = "entries"
+) -> None:
     """Apply changes one by one and print the completed ones, even if a later one fails. ``field`` is the JSON key."""
     done: list[Entry | str] = []
 
@@ -224,7 +226,7 @@ def _apply_all(changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], ver
         output.result({field: done}, *(f"{verb} {one if isinstance(one, str) else one.path}" for one in done))
 
     try:
-        connection.run(apply)
+        connection.run_with_client(apply)
     except BaseException:
         if done:
             show()

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 @connection.with_client_options
 def share(
-    path: Annotated[str | None, store_paths.argument(metavar="[PATH]", help="A file or directory.")] = None,
+    path: Annotated[str | None, store_paths.path_argument(metavar="[PATH]", help="A file or directory.")] = None,
     lasts: Annotated[
         str | None,
         typer.Option(
@@ -53,10 +53,10 @@ def share(
     if path is None and (lasts or password or public):
         raise typer.BadParameter("--for, --password and --public require a path")
     if list_:
-        _print_shares(connection.run(lambda client: client.shares()))
+        _print_shares(connection.run_with_client(lambda client: client.shares()))
         return
     if revoke is not None:
-        connection.run(lambda client: client.unshare(revoke))
+        connection.run_with_client(lambda client: client.unshare(revoke))
         output.result({"revoked": revoke}, f"{revoke}: revoked")
         return
     assert path is not None
@@ -67,7 +67,7 @@ def share(
     async def work(client: AsyncClient) -> tuple[str, ShareEntry]:
         return await client._create_share(path, expires_s, secret, public)
 
-    link, entry = connection.run(work)
+    link, entry = connection.run_with_client(work)
     output.result({"link": link, "path": path, "expires_ms": entry.expires_ms}, link)
     requested_s = expires_s or (math.inf if public else limits.SHARE_S_DEFAULT)
     is_shortened = entry.expires_ms is not None and (entry.expires_ms - entry.created_ms + 1) / 1000 < requested_s
@@ -91,7 +91,9 @@ def _print_shares(shares: list[ShareEntry]) -> None:
         )
         for one in shares
     ]
-    output.result({"shares": shares}, *output.table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows))
+    output.result(
+        {"shares": shares}, *output.format_table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows)
+    )
 
 
 def _parse_expiry(text: str | None) -> float | None:

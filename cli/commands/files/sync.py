@@ -15,7 +15,7 @@ from raftfs import limits
 from raftfs.errors import InvalidRequest
 from raftfs.wording import plural
 from raftfs_cli.arguments import connection, revisions
-from raftfs_cli.arguments.completion import complete_either
+from raftfs_cli.arguments.completion import complete_local_or_remote
 from raftfs_cli.commands.files.transfer import IncompleteTransfer, Jobs, SkippedFiles
 from raftfs_cli.terminal import output
 from raftfs_cli.terminal.file_names import to_store_path
@@ -49,12 +49,14 @@ def _parse_percentage(text: str) -> float:
 _Source = Annotated[
     str,
     typer.Argument(
-        metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=complete_either
+        metavar="SRC", help="A local directory, or raftfs:/PATH in the store.", autocompletion=complete_local_or_remote
     ),
 ]
 _Target = Annotated[
     str,
-    typer.Argument(metavar="DST", help="The destination directory, in the same form.", autocompletion=complete_either),
+    typer.Argument(
+        metavar="DST", help="The destination directory, in the same form.", autocompletion=complete_local_or_remote
+    ),
 ]
 _Exclude = Annotated[
     list[str] | None, typer.Option(metavar="PATTERN", help="Skip matching paths on both sides, as rsync does.")
@@ -143,12 +145,14 @@ def sync(
     with open_meter("sent" if sides[1].local is None else "fetched", quiet=quiet) as meter:
         skipped = SkippedFiles()
         how |= {"delete": delete, "update": update, "progress": meter.add_transfer()}
-        done = connection.run(lambda client: _sync_one_way(client, *sides, other_token, at, skipped, how))
+        done = connection.run_with_client(lambda client: _sync_one_way(client, *sides, other_token, at, skipped, how))
     _print_result(done, skipped, meter, "fetch" if sides[1].local else "send", dry_run=dry_run, quiet=quiet)
     if done.newer and not quiet and not output.is_json_mode():
         _warn_about_newer_files(done.newer, update=update, dry_run=dry_run)
     if skipped.entries:
-        raise IncompleteTransfer(f"{plural(len(skipped.entries), 'path')} could not be uploaded{_outcome_suffix(done)}")
+        raise IncompleteTransfer(
+            f"{plural(len(skipped.entries), 'path')} could not be uploaded{_sync_outcome_suffix(done)}"
+        )
 
 
 def _check_option_conflicts(sides: tuple[SyncSide, SyncSide], *, both: bool, changes: bool, at: str | None) -> None:
@@ -167,11 +171,11 @@ def _sync_two_way(
     root, skipped = local.local, SkippedFiles("synced")
 
     async def run_sync(client: AsyncClient) -> BothSummary:
-        async with _client_for(client, remote, other_token, only_store=True) as store:
+        async with _client_for_side(client, remote, other_token, only_store=True) as store:
             return await store.sync_both(root, remote.path, progress=meter.add_transfer(), on_error=skipped.add, **how)
 
     with open_meter("", quiet=quiet, to_stdout=True) as meter:  # results are printed at the end
-        done = connection.run(run_sync)
+        done = connection.run_with_client(run_sync)
     lines = [] if quiet and not dry_run else _two_way_result_lines(done, "would " if dry_run else "")
     if not quiet and not dry_run:
         lines.append(f"{meter.summary(len(done.sent) + len(done.fetched), done.size)}; {done.unchanged} unchanged")
@@ -180,7 +184,8 @@ def _sync_two_way(
         _print_two_way_notes(done, quiet=quiet)
     if done.behind_links:
         raise IncompleteTransfer(
-            f"not updated locally, because the path contains a symbolic link: {_name_list(done.behind_links)}. Replace "
+            "not updated locally, because the path contains a symbolic link: "
+            f"{_join_first_names(done.behind_links)}. Replace "
             "the link with a directory, or exclude it and sync its target separately"
         )
     if skipped.entries:
@@ -194,9 +199,9 @@ def _print_two_way_notes(done: BothSummary, *, quiet: bool) -> None:
             "deletes and overwrites nothing, and keeps both versions of files that differ"
         )
     if done.late:
-        output.say(f"modified during the sync; run the command again to sync: {_name_list(done.late)}")
+        output.say(f"modified during the sync; run the command again to sync: {_join_first_names(done.late)}")
     if done.trash and not quiet:
-        output.say(f"replaced and deleted files are in the trash: {_name_list(done.trash)}")
+        output.say(f"replaced and deleted files are in the trash: {_join_first_names(done.trash)}")
 
 
 def _two_way_result_lines(done: BothSummary, would: str) -> list[str]:
@@ -261,26 +266,26 @@ async def _sync_one_way(
         )
     is_store_to_store = source.local is None and target.local is None
     async with (
-        _client_for(client, source, other_token, only_store=not is_store_to_store) as origin,
-        _client_for(client, target, other_token, only_store=not is_store_to_store) as destination,
+        _client_for_side(client, source, other_token, only_store=not is_store_to_store) as origin,
+        _client_for_side(client, target, other_token, only_store=not is_store_to_store) as destination,
     ):
         if source.local is not None:
             return await destination.sync_put(source.local, target.path, on_error=skipped.add, **how)
         if at is not None:
-            how = how | {"revision": await revisions.resolve(origin, None, at)}
+            how = how | {"revision": await revisions.resolve_revision(origin, None, at)}
         if target.local is not None:
             return await origin.sync_get(source.path, target.local, **how)
         return await origin.sync_copy(source.path, target.path, to=destination, **how)
 
 
-def _client_for(client: AsyncClient, side: SyncSide, other_token: str | None, *, only_store: bool) -> AsyncClient:
+def _client_for_side(client: AsyncClient, side: SyncSide, other_token: str | None, *, only_store: bool) -> AsyncClient:
     """Return a client for the store of one side. A token for one store is never sent to another."""
-    from raftfs.client.options import create_ignoring_env, resolve_endpoints
+    from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
     if side.url is None:
-        return create_ignoring_env(type(client), client.options)
+        return create_client_ignoring_env(type(client), client.options)
     token = client.options.token if other_token is None and only_store else other_token
-    return create_ignoring_env(
+    return create_client_ignoring_env(
         type(client), replace(client.options, endpoints=resolve_endpoints(side.url), token=token)
     )
 
@@ -303,7 +308,7 @@ def _print_result(
 
 
 def _warn_about_newer_files(names: list[str], *, update: bool, dry_run: bool) -> None:
-    named = _name_list(names)
+    named = _join_first_names(names)
     if update:
         output.say(f"{'would keep' if dry_run else 'kept'} files that are newer in DST: {named}")
     else:
@@ -313,11 +318,11 @@ def _warn_about_newer_files(names: list[str], *, update: bool, dry_run: bool) ->
         )
 
 
-def _name_list(names: list[str]) -> str:
+def _join_first_names(names: list[str]) -> str:
     return ", ".join(names[:_NAMES_SHOWN_MAX]) + (", ..." if len(names) > _NAMES_SHOWN_MAX else "")
 
 
-def _outcome_suffix(done: SyncSummary) -> str:
+def _sync_outcome_suffix(done: SyncSummary) -> str:
     if not done.kept:
         return "; everything else was synced"
     more = ", ..." if len(done.kept) > 1 else ""

@@ -70,7 +70,7 @@ def put(
     options = {key: value for key, value in options.items() if value is not None and value is not False}
     with open_meter("sent", quiet=quiet) as meter:
         command = _PutCommand(sources, target, recursive, ack, jobs, options, meter)
-        sent = connection.run(command.run)
+        sent = connection.run_with_client(command.run)
     skipped = command.skipped.entries
     _print_summary(sent, meter, quiet, skipped=skipped)
     if skipped:
@@ -116,7 +116,7 @@ class _PutCommand:
         with invalid names are added to ``skipped``."""
         from raftfs.client.api.transfer import for_each, is_local_error
 
-        into = targets.implies_directory(self.sources, self.target)
+        into = targets.target_must_be_directory(self.sources, self.target)
         if not into:
             into = self.sources != [targets.STDIO] and await is_store_directory(client, self.target)
         plan = targets.plan_uploads(
@@ -168,7 +168,7 @@ def _unbuffered_stdin() -> IO[bytes]:
 @connection.with_client_options
 def append(
     source: Annotated[str, typer.Argument(metavar="SRC", help="A local file, or - for standard input.")],
-    target: Annotated[str, store_paths.argument(metavar="PATH", help="A file in the store.")],
+    target: Annotated[str, store_paths.path_argument(metavar="PATH", help="A file in the store.")],
     offset: Annotated[
         int | None, typer.Option(metavar="BYTES", min=0, help="Fail unless the file currently has this size.")
     ] = None,
@@ -194,7 +194,7 @@ def append(
                 content_type=guess_content_type(paths.normalize(target)), parents=True, ack=ack,
             )  # fmt: skip
 
-        entry = connection.run(work)
+        entry = connection.run_with_client(work)
     output.result(entry, f"appended to {entry.path}, now {plural(entry.size, 'byte')}")
 
 
@@ -222,7 +222,7 @@ def get(
     sources, target = targets.split_off_target(arguments, ".")
     if to_store_path(target):
         sources, target = arguments, "."
-    sources = store_paths.strip_prefix(sources)
+    sources = store_paths.strip_store_prefix(sources)
     if target == targets.STDIO or _is_stdout(target):
         if recursive or output.is_json_mode():
             raise InvalidRequest("-r and --json cannot be used when downloading to standard output")
@@ -232,20 +232,20 @@ def get(
     async def fetch(client: AsyncClient) -> list[dict[str, Any]]:
         options = connection.read_options()
         found = await store_paths.expand_globs(client, sources, **options)
-        into = targets.implies_directory(found, target.replace(os.sep, "/")) or Path(target).is_dir()
-        entries = [await client.stat(targets.strip_dot_suffix(source) or source, **options) for source in found]
+        into = targets.target_must_be_directory(found, target.replace(os.sep, "/")) or Path(target).is_dir()
+        entries = [await client.stat(targets.strip_slash_dot(source) or source, **options) for source in found]
         for entry in entries:
             if entry.type == "directory" and not recursive:
                 raise IsADirectory(f"{entry.path} is a directory")
         local_paths = [targets.local_target(source, target, into=into) for source in found]
-        targets.reject_duplicates(local_paths)
+        targets.reject_duplicate_targets(local_paths)
         return [
             await _download_entry(client, entry, local, options, jobs, meter)
             for entry, local in zip(entries, local_paths, strict=True)
         ]
 
     with open_meter("fetched", quiet=quiet) as meter:
-        fetched = connection.run(fetch)
+        fetched = connection.run_with_client(fetch)
     _print_summary(fetched, meter, quiet)
 
 
@@ -266,7 +266,7 @@ async def _download_entry(
 
 @connection.with_read_options
 def cat(
-    sources: Annotated[list[str], store_paths.argument(metavar="PATH...")],
+    sources: Annotated[list[str], store_paths.path_argument(metavar="PATH...")],
     json: Annotated[
         bool, typer.Option("--json", callback=output.on_json_option, is_eager=True, help="Print errors as JSON.")
     ] = False,
@@ -285,7 +285,7 @@ def _download_to_stdout(sources: list[str], quiet: bool) -> None:
             await client.get(source, sys.stdout.buffer, progress=meter.add_transfer(), **options)
 
     with output.exit_on_broken_pipe(), open_meter("fetched", quiet=quiet, to_stdout=True) as meter:
-        connection.run(fetch)
+        connection.run_with_client(fetch)
         sys.stdout.buffer.flush()
 
 

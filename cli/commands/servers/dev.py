@@ -104,7 +104,7 @@ def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
     try:
         with cluster:
             _show_next_steps(cluster, dir, foreground=True)
-            _report_exits_and_starts(cluster, dir)
+            _report_server_state_changes(cluster, dir)
     except KeyboardInterrupt:
         output.say("stopped")
     finally:
@@ -120,7 +120,7 @@ def _on_stop_signal(number: int, frame: object) -> None:
     raise KeyboardInterrupt
 
 
-def _report_exits_and_starts(cluster: LocalCluster, dir: Path) -> None:
+def _report_server_state_changes(cluster: LocalCluster, dir: Path) -> None:
     running = set(_running_servers(cluster))
     while True:
         time.sleep(0.5)
@@ -277,7 +277,7 @@ def _print_status(status: dict[str, Any]) -> None:
     for node in status["nodes"]:
         state = (node["role"] or "unresponsive") if node["pid"] else "down"
         rows.append((node["id"], node["pid"] or "-", state, node["url"], node["data_dir"]))
-    output.result(status, *output.columns([("NAME", "PID", "STATE", "URL", "DATA"), *rows], right=[1]))
+    output.result(status, *output.align_columns([("NAME", "PID", "STATE", "URL", "DATA"), *rows], right=[1]))
 
 
 def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> None:
@@ -304,6 +304,6 @@ def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> N
 
 
 def _dir_option(dir: Path) -> str:
-    from raftfs.testing.layout import dir_option
+    from raftfs.testing.layout import format_dir_option
 
-    return "" if dir == DEFAULT_DIR else f" {dir_option(dir)}"
+    return "" if dir == DEFAULT_DIR else f" {format_dir_option(dir)}"

@@ -16,7 +16,7 @@ import typer
 from raftfs.errors import ConfigError
 from raftfs_cli.arguments import connection, revisions
 from raftfs_cli.commands.servers.node_and_frontend import LogFormat
-from raftfs_cli.process.startup import fast_server_imports
+from raftfs_cli.process.startup import speed_up_server_imports
 from raftfs_cli.terminal import exit_codes, output
 from raftfs_cli.terminal.file_names import to_store_path
 
@@ -91,13 +91,13 @@ def mount(
         raise typer.BadParameter("specify the source and the mount point: [URL][:/PATH] DIR")
     urls, path = _parse_urls_and_path(words[0]) if len(words) == 2 else ("", "/")
     parsed = _parse_options(options)
-    with fast_server_imports():
+    with speed_up_server_imports():
         from raftfs.mount import Mount, Owner
         from raftfs_cli.process.serving import serve, set_up_logging
 
     numbers, tenths = parsed.numbers, parsed.numbers.get("timeo", _TIMEO_DEFAULT_TENTHS)
     owner = Owner(numbers.get("uid", os.getuid()), numbers.get("gid", os.getgid()), numbers.get("umask", 0o022))
-    arguments: dict[str, Any] = connection.options() | parsed.connection
+    arguments: dict[str, Any] = connection.client_kwargs() | parsed.connection
     arguments.pop("deadline_s", None)
     if urls:
         arguments["endpoints"] = urls.split(",")
@@ -128,7 +128,7 @@ def _revision_arguments(revision: str | None, at: str | None, arguments: dict[st
 
     async def look_up() -> int | None:
         async with AsyncClient(**arguments) as client:
-            return await revisions.resolve(client, revision, at)
+            return await revisions.resolve_revision(client, revision, at)
 
     return {"revision": asyncio.run(look_up())}
 

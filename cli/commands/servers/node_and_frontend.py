@@ -106,7 +106,7 @@ def check_node(
         "auth": values.auth is not None,
         "members": [member.model_dump() for member in values.members],
     }
-    _report_valid(
+    _report_config_valid(
         config,
         f"node {values.id} of cluster {values.cluster_id}, {plural(len(values.members), 'member')}",
         shown,
@@ -134,7 +134,7 @@ def check_frontend(
 
         load_certificates(values)
     shown = {"kind": "frontend", "listen": values.listen, "insecure": values.insecure, "nodes": values.nodes}
-    _report_valid(config, f"frontend for {plural(len(values.nodes), 'node')}", shown, files)
+    _report_config_valid(config, f"frontend for {plural(len(values.nodes), 'node')}", shown, files)
 
 
 def _fail_on_warnings(config: Path, found: list[str]) -> None:
@@ -142,7 +142,9 @@ def _fail_on_warnings(config: Path, found: list[str]) -> None:
         raise ConfigError(f"configuration {config}: {'; '.join(found)}")
 
 
-def _report_valid(config: Path, what: str, values: dict[str, Any], files: bool, notes: Sequence[str] = ()) -> None:
+def _report_config_valid(
+    config: Path, what: str, values: dict[str, Any], files: bool, notes: Sequence[str] = ()
+) -> None:
     checked = "referenced files were checked" if files else "referenced files were not checked"
     output.result(
         {"ok": True, "config": str(config), **values, "files": files, "notes": notes},

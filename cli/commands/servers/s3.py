@@ -10,7 +10,7 @@ import typer
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, LogFormat
-from raftfs_cli.process.startup import fast_server_imports
+from raftfs_cli.process.startup import speed_up_server_imports
 
 if TYPE_CHECKING:
     from raftfs.outgoing.webhook import Webhook
@@ -49,7 +49,7 @@ def run(
 
     S3 clients refer to a --notify webhook as arn:raftfs:sqs::NAME:webhook. Configure the same webhooks on all gateways.
     """
-    with fast_server_imports():
+    with speed_up_server_imports():
         from raftfs.client.gateway_client import GatewayClient
         from raftfs.s3.auth.access_keys import AccessKeys
         from raftfs.s3.call import S3Settings
@@ -59,7 +59,7 @@ def run(
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     receivers = _parse_webhooks(notify or [], notify_secret)
     set_up_logging("INFO", log_format, "s3")
-    keys = AccessKeys(GatewayClient(**connection.options()).options)
+    keys = AccessKeys(GatewayClient(**connection.client_kwargs()).options)
     settings = S3Settings(region, tuple(name.lower() for name in domain or ["localhost"]))
     serve_gateway(S3Server(S3Config(listen, settings, tls, receivers=receivers), keys), keys.endpoints, exit_with_stdin)
 

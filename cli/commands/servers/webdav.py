@@ -7,7 +7,7 @@ import typer
 from raftfs_cli.arguments import connection
 from raftfs_cli.commands.servers.gateway import Insecure, Listen, TlsCert, TlsKey, load_tls_credentials, serve_gateway
 from raftfs_cli.commands.servers.node_and_frontend import ExitWithStdin, HostName, LogFormat
-from raftfs_cli.process.startup import fast_server_imports
+from raftfs_cli.process.startup import speed_up_server_imports
 
 LISTEN_DEFAULT = "127.0.0.1:7420"
 
@@ -31,7 +31,7 @@ def run(
     password. The gateway's own token grants no permissions to clients; if it has reader:/, the gateway can see the
     locks of all clients.
     """
-    with fast_server_imports():
+    with speed_up_server_imports():
         from raftfs.client.gateway_client import GatewayClient
         from raftfs.webdav.callers import CallerAuth
         from raftfs.webdav.server import WebdavConfig, WebdavServer
@@ -39,6 +39,6 @@ def run(
 
     tls = load_tls_credentials(listen, tls_cert, tls_key, insecure=insecure)
     set_up_logging("INFO", log_format, "webdav")
-    callers = CallerAuth(GatewayClient(**connection.options()).options)
+    callers = CallerAuth(GatewayClient(**connection.client_kwargs()).options)
     config = WebdavConfig(listen, tls, host_names=tuple(host_name or ()))
     serve_gateway(WebdavServer(config, callers), callers.endpoints, exit_with_stdin)

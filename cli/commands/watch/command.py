@@ -29,7 +29,7 @@ _SAVE_INTERVAL_S: Final = 60.0  # how often the position is saved while there ar
 
 @connection.with_client_options
 def watch(
-    path: Annotated[str, store_paths.argument(help="A file, or a directory to watch recursively.")] = "/",
+    path: Annotated[str, store_paths.path_argument(help="A file, or a directory to watch recursively.")] = "/",
     since: Annotated[
         int | None, typer.Option(metavar="REVISION", min=0, help="Start after this revision. Default: now.")
     ] = None,
@@ -86,19 +86,21 @@ def watch(
             await _print_events(client, path, since, count)
         else:
             with _with_recovery_hint():
-                await _exec_or_post(client, paths.normalize(path), action, since, count, secret, settle_s, retry=retry)
+                await _run_exec_or_webhook(
+                    client, paths.normalize(path), action, since, count, secret, settle_s, retry=retry
+                )
 
-    connection.run(follow)
+    connection.run_with_client(follow)
 
 
-async def _exec_or_post(
+async def _run_exec_or_webhook(
     client: AsyncClient, path: str, action: str, since: int | None, count: int | None, secret: Path | None,
     settle_s: int | None, *, retry: bool,
 ) -> None:  # fmt: skip
     """Run ``action`` as a shell command for each change or, if ``secret`` is given, post each event to it as a URL."""
     from raftfs.client.synchronization.remote_sync import find_cluster_id
     from raftfs.outgoing.webhook import Webhook
-    from raftfs_cli.commands.watch.exec_runner import CommandRunner, SettledFileFinder
+    from raftfs_cli.commands.watch.exec_runner import CommandRunner, UnchangedFileFinder
     from raftfs_cli.commands.watch.position import WatchPosition
     from raftfs_cli.commands.watch.retry_queue import RetryQueue
 
@@ -117,7 +119,7 @@ async def _exec_or_post(
             retries.load()
         else:
             retries.discard_saved_jobs()
-        settled = None if settle_s is None else SettledFileFinder(client, settle_s)
+        settled = None if settle_s is None else UnchangedFileFinder(client, settle_s)
         runner = CommandRunner(action, position, retries if retry else None, settled)
         await _consume_events(client, path, start, count, position, runner.handle, runner.retry_due)
 

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raftfs_cli.commands.watch.position import WatchPosition
 
 
-class SettledFileFinder:
+class UnchangedFileFinder:
     """Finds the files that a change wrote or moved in, once they have been unchanged for ``settle_s``. A file that
     changes again is handled with that later event, so no per-file state is needed."""
 
@@ -49,14 +49,14 @@ class CommandRunner:
     None, every change triggers the command."""
 
     def __init__(
-        self, command: str, position: WatchPosition, retries: RetryQueue | None, settled: SettledFileFinder | None
+        self, command: str, position: WatchPosition, retries: RetryQueue | None, settled: UnchangedFileFinder | None
     ) -> None:
         self._command, self._position, self._retries, self._settled_finder = command, position, retries, settled
         self._next_retries_s = 0.0
 
     async def handle(self, event: WatchEvent) -> None:
         """Run the command for each change of an event that has not been handled yet."""
-        for number in range(self._position.handled_count(event), len(event.changes)):
+        for number in range(self._position.handled_change_count(event), len(event.changes)):
             change = event.changes[number]
             if self._settled_finder is None:
                 await self._run_new_job(
@@ -66,7 +66,9 @@ class CommandRunner:
                 async for job in self._settled_finder.jobs_for(event, change):
                     await self._run_new_job(job)
                 if change.change in ("removed", "renamed"):
-                    await self._finish_superseded(ExecJob(event.revision, "removed", change.source or change.path))
+                    await self._retry_superseded_jobs_once(
+                        ExecJob(event.revision, "removed", change.source or change.path)
+                    )
             self._position.mark_handled(event, number + 1)
 
     async def retry_due(self) -> None:
@@ -81,14 +83,14 @@ class CommandRunner:
         self._next_retries_s = time.monotonic() + limits.WATCH_RETRY_S_MIN
 
     async def _run_new_job(self, job: ExecJob) -> None:
-        await self._finish_superseded(job)
+        await self._retry_superseded_jobs_once(job)
         if code := await _run_shell_command(self._command, job):
             if self._retries is not None:
                 self._retries.add(job)
             then = "" if self._retries is None else "; it will be retried"
             output.say(f"the command exited with code {code} for {job}{then}")
 
-    async def _finish_superseded(self, job: ExecJob) -> None:
+    async def _retry_superseded_jobs_once(self, job: ExecJob) -> None:
         """Retry, for the last time, the failed jobs that could undo or repeat the work of ``job`` if run after it."""
         if not self._retries:
             return

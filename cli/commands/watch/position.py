@@ -57,7 +57,7 @@ class WatchPosition:
         else:
             self._save(_StoredPosition(bookmark.revision, timeline=bookmark.timeline))
 
-    def handled_count(self, event: WatchEvent) -> int:
+    def handled_change_count(self, event: WatchEvent) -> int:
         """Return how many changes of ``event`` were already handled; 0 if a rollback has replaced that event."""
         stored = self._stored
         return 0 if stored is None or stored.next_timeline not in (None, event.timeline) else stored.handled

@@ -80,12 +80,12 @@ class ClusterCalls(BaseCalls):
         Raises NotFound, Unavailable if too few of the remaining members are running or have all their chunks, and
         Conflict if the member is still running.
         """
-        uuid, left_s = await self._find_directory_uuid(member, timeout)
+        uuid, left_s = await self._find_data_directory_uuid(member, timeout)
         target, body = (
-            f"{_member_target(member)}/replace",
+            f"{_member_url_path(member)}/replace",
             build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid),
         )
-        request = json_request("POST", target, body, left_s, query=encoding.flag_query(force=force))
+        request = json_request("POST", target, body, left_s, query=encoding.query_from_flags(force=force))
         return await self._fetch_json(replace(request, on_retry=on_wait), Member)
 
     async def cluster_move(
@@ -97,9 +97,9 @@ class ClusterCalls(BaseCalls):
         Restart the member with its new peer address first. Raises NotFound, and Conflict if another member has one of
         the addresses or this member is still running at its old peer address.
         """
-        uuid, left_s = await self._find_directory_uuid(member, timeout)
+        uuid, left_s = await self._find_data_directory_uuid(member, timeout)
         body = build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid)
-        return await self._fetch_json(json_request("POST", f"{_member_target(member)}/move", body, left_s), Member)
+        return await self._fetch_json(json_request("POST", f"{_member_url_path(member)}/move", body, left_s), Member)
 
     async def cluster_remove(
         self, member: str, *, force: bool = False, on_wait: Callable[[str], None] | None = None,
@@ -111,10 +111,10 @@ class ClusterCalls(BaseCalls):
         member are lost. A majority of the other members must still be running. ``on_wait`` is the same as for
         ``cluster_replace``. Raises NotFound, Conflict if it is the only voter or must be drained first, Unavailable.
         """
-        uuid, left_s = await self._find_directory_uuid(member, timeout)
-        query = encoding.flag_query(force=force) | ({} if uuid is None else {"uuid": uuid})
+        uuid, left_s = await self._find_data_directory_uuid(member, timeout)
+        query = encoding.query_from_flags(force=force) | ({} if uuid is None else {"uuid": uuid})
         request = Request(
-            "DELETE", _member_target(member), query=query, mutation=True, timeout_s=left_s, on_retry=on_wait
+            "DELETE", _member_url_path(member), query=query, mutation=True, timeout_s=left_s, on_retry=on_wait
         )
         await self._transport.send(request, read_response)
 
@@ -124,7 +124,7 @@ class ClusterCalls(BaseCalls):
         request = json_request("POST", "/v1/cluster/leader", build_model(TransferRequest, to=to), timeout)
         await self._transport.send(request, read_response)
 
-    async def _find_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:
+    async def _find_data_directory_uuid(self, member: str, timeout: float | None) -> tuple[str | None, float]:
         """Return the UUID of a member's data directory and the seconds left in the call. A request that carries the
         UUID is safe to retry: it cannot affect a data directory that has replaced the original in the meantime."""
         loop = asyncio.get_running_loop()
@@ -198,7 +198,7 @@ class ClusterCalls(BaseCalls):
         Raises InvalidRequest for unknown members, and Conflict if there is not enough capacity for the replication
         factor.
         """
-        query = encoding.flag_query(plan=plan) | ({} if copies is None else {"copies": str(copies)})
+        query = encoding.query_from_flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
         query |= {"with_members": ",".join(with_members)} if with_members else {}
         return await self._fetch_json(
@@ -312,7 +312,7 @@ class ClusterCalls(BaseCalls):
         return await self._fetch_json(Request("GET", "/v1/whoami", timeout_s=timeout), Whoami)
 
 
-def _member_target(member: str) -> str:
+def _member_url_path(member: str) -> str:
     return f"/v1/cluster/members/{quote(member, safe='')}"
 
 

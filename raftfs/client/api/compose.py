@@ -15,7 +15,7 @@ from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, BytesBody, SeekableBody
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import json_request
-from raftfs.client.http.responses import error_hints, map_already_exists
+from raftfs.client.http.responses import adding_hints_to_errors, translate_if_absent_failure
 from raftfs.models import Entry
 from raftfs.models.transactions import ComposeRequest, FilePart
 from raftfs.models.validation import build_model
@@ -113,7 +113,10 @@ class ComposeCalls(BaseCalls):
             )  # fmt: skip
             query = encoding.ack_query(ack)
             headers = encoding.condition_headers(None, lease=lease)
-            with map_already_exists(if_absent), error_hints(no_directory="pass parents=True to create it"):
+            with (
+                translate_if_absent_failure(if_absent),
+                adding_hints_to_errors(no_directory="pass parents=True to create it"),
+            ):
                 return await self._fetch_json(
                     json_request("POST", "/v1/compose", request, timeout, query=query, headers=headers), Entry
                 )

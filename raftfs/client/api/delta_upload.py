@@ -59,7 +59,7 @@ async def upload_delta(
         return None
     try:
         parts = await _plan_parts(client, path, file)
-        if parts is None or await _has_lost_chunks(client):
+        if parts is None or await _store_may_have_lost_chunks(client):
             return None
         _report_progress(parts, file.on_progress, on_reused)
         return await client.compose(path, parts, **options)
@@ -67,7 +67,7 @@ async def upload_delta(
         return None
 
 
-async def _has_lost_chunks(client: StoreCalls) -> bool:
+async def _store_may_have_lost_chunks(client: StoreCalls) -> bool:
     """Return True if the store may reference chunks that no member has, as after a recovery. Uploading a file again is
     how it is repaired, so unchanged chunks must then be uploaded too."""
     members = (await client.cluster_status()).members

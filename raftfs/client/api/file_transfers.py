@@ -182,7 +182,7 @@ class TransferCalls(StoreCalls):
         - ``changed_ns``: the modification times to set on the local files, keyed by path in the store.
         """
         times = changed_ns or {}
-        remaining, query = set(sizes), encoding.read_query(consistency, None, revision)
+        remaining, query = set(sizes), encoding.query_for_read(consistency, None, revision)
 
         async def save(entries: list[TreeEntry]) -> None:
             for path, length in await asyncio.to_thread(transfer.write_small_files, entries, place, times):
@@ -195,7 +195,11 @@ class TransferCalls(StoreCalls):
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
         if together and len(small) > 1:
             exported = self.export_pages(
-                top, revision=revision, data_since=0, limit=transfer.entries_per_page(small), consistency=consistency
+                top,
+                revision=revision,
+                data_since=0,
+                limit=transfer.export_page_size_for(small),
+                consistency=consistency,
             )
             step = limits.CLIENT_BUNDLE_FILES_MAX
             # Public paths can be listed and read without a token, but not exported.

@@ -25,7 +25,7 @@ from raftfs.client.http.body import SeekableBody, Source, make_body
 from raftfs.client.http.download import call_timeout, check_byte_range, open_download, pin_version
 from raftfs.client.http.encoding import Ack
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import error_hints, map_already_exists
+from raftfs.client.http.responses import adding_hints_to_errors, translate_if_absent_failure
 from raftfs.client.http.resume import ResumableUpload
 from raftfs.client.time_parsing import Moment
 from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, RaftfsError
@@ -64,8 +64,8 @@ class FileCalls(ListingCalls):
         """
         check_byte_range(start, stop)
         revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query(consistency, max_staleness, revision)
-        with error_hints(is_a_directory=_LIST_HINT):
+        query = encoding.query_for_read(consistency, max_staleness, revision)
+        with adding_hints_to_errors(is_a_directory=_LIST_HINT):
             async with call_timeout(timeout):
                 if start == stop:
                     await pin_version(self._transport, path, query, timeout)
@@ -122,7 +122,7 @@ class FileCalls(ListingCalls):
         headers = encoding.content_headers(content_type, metadata) | encoding.condition_headers(
             if_match, if_absent, lease
         )
-        with map_already_exists(if_absent):
+        with translate_if_absent_failure(if_absent):
             return await self._upload("PUT", path, data, headers, parents, ack, checksum, timeout)
 
     async def write_text(
@@ -153,20 +153,20 @@ class FileCalls(ListingCalls):
         self, method: str, path: StorePath, data: Source, headers: dict[str, str], parents: bool, ack: Ack,
         checksum: bool, timeout: float | None,
     ) -> Entry:  # fmt: skip
-        target, body = encoding.file_target(path), make_body(data)
+        target, body = encoding.file_url_path(path), make_body(data)
         if body.size is None and not parents:
-            with error_hints(no_directory=_PARENTS_HINT):
+            with adding_hints_to_errors(no_directory=_PARENTS_HINT):
                 await self._check_parent_directory(path)
         if checksum:
             headers |= await encoding.digest_header(body.chunks())
-        query = encoding.flag_query(parents=parents) | encoding.ack_query(ack)
+        query = encoding.query_from_flags(parents=parents) | encoding.ack_query(ack)
         large = body.size is None or body.size > limits.BUFFERED_BODY_BYTES_MAX
         resumable = large and method == "PUT" and isinstance(body, SeekableBody)
         request = Request(
             method, target, query=query, headers=headers, body=body, mutation=True, is_transfer=large,
             timeout_s=timeout, upload=(body.upload or ResumableUpload()) if resumable else None,
         )  # fmt: skip
-        with error_hints(no_directory=_PARENTS_HINT, is_a_directory=_NAME_HINT):
+        with adding_hints_to_errors(no_directory=_PARENTS_HINT, is_a_directory=_NAME_HINT):
             return await self._fetch_json(request, Entry)
 
     async def _check_parent_directory(self, path: StorePath) -> None:
@@ -225,21 +225,21 @@ class FileCalls(ListingCalls):
         directory does not exist, NotADirectory.
         """
         request = Request(
-            "PUT", encoding.directory_target(path), query=encoding.flag_query(parents=parents),
+            "PUT", encoding.directory_url_path(path), query=encoding.query_from_flags(parents=parents),
             headers=encoding.condition_headers(None, not exist_ok, lease), mutation=True, timeout_s=timeout,
         )  # fmt: skip
         hint = "it is a file" if exist_ok else "pass exist_ok=True to accept an existing directory"
-        with error_hints(no_directory=_PARENTS_HINT, already_exists=hint):
+        with adding_hints_to_errors(no_directory=_PARENTS_HINT, already_exists=hint):
             return await self._fetch_json(request, Entry)
 
     async def rmdir(self, path: StorePath, *, lease: HeldLease | None = None, timeout: float | None = None) -> None:
         """Remove an empty directory. Raises NotFound, NotADirectory, DirectoryNotEmpty."""
         headers = encoding.condition_headers(None, lease=lease)
-        with error_hints(
+        with adding_hints_to_errors(
             directory_not_empty="use remove with recursive=True to delete it with its contents",
             not_a_directory="use remove to delete a file",
         ):
-            await self._send_delete(encoding.directory_target(path), timeout, headers=headers)
+            await self._send_delete(encoding.directory_url_path(path), timeout, headers=headers)
 
     async def remove(
         self, path: StorePath, *, recursive: bool = False, if_match: int | None = None, lease: HeldLease | None = None,
@@ -252,13 +252,13 @@ class FileCalls(ListingCalls):
         """
         headers = encoding.condition_headers(if_match, lease=lease)
         try:
-            await self._send_delete(encoding.file_target(path), timeout, headers=headers)
+            await self._send_delete(encoding.file_url_path(path), timeout, headers=headers)
         except IsADirectory:
             if not recursive:
-                with error_hints(is_a_directory="pass recursive=True to delete it with its contents"):
+                with adding_hints_to_errors(is_a_directory="pass recursive=True to delete it with its contents"):
                     raise
-            query = encoding.flag_query(recursive=True)
-            await self._send_delete(encoding.directory_target(path), timeout, query=query, headers=headers)
+            query = encoding.query_from_flags(recursive=True)
+            await self._send_delete(encoding.directory_url_path(path), timeout, query=query, headers=headers)
 
     async def rename(
         self,
@@ -309,7 +309,7 @@ class FileCalls(ListingCalls):
     ) -> Entry:  # fmt: skip
         move = build_model(MoveRequest, source=paths.normalize(source), target=paths.normalize(target), **options)
         headers = encoding.condition_headers(None, lease=lease)
-        with error_hints(
+        with adding_hints_to_errors(
             no_directory=_PARENTS_HINT, already_exists="pass replace=True to replace it", is_a_directory=_NAME_HINT
         ):
             return await self._fetch_json(json_request("POST", route, move, timeout, headers=headers), Entry)
@@ -337,7 +337,7 @@ class FileCalls(ListingCalls):
             patch["content_type"] = content_type
         headers = encoding.condition_headers(if_match, lease=lease)
         return await self._fetch_json(
-            json_request("PATCH", encoding.file_target(path), patch, timeout, headers=headers), Entry
+            json_request("PATCH", encoding.file_url_path(path), patch, timeout, headers=headers), Entry
         )
 
     @overload
@@ -403,7 +403,7 @@ class FileCalls(ListingCalls):
         """Open the current version of a file, or the version at ``revision``, for reading bytes. Raises the same errors
         as ``open``."""
         query = {} if revision is None else {"revision": str(revision)}
-        with error_hints(is_a_directory=_LIST_HINT):
+        with adding_hints_to_errors(is_a_directory=_LIST_HINT):
             return AsyncReader(self._transport, await pin_version(self._transport, path, query, None))
 
     async def open_writer(
@@ -423,12 +423,12 @@ class FileCalls(ListingCalls):
         existing = await self._stat_or_none(normal)
         if existing is None:
             if not parents:
-                with error_hints(no_directory=_PARENTS_HINT):
+                with adding_hints_to_errors(no_directory=_PARENTS_HINT):
                     await self._check_parent_directory(normal)
         elif kind == "x":
             raise AlreadyExists(f"{normal} already exists", outcome="not_applied")
         elif existing.type == "directory":
-            with error_hints(is_a_directory=_NAME_HINT):
+            with adding_hints_to_errors(is_a_directory=_NAME_HINT):
                 raise IsADirectory(f"{normal} is a directory", outcome="not_applied")
         if kind == "a":
             append = partial(self.append, normal, parents=parents, lease=lease)

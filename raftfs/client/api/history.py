@@ -11,7 +11,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.listing import ListingCalls
 from raftfs.client.http.encoding import condition_headers, quote_path
 from raftfs.client.http.request import Request, json_request
-from raftfs.client.http.responses import error_hints
+from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.time_parsing import Moment
 from raftfs.models import (
     Entry,
@@ -98,7 +98,7 @@ class HistoryCalls(ListingCalls):
             replace=replace,
             parents=parents,
         )
-        with error_hints(
+        with adding_hints_to_errors(
             no_directory="pass parents=True to create it", already_exists="pass replace=True to replace it"
         ):
             return await self._fetch_json(json_request("POST", "/v1/undelete", body, timeout), Entry)

@@ -67,7 +67,7 @@ class ListingCalls(BaseCalls):
     ) -> Entry:
         """Return the entry for a path: its type, size in bytes, revision, timestamps and metadata. Raises NotFound."""
         revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query(consistency, max_staleness, revision)
+        query = encoding.query_for_read(consistency, max_staleness, revision)
         normal = paths.normalize(path)
 
         async def consume(response: NodeResponse) -> Entry:
@@ -89,7 +89,7 @@ class ListingCalls(BaseCalls):
     ) -> T:
         """Send a HEAD request for a path. If the guess ``is_directory`` is wrong, try the other type's route."""
         while True:
-            target = encoding.directory_target(path) if is_directory else encoding.file_target(path)
+            target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
             try:
                 return await self._transport.send(
                     Request("HEAD", target, query=query or {}, timeout_s=timeout), consume
@@ -154,11 +154,11 @@ class ListingCalls(BaseCalls):
         NotADirectory, InvalidRequest.
         """
         revision = await self._resolve_revision(revision, at, timeout)
-        query = encoding.read_query(consistency, max_staleness, revision)
-        query |= {"limit": str(limit), **encoding.flag_query(recursive=recursive)}
+        query = encoding.query_for_read(consistency, max_staleness, revision)
+        query |= {"limit": str(limit), **encoding.query_from_flags(recursive=recursive)}
         query |= {name: value for name, value in (("cursor", cursor), ("glob", glob)) if value is not None}
-        request = Request("GET", encoding.directory_target(path), query=query, timeout_s=timeout)
-        with responses.error_hints(not_a_directory="use stat for a file"):
+        request = Request("GET", encoding.directory_url_path(path), query=query, timeout_s=timeout)
+        with responses.adding_hints_to_errors(not_a_directory="use stat for a file"):
             return await self._fetch_json(request, EntryList)
 
     @flatten_batches
@@ -323,7 +323,7 @@ def _export_request(
     path: StorePath, timeout_s: float | None, consistency: Consistency, revision: int | None, **more: str | int | None
 ) -> Request:
     """Build the request for one page of an export. ``more``: extra query parameters, omitted if they are None."""
-    query = encoding.read_query(consistency, None, revision) | {"path": paths.normalize(path)}
+    query = encoding.query_for_read(consistency, None, revision) | {"path": paths.normalize(path)}
     query |= {name: str(value) for name, value in more.items() if value is not None}
     return Request("GET", "/v1/export", query=query, timeout_s=timeout_s)
 

@@ -170,7 +170,7 @@ class AsyncWriter(_OpenFile):
             self._buffer += view
             return len(view)
         if self._upload_task is None:
-            self._upload_task = asyncio.create_task(self._upload(StreamBody(self._drain_queue())))
+            self._upload_task = asyncio.create_task(self._upload(StreamBody(self._iter_queued_pieces())))
             if self._buffer:
                 await self._enqueue(self._upload_task, bytes(self._buffer))
             self._buffer.clear()
@@ -178,7 +178,7 @@ class AsyncWriter(_OpenFile):
             await self._enqueue(self._upload_task, bytes(view[start : start + limits.CLIENT_BLOCK_BYTES]))
         return len(view)
 
-    async def _drain_queue(self) -> AsyncIterator[bytes]:
+    async def _iter_queued_pieces(self) -> AsyncIterator[bytes]:
         while piece := await self._queue.get():
             yield piece
 

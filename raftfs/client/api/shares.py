@@ -52,7 +52,7 @@ class ShareCalls(ClusterCalls):
             expires_s=expires_s, password=password, revision=revision,
         )  # fmt: skip
         entry = await self._fetch_json(json_request("POST", "/v1/shares", body, timeout), ShareEntry)
-        return f"{endpoint}{encoding.file_target(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
+        return f"{endpoint}{encoding.file_url_path(normal) if public else _SHARE_LINK_PREFIX + secret}", entry
 
     async def shares(self, *, token: str | None = None, timeout: float | None = None) -> list[ShareEntry]:
         """Return the shares on paths where you have write permission, sorted by path. ``token``: return only those that

@@ -19,7 +19,7 @@ from raftfs.client.api.staging import ContentStager
 from raftfs.client.http import encoding
 from raftfs.client.http.body import Bytes, SeekableBody, make_body, open_local_body, spool_to_seekable
 from raftfs.client.http.request import json_request
-from raftfs.client.http.responses import error_hints
+from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import StrPath
 from raftfs.models import EntryType
 from raftfs.models.replication import MarkerChange
@@ -220,7 +220,7 @@ class TransactionCalls(BaseCalls):
         """
         asked = Transaction()
         yield asked
-        with error_hints(no_directory="pass parents=True to create it"):
+        with adding_hints_to_errors(no_directory="pass parents=True to create it"):
             await self.commit(asked, lease=lease, timeout=timeout)
 
     async def commit(
@@ -234,7 +234,7 @@ class TransactionCalls(BaseCalls):
         )
         claim = encoding.condition_headers(None, lease=lease)
         async with ContentStager(self._transport) as stager:
-            request = request.model_copy(update={"operations": await _attach_contents(asked, request, stager)})
+            request = request.model_copy(update={"operations": await _inline_or_stage_contents(asked, request, stager)})
             sent = json_request("POST", "/v1/transactions", request, timeout, headers=claim)
             asked.result = await self._fetch_json(sent, TransactionResult)
         return asked.result
@@ -249,7 +249,9 @@ def _to_seekable_body(data: Any) -> SeekableBody:
     return body
 
 
-async def _attach_contents(tx: Transaction, request: TransactionRequest, stager: ContentStager) -> list[Operation]:
+async def _inline_or_stage_contents(
+    tx: Transaction, request: TransactionRequest, stager: ContentStager
+) -> list[Operation]:
     """Return the operations with their contents: inline if they are small and fit, otherwise staged as uploads."""
     operations = list(tx.operations)
     json_bytes = len(request.model_dump_json(by_alias=True, exclude_none=True))

@@ -18,7 +18,7 @@ from typing import IO, TYPE_CHECKING, Final, TypeAlias, TypeVar
 from raftfs import limits, paths
 from raftfs.client.http.body import LocalFileModified, read_if_small
 from raftfs.client.http.download import Download
-from raftfs.client.local.files import TargetOpener
+from raftfs.client.local.files import DownloadTargetOpener
 from raftfs.disk.file_attributes import is_executable
 from raftfs.errors import (
     AlreadyExists,
@@ -183,7 +183,7 @@ async def save_to_path(
     download: Download, local: Path, on_progress: Callable[[int], None], changed_ns: int | None = None
 ) -> None:
     """Create or replace a local file with a download. ``on_progress`` receives the bytes written so far."""
-    with TargetOpener(local, is_executable=download.pinned.is_executable, changed_ns=changed_ns) as opener:
+    with DownloadTargetOpener(local, is_executable=download.pinned.is_executable, changed_ns=changed_ns) as opener:
         target = await asyncio.to_thread(opener.open_target)
         with target.file:
             await save_to_file(download, target.file, on_progress)
@@ -274,7 +274,7 @@ class FileBatcher:
             self._batch_bytes_max = max(self._batch_bytes_max // 2, limits.CLIENT_BUNDLE_BYTES_MIN)
 
 
-def entries_per_page(sizes: list[int]) -> int:
+def export_page_size_for(sizes: list[int]) -> int:
     """Return the export page size at which small files of these sizes fill about one batch."""
     return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
 
@@ -307,7 +307,7 @@ def write_small_files(
                 continue
         data = entry.data or b""
         time_ns = changed_ns.get(entry.path)
-        with TargetOpener(local, is_executable=is_executable(entry.metadata), changed_ns=time_ns) as opener:
+        with DownloadTargetOpener(local, is_executable=is_executable(entry.metadata), changed_ns=time_ns) as opener:
             target = opener.open_target()
             with target.file:
                 _write_all(target.file, [data])

@@ -104,8 +104,12 @@ class WatchCalls(ListingCalls):
     async def _watch_until_disconnect(
         self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
-        query = {"prefix": paths.normalize(path), **encoding.flag_query(progress=progress), **_resume_query(since)}
-        response = await self._transport.send(Request("GET", "/v1/watch", query=query), _leave_unread)
+        query = {
+            "prefix": paths.normalize(path),
+            **encoding.query_from_flags(progress=progress),
+            **_resume_query(since),
+        }
+        response = await self._transport.send(Request("GET", "/v1/watch", query=query), _pass_response_through)
         url = str(response.url)
         try:
             async with aclosing(_read_sse_blocks(response)) as groups:
@@ -130,7 +134,7 @@ def _resume_query(since: int | Bookmark | None) -> dict[str, str]:
     return {"since": str(since.revision)} | ({} if since.timeline is None else {"timeline": since.timeline})
 
 
-async def _leave_unread(response: NodeResponse) -> NodeResponse:
+async def _pass_response_through(response: NodeResponse) -> NodeResponse:
     """Return the response as it is, so that the caller can stream its body."""
     return response
 

@@ -19,7 +19,7 @@ from raftfs.client.api.transactions import Transaction
 from raftfs.client.async_client import AsyncClient
 from raftfs.client.blocking.loop_thread import LoopThread
 from raftfs.client.blocking.open_files import RawReader, RawWriter, WritableFile, WritableTextFile
-from raftfs.client.http.responses import error_hints
+from raftfs.client.http.responses import adding_hints_to_errors
 from raftfs.client.options import Configured, Options
 from raftfs.client.signatures import call_with_usage_hint, copy_signature
 from raftfs.models import Entry
@@ -30,7 +30,7 @@ T = TypeVar("T")
 C = TypeVar("C", bound=Callable[..., Any])
 
 
-def blocking(
+def blocking_method(
     call: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Client, P], T]:
     """Wrap a coroutine method of ``AsyncClient`` as a blocking method with the same signature and docstring."""
@@ -166,40 +166,40 @@ class Client(Configured):
         finally:
             runtime.thread.spawn(source.aclose())
 
-    read = blocking(AsyncClient.read)
-    stat = blocking(AsyncClient.stat)
-    exists = blocking(AsyncClient.exists)
-    isdir = blocking(AsyncClient.isdir)
-    isfile = blocking(AsyncClient.isfile)
-    read_text = blocking(AsyncClient.read_text)
-    write = blocking(AsyncClient.write)
-    write_text = blocking(AsyncClient.write_text)
-    append = blocking(AsyncClient.append)
-    mkdir = blocking(AsyncClient.mkdir)
-    rmdir = blocking(AsyncClient.rmdir)
-    remove = blocking(AsyncClient.remove)
-    rename = blocking(AsyncClient.rename)
-    copy = blocking(AsyncClient.copy)
-    compose = blocking(AsyncClient.compose)
-    set_metadata = blocking(AsyncClient.set_metadata)
+    read = blocking_method(AsyncClient.read)
+    stat = blocking_method(AsyncClient.stat)
+    exists = blocking_method(AsyncClient.exists)
+    isdir = blocking_method(AsyncClient.isdir)
+    isfile = blocking_method(AsyncClient.isfile)
+    read_text = blocking_method(AsyncClient.read_text)
+    write = blocking_method(AsyncClient.write)
+    write_text = blocking_method(AsyncClient.write_text)
+    append = blocking_method(AsyncClient.append)
+    mkdir = blocking_method(AsyncClient.mkdir)
+    rmdir = blocking_method(AsyncClient.rmdir)
+    remove = blocking_method(AsyncClient.remove)
+    rename = blocking_method(AsyncClient.rename)
+    copy = blocking_method(AsyncClient.copy)
+    compose = blocking_method(AsyncClient.compose)
+    set_metadata = blocking_method(AsyncClient.set_metadata)
 
-    put = blocking(AsyncClient.put)
-    get = blocking(AsyncClient.get)
-    put_tree = blocking(AsyncClient.put_tree)
-    get_tree = blocking(AsyncClient.get_tree)
-    sync_put = blocking(AsyncClient.sync_put)
-    sync_get = blocking(AsyncClient.sync_get)
-    sync_copy = blocking(AsyncClient.sync_copy)
-    sync_both = blocking(AsyncClient.sync_both)
+    put = blocking_method(AsyncClient.put)
+    get = blocking_method(AsyncClient.get)
+    put_tree = blocking_method(AsyncClient.put_tree)
+    get_tree = blocking_method(AsyncClient.get_tree)
+    sync_put = blocking_method(AsyncClient.sync_put)
+    sync_get = blocking_method(AsyncClient.sync_get)
+    sync_copy = blocking_method(AsyncClient.sync_copy)
+    sync_both = blocking_method(AsyncClient.sync_both)
 
-    list_page = blocking(AsyncClient.list_page)
-    revision = blocking(AsyncClient.revision)
-    revision_at = blocking(AsyncClient.revision_at)
+    list_page = blocking_method(AsyncClient.list_page)
+    revision = blocking_method(AsyncClient.revision)
+    revision_at = blocking_method(AsyncClient.revision_at)
 
     list = eager_iterator_method(AsyncClient.list)
     glob = lazy_iterator_method(AsyncClient.glob)
     walk = lazy_iterator_method(AsyncClient.walk)
-    bookmark = blocking(AsyncClient.bookmark)
+    bookmark = blocking_method(AsyncClient.bookmark)
     watch = lazy_iterator_method(AsyncClient.watch)
 
     @with_docstring_of(AsyncClient.iterdir)
@@ -275,54 +275,54 @@ class Client(Configured):
             stack.push(lambda *error: self._run_on_loop(lambda _: held.__aexit__(*error)))
             yield held
 
-    lease_acquire = blocking(AsyncClient.lease_acquire)
-    lease_renew = blocking(AsyncClient.lease_renew)
-    lease_release = blocking(AsyncClient.lease_release)
-    lease_list = blocking(AsyncClient.lease_list)
+    lease_acquire = blocking_method(AsyncClient.lease_acquire)
+    lease_renew = blocking_method(AsyncClient.lease_renew)
+    lease_release = blocking_method(AsyncClient.lease_release)
+    lease_list = blocking_method(AsyncClient.lease_list)
 
     @contextmanager
     @with_docstring_of(AsyncClient.transaction)
     def transaction(self, *, lease: HeldLease | None = None, timeout: float | None = None) -> Iterator[Transaction]:
         tx = Transaction()
         yield tx
-        with error_hints(no_directory="pass parents=True to create it"):
+        with adding_hints_to_errors(no_directory="pass parents=True to create it"):
             self._run_on_loop(lambda c: c.commit(tx, lease=lease, timeout=timeout))
 
-    history = blocking(AsyncClient.history)
-    removed = blocking(AsyncClient.removed)
-    undelete = blocking(AsyncClient.undelete)
-    forget = blocking(AsyncClient.forget)
-    snapshot_create = blocking(AsyncClient.snapshot_create)
-    snapshot_list = blocking(AsyncClient.snapshot_list)
-    snapshot_delete = blocking(AsyncClient.snapshot_delete)
-    quota = blocking(AsyncClient.quota)
-    quota_list = blocking(AsyncClient.quota_list)
-    set_quota = blocking(AsyncClient.set_quota)
+    history = blocking_method(AsyncClient.history)
+    removed = blocking_method(AsyncClient.removed)
+    undelete = blocking_method(AsyncClient.undelete)
+    forget = blocking_method(AsyncClient.forget)
+    snapshot_create = blocking_method(AsyncClient.snapshot_create)
+    snapshot_list = blocking_method(AsyncClient.snapshot_list)
+    snapshot_delete = blocking_method(AsyncClient.snapshot_delete)
+    quota = blocking_method(AsyncClient.quota)
+    quota_list = blocking_method(AsyncClient.quota_list)
+    set_quota = blocking_method(AsyncClient.set_quota)
 
-    cluster_status = blocking(AsyncClient.cluster_status)
-    cluster_settings = blocking(AsyncClient.cluster_settings)
-    cluster_configure = blocking(AsyncClient.cluster_configure)
-    cluster_scrub = blocking(AsyncClient.cluster_scrub)
-    cluster_add = blocking(AsyncClient.cluster_add)
-    cluster_replace = blocking(AsyncClient.cluster_replace)
-    cluster_move = blocking(AsyncClient.cluster_move)
-    cluster_place = blocking(AsyncClient.cluster_place)
-    cluster_placement = blocking(AsyncClient.cluster_placement)
-    cluster_remove = blocking(AsyncClient.cluster_remove)
-    cluster_transfer = blocking(AsyncClient.cluster_transfer)
-    cluster_wait = blocking(AsyncClient.cluster_wait)
-    cluster_wait_erased = blocking(AsyncClient.cluster_wait_erased)
+    cluster_status = blocking_method(AsyncClient.cluster_status)
+    cluster_settings = blocking_method(AsyncClient.cluster_settings)
+    cluster_configure = blocking_method(AsyncClient.cluster_configure)
+    cluster_scrub = blocking_method(AsyncClient.cluster_scrub)
+    cluster_add = blocking_method(AsyncClient.cluster_add)
+    cluster_replace = blocking_method(AsyncClient.cluster_replace)
+    cluster_move = blocking_method(AsyncClient.cluster_move)
+    cluster_place = blocking_method(AsyncClient.cluster_place)
+    cluster_placement = blocking_method(AsyncClient.cluster_placement)
+    cluster_remove = blocking_method(AsyncClient.cluster_remove)
+    cluster_transfer = blocking_method(AsyncClient.cluster_transfer)
+    cluster_wait = blocking_method(AsyncClient.cluster_wait)
+    cluster_wait_erased = blocking_method(AsyncClient.cluster_wait_erased)
 
-    share = blocking(AsyncClient.share)
-    shares = blocking(AsyncClient.shares)
-    unshare = blocking(AsyncClient.unshare)
+    share = blocking_method(AsyncClient.share)
+    shares = blocking_method(AsyncClient.shares)
+    unshare = blocking_method(AsyncClient.unshare)
 
-    token_create = blocking(AsyncClient.token_create)
-    token_s3_secret = blocking(AsyncClient.token_s3_secret)
-    token_list = blocking(AsyncClient.token_list)
-    token_revoke = blocking(AsyncClient.token_revoke)
-    certificate_allow = blocking(AsyncClient.certificate_allow)
-    whoami = blocking(AsyncClient.whoami)
+    token_create = blocking_method(AsyncClient.token_create)
+    token_s3_secret = blocking_method(AsyncClient.token_s3_secret)
+    token_list = blocking_method(AsyncClient.token_list)
+    token_revoke = blocking_method(AsyncClient.token_revoke)
+    certificate_allow = blocking_method(AsyncClient.certificate_allow)
+    whoami = blocking_method(AsyncClient.whoami)
 
 
 def _reset_after_fork() -> None:

@@ -141,7 +141,7 @@ class PathBody(SeekableBody):
             self._read_bytes = max(self._read_bytes, start)
             # The server may commit when it has the last byte, so nothing may fail after that.
             if start == self.size and self.stat_identity() != self.initial_identity:
-                async for piece in self._verify_then_yield(block):
+                async for piece in self._yield_last_if_unmodified(block):
                     yield piece
             else:
                 yield block
@@ -161,7 +161,7 @@ class PathBody(SeekableBody):
             raise self._modified_error()
         return block
 
-    async def _verify_then_yield(self, last: bytes) -> AsyncIterator[bytes]:
+    async def _yield_last_if_unmodified(self, last: bytes) -> AsyncIterator[bytes]:
         """Reread the file to verify that no block has changed, then yield its ``last`` block. While rereading, yield
         single bytes of that block so that the connection does not time out."""
         if self._is_resumed:
@@ -325,11 +325,11 @@ def _read_path_blocks(path: str) -> Iterator[bytes]:
 def _read_blocks(file: IO[bytes]) -> Iterator[bytes]:
     # read1 returns what a pipe currently holds; read would wait for a full block.
     read = getattr(file, "read1", file.read)
-    while block := read(CLIENT_BLOCK_BYTES) or (_poll_if_nonblocking(file) and read(CLIENT_BLOCK_BYTES)):
+    while block := read(CLIENT_BLOCK_BYTES) or (_wait_readable_if_nonblocking(file) and read(CLIENT_BLOCK_BYTES)):
         yield block
 
 
-def _poll_if_nonblocking(file: IO[bytes]) -> bool:
+def _wait_readable_if_nonblocking(file: IO[bytes]) -> bool:
     """Wait until a non-blocking file has data or EOF. Return False for a blocking file: its empty read was EOF."""
     if sys.platform == "win32":
         return False

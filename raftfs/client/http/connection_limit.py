@@ -39,7 +39,9 @@ class ConnectionLimiter:
         waiter: asyncio.Future[None] = loop.create_future()
         self._waiters.append(waiter)
         try:
-            while (left_s := deadline.queue_deadline_s(self.last_activity_s) - loop.time()) > 0 and not waiter.done():
+            while (
+                left_s := deadline.connection_wait_deadline_s(self.last_activity_s) - loop.time()
+            ) > 0 and not waiter.done():
                 await asyncio.wait([waiter], timeout=left_s)
             if left_s <= 0:
                 raise NoFreeConnection(

@@ -19,7 +19,7 @@ from multidict import istr
 from raftfs import limits, paths
 from raftfs.client.http import responses
 from raftfs.client.http.connection_limit import ConnectionLimiter
-from raftfs.client.http.encoding import file_target
+from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.request import Request
 from raftfs.client.http.retry import UNAVAILABLE_REASON, CallDeadline
 from raftfs.client.http.transport import Transport
@@ -86,7 +86,7 @@ class Download:
         failures = 0
         try:
             if self._needs_permit:
-                await self._acquire_permit()
+                await self._acquire_connection_permit()
             while self._position < self.stop:
                 piece, reason = await self._read_piece()
                 if not piece:
@@ -137,7 +137,7 @@ class Download:
         if self._limiter is not None:
             self._limiter.last_activity_s = asyncio.get_running_loop().time()
 
-    async def _acquire_permit(self) -> None:
+    async def _acquire_connection_permit(self) -> None:
         limiter = self._transport.download_limiter
         if limiter.is_exhausted:
             self._disconnect()  # the server would close a connection that is not being read
@@ -210,7 +210,7 @@ async def pin_version(
     transport: Transport, path: StorePath, query: Mapping[str, str], timeout_s: float | None
 ) -> PinnedVersion:
     """Return the current version of a file, or the version that ``query`` selects. Raises IsADirectory."""
-    target = file_target(path)
+    target = file_url_path(path)
 
     async def consume(response: NodeResponse) -> PinnedVersion:
         if response.headers.get("Raftfs-Type") == "directory":
@@ -227,7 +227,7 @@ async def open_download(
     stop: int | None = None,
 ) -> Download:  # fmt: skip
     """Request a file and pin its version. As in a slice, ``stop`` may be beyond the end of the file."""
-    request = Request("GET", file_target(path), query=query, timeout_s=timeout_s)
+    request = Request("GET", file_url_path(path), query=query, timeout_s=timeout_s)
     if start > 0 or stop is not None:
         headers = {"Range": f"bytes={start}-{'' if stop is None else stop - 1}"}
         request = replace(request, ok_statuses=_PARTIAL_CONTENT, headers=headers)
@@ -252,7 +252,7 @@ async def open_download_with_entry(
     """Request a file, and return its entry and a download. The entry may be cached, so do not modify it.
     ``byte_range``: a Range header with a single range. ``pending``: see ``Request.pending_read``."""
     headers = {} if byte_range is None else {"Range": byte_range}
-    request = Request("GET", file_target(path), _OK_OR_PARTIAL, query=query, headers=headers, pending_read=pending)
+    request = Request("GET", file_url_path(path), _OK_OR_PARTIAL, query=query, headers=headers, pending_read=pending)
 
     async def consume(response: NodeResponse) -> tuple[Entry, Download]:
         url = response_url(response)

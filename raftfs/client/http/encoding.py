@@ -34,12 +34,12 @@ class LeaseClaim(Protocol):
     def claim(self) -> str: ...
 
 
-def file_target(path: StorePath) -> str:
+def file_url_path(path: StorePath) -> str:
     """Return the request target of a file. Raises InvalidPath."""
     return "/v1/files" + quote_path(path)
 
 
-def directory_target(path: StorePath) -> str:
+def directory_url_path(path: StorePath) -> str:
     return "/v1/dirs" + quote_path(path)
 
 
@@ -49,7 +49,7 @@ def quote_path(path: StorePath) -> str:
     return quote(paths.normalize(path), safe="/")
 
 
-def read_query(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
+def query_for_read(consistency: Consistency, max_staleness: float | None, revision: int | None) -> dict[str, str]:
     if consistency not in _CONSISTENCIES:
         raise InvalidRequest(f"consistency must be one of {', '.join(_CONSISTENCIES)}, not {consistency!r}")
     query: dict[str, str] = {}
@@ -64,7 +64,7 @@ def read_query(consistency: Consistency, max_staleness: float | None, revision: 
     return query
 
 
-def flag_query(**values: bool) -> dict[str, str]:
+def query_from_flags(**values: bool) -> dict[str, str]:
     return {name: "true" for name, value in values.items() if value}
 
 

@@ -35,7 +35,7 @@ LEADER_REQUEST: Final = Request("GET", "/v1/cluster/leader", frozenset({200, *ra
 """The leader query. It needs no token, so no token is sent to a URL that may belong to another server."""
 
 
-async def classify_url(response: NodeResponse) -> UrlKind:
+async def classify_endpoint_response(response: NodeResponse) -> UrlKind:
     body = await responses.read_response(response)
     if response.status == 200:
         try:
@@ -96,7 +96,7 @@ class DirectRouter:
         return self._write_url if request.mutation else self._read_url
 
     @property
-    def cached_read_url(self) -> str | None:
+    def cached_read_member_url(self) -> str | None:
         """The URL of the member that serves reads, or None if ``choose_member`` may have to discover it first."""
         return (
             None

@@ -45,7 +45,7 @@ class MultiplexedTransport(Transport):
     def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
         """Send a GET for a file to the leader immediately, for use as ``Request.pending_read``. Return None if that
         would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
-        leader = self._router.cached_read_url
+        leader = self._router.cached_read_member_url
         connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
         return (
             None
@@ -86,12 +86,12 @@ class MultiplexedTransport(Transport):
         idle_s = self._idle_timeout_s(request, direct=direct)
         timeout = ResponseDeadline(min(asyncio.get_running_loop().time() + idle_s, deadline.end_s), deadline.end_s)
         try:
-            with self._wait_while_alive(request, endpoint, idle_s, deadline, timeout.extend):
+            with self._extend_timeout_while_alive(request, endpoint, idle_s, deadline, timeout.extend):
                 if pending is not None:
                     response = await pending.wait(timeout)
                 elif connection is not None:
                     response = await connection.request(
-                        request.method, request.full_target(direct=direct), sent, data, None, timeout
+                        request.method, request.path_with_query(direct=direct), sent, data, None, timeout
                     )
         except (aiohttp.ClientError, OSError) as error:
             raise classify_connection_error(error, None, endpoint, request.mutation) from error

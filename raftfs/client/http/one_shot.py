@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 
 from raftfs import limits
 from raftfs.client import environment
-from raftfs.client.http.encoding import directory_target, file_target
+from raftfs.client.http.encoding import directory_url_path, file_url_path
 from raftfs.net.tokens import read_token
 
 _ENDPOINT: Final = re.compile(r"http://(([a-z0-9][a-z0-9.-]*):([0-9]{1,5}))/?")
@@ -40,12 +40,12 @@ class ListedEntry(NamedTuple):
 
 def try_read(path: str, endpoints: str | None = None) -> bytes | None:
     """Return the result of ``AsyncClient(endpoints).read(path)``, or None if one simple request is not enough."""
-    return _try_get(file_target, path, "", _FILE_HEADERS, endpoints)
+    return _try_get(file_url_path, path, "", _FILE_HEADERS, endpoints)
 
 
 def try_list(path: str, endpoints: str | None = None) -> list[ListedEntry] | None:
     """Return the result of ``AsyncClient(endpoints).list(path)``, or None if one simple request is not enough."""
-    body = _try_get(directory_target, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _LISTING_HEADERS, endpoints)
+    body = _try_get(directory_url_path, path, f"?limit={limits.PAGE_ENTRIES_DEFAULT}", _LISTING_HEADERS, endpoints)
     if body is None:
         return None
     try:

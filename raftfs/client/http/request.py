@@ -61,7 +61,7 @@ class Request:
         is_long = size is None or size > INLINE_BYTES_MAX
         return self.mutation and (is_long or self.target.startswith("/v1/compose"))
 
-    def full_target(self, *, direct: bool = False) -> str:
+    def path_with_query(self, *, direct: bool = False) -> str:
         """Return the target with its query string. ``direct``: forbid a follower to forward a write to the leader."""
         query = dict(self.query)
         if self.upload is not None:
@@ -71,7 +71,7 @@ class Request:
         return f"{self.target}?{urlencode(query)}" if query else self.target
 
     def url(self, endpoint: str, *, direct: bool = False) -> URL:
-        return URL(endpoint + self.full_target(direct=direct), encoded=True)
+        return URL(endpoint + self.path_with_query(direct=direct), encoded=True)
 
 
 def json_request(

@@ -91,7 +91,7 @@ def parse_error(status: int, headers: Mapping[str, str], body: bytes, url: str) 
 
 
 @contextmanager
-def map_already_exists(if_absent: bool) -> Iterator[None]:
+def translate_if_absent_failure(if_absent: bool) -> Iterator[None]:
     """With ``if_absent``, convert a PreconditionFailed in the block into AlreadyExists (a FileExistsError)."""
     try:
         yield
@@ -102,7 +102,7 @@ def map_already_exists(if_absent: bool) -> Iterator[None]:
 
 
 @contextmanager
-def error_hints(**hints: str) -> Iterator[None]:
+def adding_hints_to_errors(**hints: str) -> Iterator[None]:
     """Attach a Python-specific hint to an error raised in the block, because server messages address all clients.
     ``hints`` is keyed by error code; the key ``no_directory`` applies to a missing parent directory."""
     try:

@@ -31,7 +31,7 @@ class CallDeadline:
         """Extend the deadline, even a fixed one, because the server is transferring chunks between members."""
         self.end_s = max(self.end_s, now_s + self._idle_s)
 
-    def queue_deadline_s(self, activity_s: float) -> float:
+    def connection_wait_deadline_s(self, activity_s: float) -> float:
         """Return the time until which to wait for a free connection. A transfer keeps waiting while the busy
         connections make progress; ``activity_s`` is when they last did."""
         return self.end_s if self.is_fixed else max(self.end_s, activity_s + self._idle_s)

@@ -26,7 +26,7 @@ from raftfs.client.environment import LEASE_VARIABLE
 from raftfs.client.http import responses
 from raftfs.client.http.body import BytesBody
 from raftfs.client.http.connection_limit import ConnectionLimiter, NoFreeConnection
-from raftfs.client.http.endpoints import LEADER_REQUEST, DirectRouter, check_endpoint_path, classify_url
+from raftfs.client.http.endpoints import LEADER_REQUEST, DirectRouter, check_endpoint_path, classify_endpoint_response
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import read_response
 from raftfs.client.http.resume import ResumableUpload
@@ -156,7 +156,7 @@ class Transport:
         """Raise AttemptFailure if the endpoint's path is below the root of a raftfs server."""
         try:
             await check_endpoint_path(
-                endpoint, lambda url: self._attempt(LEADER_REQUEST, {}, url, deadline, classify_url)
+                endpoint, lambda url: self._attempt(LEADER_REQUEST, {}, url, deadline, classify_endpoint_response)
             )
         except ConfigError as error:
             error.outcome = "not_applied" if request.mutation else None
@@ -213,7 +213,9 @@ class Transport:
             async with watchdog:
                 try:
                     url = request.url(endpoint, direct=direct)
-                    with self._wait_while_alive(request, endpoint, idle_s, deadline, watchdog.extend, watchdog):
+                    with self._extend_timeout_while_alive(
+                        request, endpoint, idle_s, deadline, watchdog.extend, watchdog
+                    ):
                         response = await self._send_http(endpoint, request.method, url, headers, data)
                 except BaseException:
                     limiter.release()
@@ -246,7 +248,7 @@ class Transport:
         max_s = limits.CLIENT_SHORTCUT_S_MAX if request.is_small else limits.CLIENT_SHORTCUT_IDLE_S
         return min(self.options.attempt_s, max_s)
 
-    def _wait_while_alive(
+    def _extend_timeout_while_alive(
         self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
         watchdog: IdleWatchdog | None = None,
     ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
@@ -255,18 +257,20 @@ class Transport:
         if request.may_write_chunks:
             return LivenessWatch(
                 self._liveness, endpoint, idle_s, ProbeResult.TRANSFERRING, deadline.end_s, extend,
-                on_transfer=partial(self._record_replication, request, deadline),
+                on_transfer=partial(self._count_replication_as_progress, request, deadline),
                 moved_s=lambda: 0.0 if watchdog is None else watchdog.last_progress_s,
             )  # fmt: skip
         if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
             return contextlib.nullcontext()
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
         on_transfer = (
-            partial(self._record_replication, request, deadline) if request.target.startswith("/v1/files/") else None
+            partial(self._count_replication_as_progress, request, deadline)
+            if request.target.startswith("/v1/files/")
+            else None
         )
         return LivenessWatch(self._liveness, endpoint, idle_s, needed, deadline.end_s, extend, on_transfer=on_transfer)
 
-    def _record_replication(self, request: Request, deadline: CallDeadline) -> None:
+    def _count_replication_as_progress(self, request: Request, deadline: CallDeadline) -> None:
         """Count chunk transfers between members as progress, for this call and for calls waiting for a connection."""
         now_s = self._limiters[True].last_activity_s = asyncio.get_running_loop().time()
         if request.timeout_s is None:

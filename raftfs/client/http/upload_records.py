@@ -36,7 +36,7 @@ def find_or_create_upload(body: Body, path: str) -> ResumableUpload:
         return ResumableUpload()
     key = hashlib.sha256(repr((path, identity)).encode()).hexdigest()
     try:
-        return _lock_record(_prepare_record_directory() / key)
+        return _lock_and_load_upload(_prepare_record_directory() / key)
     except (OSError, RuntimeError):  # no home directory, a full disk, or the record is locked by another process
         return ResumableUpload()
 
@@ -53,7 +53,7 @@ def _prepare_record_directory() -> Path:
     return directory
 
 
-def _lock_record(record: Path) -> ResumableUpload:
+def _lock_and_load_upload(record: Path) -> ResumableUpload:
     """Lock a record and return its upload, writing a new name if the record has none. Raises OSError."""
     if sys.platform == "win32":
         raise OSError(errno.ENOTSUP, "file locks are not available, so two processes could resume the same upload")

@@ -68,7 +68,7 @@ class DownloadTarget:
             self.temporary.unlink(missing_ok=True)
 
 
-class TargetOpener:
+class DownloadTargetOpener:
     """A context manager that opens a download target in a worker thread. If the block raises an exception, the
     unfinished file is deleted, even if the thread has not created it yet."""
 

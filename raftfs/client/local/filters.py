@@ -21,7 +21,7 @@ class ExcludeRules:
             raise TypeError(f"exclude must be a list of patterns, such as [{patterns!r}], not a str")
         self._rules = [_compile_rule(pattern) for pattern in patterns]
 
-    def preceded_by(self, patterns: Iterable[str]) -> ExcludeRules:
+    def with_priority_patterns(self, patterns: Iterable[str]) -> ExcludeRules:
         """Return these rules with ``patterns`` prepended, so that no existing rule can override them."""
         combined = ExcludeRules(patterns)
         combined._rules += self._rules

@@ -52,14 +52,14 @@ def check_collisions(top: Path, names: Iterable[str]) -> None:
         if sys.platform == "win32":
             local_path(top, name)
         other = seen.setdefault(casefold_name(name), name)
-        if other != name and _names_collide(top, other, name):
+        if other != name and _file_system_conflates_names(top, other, name):
             raise InvalidPath(
                 f"{other!r} and {name!r} would be the same file in {top}: rename one of them in the store, or "
                 "download them into different directories"
             )
 
 
-def _names_collide(top: Path, *names: str) -> bool:
+def _file_system_conflates_names(top: Path, *names: str) -> bool:
     """Return True if the file system at ``top`` (or its nearest existing ancestor) treats two names as the same."""
     one, other = next(pair for pair in zip(*(name.split("/") for name in names), strict=True) if len({*pair}) == 2)
     nearest = next(path for path in (top, *top.absolute().parents) if path.is_dir())

@@ -22,12 +22,12 @@ _OS_CLUTTER: Final = re.compile(
 )
 
 
-def without_clutter(names: Iterable[str]) -> set[str]:
+def without_junk_files(names: Iterable[str]) -> set[str]:
     """Return the paths without unfinished downloads and the files that operating systems and file managers create."""
     return {name for name in names if not _OS_CLUTTER.search(name) and not is_partial_download(name)}
 
 
-def are_all_hidden(names: Iterable[str]) -> bool:
+def are_all_dotfiles(names: Iterable[str]) -> bool:
     return all(name.startswith(".") for name in names)
 
 
@@ -38,7 +38,7 @@ def validate_max_delete(max_delete: float | None) -> None:
         )
 
 
-def describe_excess(deleted: int, total: int, max_delete: float | None, location: str) -> str | None:
+def describe_excess_deletions(deleted: int, total: int, max_delete: float | None, location: str) -> str | None:
     """Return an error message if deleting ``deleted`` of ``total`` files exceeds the limit, otherwise None."""
     if max_delete is None and deleted <= SYNC_EXEMPT_DELETIONS_MAX and not 1 < deleted == total:
         return None
@@ -51,6 +51,6 @@ def describe_excess(deleted: int, total: int, max_delete: float | None, location
 def looks_unmounted(source: Collection[str], target: Collection[str]) -> bool:
     """Return True if the source looks like an empty mount point with stray files: the target has none of its files, and
     they are all hidden or very few compared with the target's."""
-    ours, theirs = without_clutter(source), without_clutter(target)
+    ours, theirs = without_junk_files(source), without_junk_files(target)
     are_few = 100 * len(ours) <= SYNC_UNMOUNTED_PERCENTS_MAX * len(theirs)
-    return bool(theirs) and ours.isdisjoint(theirs) and (are_all_hidden(ours) or are_few)
+    return bool(theirs) and ours.isdisjoint(theirs) and (are_all_dotfiles(ours) or are_few)

@@ -40,7 +40,7 @@ async def download_delta(
     is downloading it or the partial file cannot be created. Raises OSError and the errors of ``AsyncClient.read``."""
     target = Path(os.path.realpath(local))
     with ExitStack() as stack:
-        opened = await _run_shielded(_open_files, target, stack)
+        opened = await _run_shielded(_open_partial_and_old_file, target, stack)
         if opened is None:
             return False
         partial, new, old = opened
@@ -70,7 +70,7 @@ async def _run_shielded(call: Callable[P, T], *args: P.args, **options: P.kwargs
         raise
 
 
-def _open_files(target: Path, stack: ExitStack) -> tuple[Path, int, int | None] | None:
+def _open_partial_and_old_file(target: Path, stack: ExitStack) -> tuple[Path, int, int | None] | None:
     """Open and lock the partial file, and open the old version. Return the partial file's path and both descriptors, or
     None if another process holds the lock or a file cannot be opened."""
     partial = target.with_name(f".{target.name[:50]}.sync.part")

@@ -130,7 +130,11 @@ class OneWayPlan:
                 "the source has only a few stray files and none of the target's files, which may mean that a disk is "
                 "not mounted"
             )
-        return None if limit is None else deletion_limit.describe_excess(len(deleted), len(target), limit, "the target")
+        return (
+            None
+            if limit is None
+            else deletion_limit.describe_excess_deletions(len(deleted), len(target), limit, "the target")
+        )
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], spared: Iterable[str] = ()) -> SyncSummary:
         """Return the result of the run. Only the files in ``sizes`` (those transferred) count as added or changed."""
@@ -194,12 +198,12 @@ async def list_remote(
         return {}, 0
     if (itself := found.pop("", None)) is not None and itself.type == "file":
         raise NotADirectory(f"{top} is a file", outcome="not_applied")
-    for name in excluded.find_excluded(directory_flags(found)) if excluded else ():
+    for name in excluded.find_excluded(is_directory_by_path(found)) if excluded else ():
         del found[name]
     return found, listed_revision
 
 
-def directory_flags(stored: RemoteEntries) -> dict[str, bool]:
+def is_directory_by_path(stored: RemoteEntries) -> dict[str, bool]:
     return {name: entry.type == "directory" for name, entry in stored.items()}
 
 
@@ -228,14 +232,14 @@ async def sync_to_store(
             raise error
         on_error(path, error)
 
-    excluded = options.excluded.preceded_by(
+    excluded = options.excluded.with_priority_patterns(
         [*temporary_files.internal_path_patterns(local), *temporary_files.PARTIAL_FILE_PATTERNS]
     )
     tree = await asyncio.to_thread(transfer.scan_local_tree, local, top, excluded)
     for path, error in tree.rejected:
         handle_error(path, error)
     stored, _ = await list_remote(client, top, missing_ok=True)
-    target = directory_flags(stored)
+    target = is_directory_by_path(stored)
     files = {paths.relative_to(file[1], top): file for file in tree.files}
     skipped = {path.relative_to(local).as_posix() for path, _ in tree.rejected}
     source = {above: True for name in (*files, *skipped) for above in parents_of(name)}
@@ -344,10 +348,10 @@ async def remove_remote_entries(client: StoreCalls, entries: list[TreeEntry], to
 
 
 async def sync_from_store(client: TransferCalls, top: str, local: Path, options: SyncOptions) -> SyncSummary:
-    excluded = options.excluded.preceded_by(temporary_files.internal_path_patterns(local))
+    excluded = options.excluded.with_priority_patterns(temporary_files.internal_path_patterns(local))
     stored, revision = await list_remote(client, top, revision=options.revision, excluded=excluded)
     stats: dict[str, os.stat_result] = {}
-    extra: dict[str, _ExtraEntry] = {}
+    extra: dict[str, _LocalOnlyEntry] = {}
     hidden: set[str] = set()
     if options.delete:
         extra, hidden = await asyncio.to_thread(_find_extra_files, local, stored, excluded)
@@ -364,7 +368,7 @@ async def sync_from_store(client: TransferCalls, top: str, local: Path, options:
 
     await asyncio.to_thread(stat_local_files)
     target = {name: stat_flags.S_ISDIR(found.st_mode) for name, found in stats.items()}
-    plan = plan_from_paths(directory_flags(stored), target, hidden=hidden)
+    plan = plan_from_paths(is_directory_by_path(stored), target, hidden=hidden)
     plan.extra = [*extra]
     files = {name: entry for name, entry in stored.items() if entry.type == "file"}
 
@@ -377,9 +381,9 @@ async def sync_from_store(client: TransferCalls, top: str, local: Path, options:
 
     await transfer.for_each(files, compare, options.concurrency)
     linked = await asyncio.to_thread(symlinks.find_links, local, stored) if options.delete else {}
-    unlinked = _plan_link_replacement(plan, local, linked, stored, stats)
+    unlinked = _plan_symlink_replacement(plan, local, linked, stored, stats)
     local_files = [name for name in target if not target[name]] + [name for name in extra if extra[name].fingerprint]
-    plan.validate(options, directory_flags(stored), local_files)
+    plan.validate(options, is_directory_by_path(stored), local_files)
     sizes = {name: files[name].size for name in (*plan.added, *plan.changed)}
     if options.dry_run:
         return plan.summary(sizes, plan.type_conflicts + plan.extra if options.delete else ())
@@ -405,7 +409,7 @@ async def sync_from_store(client: TransferCalls, top: str, local: Path, options:
     return plan.summary(sizes, plan.type_conflicts + removed)
 
 
-def _plan_link_replacement(
+def _plan_symlink_replacement(
     plan: OneWayPlan, local: Path, linked: Mapping[str, str], stored: RemoteEntries, existing: Container[str]
 ) -> list[str]:
     """Adjust a plan so that it never writes through the symbolic links in ``linked``, and return the links that files
@@ -445,7 +449,7 @@ async def _download_files(
     )
 
 
-class _ExtraEntry(NamedTuple):
+class _LocalOnlyEntry(NamedTuple):
     """A local file or directory that is not in the store, with its state at the time of the scan."""
 
     path: Path
@@ -454,14 +458,14 @@ class _ExtraEntry(NamedTuple):
 
 def _find_extra_files(
     top: Path, stored: Collection[str], excluded: ExcludeRules | None = None
-) -> tuple[dict[str, _ExtraEntry], set[str]]:
+) -> tuple[dict[str, _LocalOnlyEntry], set[str]]:
     """Return the local entries below ``top`` that are not in the store (by relative path, parents first), and the
     excluded paths. Symbolic links are not followed. Names that the local file system treats as equal count as equal.
 
     Sockets, broken links and other entries that the store cannot hold are omitted: they were never uploaded, so they
     may exist only locally. Raises OSError.
     """
-    found: dict[str, _ExtraEntry] = {}
+    found: dict[str, _LocalOnlyEntry] = {}
     listed: set[str] = set()
     hidden: set[str] = set()
     pending = [""] if top.is_dir() else []
@@ -482,7 +486,7 @@ def _find_extra_files(
                 pending.append(name)
             listed.add(name)
             if name not in stored and (is_directory or path.is_file() or path.is_dir()):
-                found[name] = _ExtraEntry(path, None if is_directory else _file_fingerprint(path))
+                found[name] = _LocalOnlyEntry(path, None if is_directory else _file_fingerprint(path))
     for above in {above for name in hidden for above in parents_of(name)}:
         found.pop(above, None)
     others = {local_names.casefold_name(name): top / name for name in stored if name not in listed}
@@ -504,7 +508,7 @@ def _file_fingerprint(path: str | Path) -> tuple[int, int, int]:
     return found.st_ino, found.st_size, found.st_mtime_ns
 
 
-def _remove_local_files(found: Mapping[str, _ExtraEntry]) -> list[str]:
+def _remove_local_files(found: Mapping[str, _LocalOnlyEntry]) -> list[str]:
     """Delete local entries, except changed files and non-empty directories, and return their paths. Raises OSError."""
     removed = []
     for name, (path, fingerprint) in reversed([*found.items()]):

@@ -20,13 +20,13 @@ from raftfs.client.api.transfer import SyncSummary
 from raftfs.client.http.body import SeekableBody
 from raftfs.client.http.endpoints import LEADER_REQUEST
 from raftfs.client.http.responses import parse_model, read_response
-from raftfs.client.options import Configured, create_ignoring_env
+from raftfs.client.options import Configured, create_client_ignoring_env
 from raftfs.client.progress import Tally, progress_reporter
 from raftfs.client.synchronization.local_sync import (
     RemoteEntries,
     SyncOptions,
-    directory_flags,
     entry_mtime_ns,
+    is_directory_by_path,
     list_remote,
     plan_from_paths,
     remove_remote_entries,
@@ -60,7 +60,7 @@ async def sync_remote(
         if overlap:
             raise Conflict(f"{source} and {target} are the same directory, or one is inside the other")
         return await _RemoteSyncRun(client, source, client, target, options).run()
-    async with create_ignoring_env(type(client), to.options) as other:
+    async with create_client_ignoring_env(type(client), to.options) as other:
         if overlap and await _is_same_cluster(client, other):
             raise Conflict(f"both URLs refer to the same cluster, in which {source} and {target} overlap")
         return await _RemoteSyncRun(client, source, other, target, options).run()
@@ -136,8 +136,8 @@ class _RemoteSyncRun:
         self._target_entries, _ = await list_remote(
             self._target_client, self._target, missing_ok=True, revision=self._since
         )
-        target = directory_flags(self._target_entries)
-        source, hidden = directory_flags(self._source_entries), self._options.excluded.find_excluded(target)
+        target = is_directory_by_path(self._target_entries)
+        source, hidden = is_directory_by_path(self._source_entries), self._options.excluded.find_excluded(target)
         plan = plan_from_paths(source, target, hidden=hidden)
         files = {name: entry for name, entry in self._source_entries.items() if entry.type == "file"}
 
@@ -216,7 +216,7 @@ class _RemoteSyncRun:
             else:
                 parts = [Slice(entry.path, 0, entry.size, self._revision)] if entry.size else []
                 transaction.compose(path, parts, **options)
-            if changes := self._metadata_corrections(entry):
+            if changes := self._unset_inherited_metadata(entry):
                 transaction.set_metadata(path, changes)
         try:
             await self._target_client.commit(transaction)
@@ -228,7 +228,7 @@ class _RemoteSyncRun:
             tally.add(paths.join(self._target, paths.relative_to(entry.path, self._source)), entry.size, 1)
         return True
 
-    def _metadata_corrections(self, entry: TreeEntry) -> dict[str, str | None]:
+    def _unset_inherited_metadata(self, entry: TreeEntry) -> dict[str, str | None]:
         """Return the metadata changes that remove the mode and owner that a copy inherits from the file it replaces."""
         known = self._target_entries.get(paths.relative_to(entry.path, self._source))
         return undo_inherited(_metadata_for_copy(entry), known.metadata if known else {})
@@ -252,7 +252,7 @@ class _RemoteSyncRun:
         else:
             written = await self._target_client.compose(path, parts if entry.size else [], **options)
             moved(entry.size)
-        if changes := self._metadata_corrections(entry):
+        if changes := self._unset_inherited_metadata(entry):
             await self._target_client.set_metadata(path, changes, if_match=written.revision)
 
     def _plan_parts(self, entry: TreeEntry, existing: TreeEntry | None) -> list[Slice | _RemoteFileSlice]:

@@ -26,13 +26,19 @@ def apply_call(state: ModelState, call: h.Call) -> tuple[ModelState, str]:
             return state, h.format_listing(item for item in state if parent_directory(item[0]) == path)
         case h.Write(path, value):
             before = _value_at(state, path)
-            return _with_file(state, path, before, value), h.CREATED if before is None else h.REPLACED
+            return _state_with_file_value(state, path, before, value), h.CREATED if before is None else h.REPLACED
         case h.Create(path, value):
             before = _value_at(state, path)
-            return (_with_file(state, path, None, value), h.CREATED) if before is None else (state, h.EXISTS)
+            return (
+                (_state_with_file_value(state, path, None, value), h.CREATED) if before is None else (state, h.EXISTS)
+            )
         case h.Swap(path, expected, value):
             before = _value_at(state, path)
-            return (_with_file(state, path, before, value), h.REPLACED) if before == expected else (state, h.MISMATCH)
+            return (
+                (_state_with_file_value(state, path, before, value), h.REPLACED)
+                if before == expected
+                else (state, h.MISMATCH)
+            )
         case h.Delete(path):
             before = _value_at(state, path)
             return (state, h.MISSING) if before is None else (state - {(path, before)}, h.DELETED)
@@ -49,7 +55,7 @@ def _value_at(state: ModelState, path: str) -> str | None:
     return None
 
 
-def _with_file(state: ModelState, path: str, before: str | None, value: str) -> ModelState:
+def _state_with_file_value(state: ModelState, path: str, before: str | None, value: str) -> ModelState:
     return (state if before is None else state - {(path, before)}) | {(path, value)}
 
 
@@ -61,7 +67,7 @@ def _apply_rename(state: ModelState, call: h.Rename) -> tuple[ModelState, str]:
         return state, h.MOVED
     if replaced is not None and not call.replace:
         return state, h.EXISTS
-    return _with_file(state, call.target, replaced, moved) - {(call.source, moved)}, h.MOVED
+    return _state_with_file_value(state, call.target, replaced, moved) - {(call.source, moved)}, h.MOVED
 
 
 def _apply_transaction(state: ModelState, call: h.Transaction) -> tuple[ModelState, str]:

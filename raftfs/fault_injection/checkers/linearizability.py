@@ -168,7 +168,7 @@ class _LinearizationSearch(Generic[S]):
         """Keep the configurations in which ``operation`` has taken effect. Return False if there are none."""
         bit = self._bit_by_operation[id(operation)]
         ended, seen = _ConfigurationSet[S](), _ConfigurationSet[S]()
-        work = deque(self._apply_no_ops(*one) for one in self._configurations)
+        work = deque(self._apply_read_only_operations(*one) for one in self._configurations)
         while work:
             state, known, unknown = work.popleft()  # fewest unknown operations first: these subsume others
             if known & bit:
@@ -200,12 +200,12 @@ class _LinearizationSearch(Generic[S]):
             if after == state:
                 continue
             if operation.result is None:
-                found.append(self._apply_no_ops(after, known, unknown | bit))
+                found.append(self._apply_read_only_operations(after, known, unknown | bit))
             elif result == operation.result:
-                found.append(self._apply_no_ops(after, known | bit, unknown))
+                found.append(self._apply_read_only_operations(after, known | bit, unknown))
         return found
 
-    def _apply_no_ops(self, state: S, known: int, unknown: int) -> tuple[S, int, int]:
+    def _apply_read_only_operations(self, state: S, known: int, unknown: int) -> tuple[S, int, int]:
         """Apply every pending operation that changes nothing and would return its recorded result."""
         for bit, operation in self._pending.items():
             if operation.result is not None and not known & bit:

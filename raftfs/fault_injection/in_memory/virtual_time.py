@@ -30,7 +30,7 @@ class VirtualClock:
         self.now_s += self._step_s + (seconds if left == 1 else 0.0)
         return self.now_s
 
-    def stall(self, nth_read: int, seconds: float) -> None:
+    def stall_before_nth_read(self, nth_read: int, seconds: float) -> None:
         """Skip ``seconds`` just before the nth read from now (1 is the next), as if the process had stalled."""
         self._stall = (nth_read, seconds)
 

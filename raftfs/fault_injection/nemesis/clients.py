@@ -142,7 +142,7 @@ async def _run_random_op(client: RecordingClient, workdir: WorkDir, size: int, r
     if workdir.kind == "files" and roll >= 0.9:
         await _run_transaction(client, path, other, value, size, rng)
     elif workdir.kind == "files":
-        await client.execute(_pick_files_call(roll, workdir.path, path, other, value, rng), size=size)
+        await client.execute(_pick_file_operation(roll, workdir.path, path, other, value, rng), size=size)
     elif roll < 0.45:
         await client.execute(h.Read(path))
     elif roll < 0.65:
@@ -169,7 +169,7 @@ async def _run_transaction(
     await client.execute(h.Transaction(when, (h.Write(path, value), change)), size=size, etag=etag)
 
 
-def _pick_files_call(roll: float, directory: str, path: str, other: str, value: str, rng: random.Random) -> h.Call:
+def _pick_file_operation(roll: float, directory: str, path: str, other: str, value: str, rng: random.Random) -> h.Call:
     if roll < 0.20:
         return h.Read(path)
     if roll < 0.45:

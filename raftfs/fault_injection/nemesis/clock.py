@@ -25,7 +25,7 @@ _FAKETIME_VARIABLES: Final = (
 )
 
 
-def faketime_prefix(library: Path, file: Path) -> list[str]:
+def faketime_command_prefix(library: Path, file: Path) -> list[str]:
     """Return the command prefix that offsets a process's wall clock by the seconds in ``file``.
 
     The command needs its own mount namespace (``ip netns exec`` provides one). It gets a private /dev/shm, because

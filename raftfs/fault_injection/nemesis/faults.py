@@ -157,11 +157,11 @@ class Nemesis:
     # Network
 
     async def _drop_packets(self, drops: Sequence[DropRule], fault: Fault) -> None:
-        await asyncio.to_thread(self._network.drop, drops)
+        await asyncio.to_thread(self._network.add_drop_rules, drops)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
-            await asyncio.shield(asyncio.to_thread(self._network.restore, drops))
+            await asyncio.shield(asyncio.to_thread(self._network.remove_drop_rules, drops))
 
     async def _partition(self, node: str, fault: Fault, rng: random.Random) -> str:
         """Partition the cluster into a minority and a majority. Each frontend joins a random side."""
@@ -169,19 +169,19 @@ class Nemesis:
         two = [other for other in self._servers.nodes if other not in one]
         for frontend in FRONTENDS:
             (one if rng.random() < 0.5 else two).append(frontend)
-        await self._drop_packets(_drops_between(one, two), fault)
+        await self._drop_packets(_drop_rules_between(one, two), fault)
         return f"{' '.join(one)} | {' '.join(two)}"
 
     async def _isolate_leader(self, node: str, fault: Fault, rng: random.Random) -> str:
         leader = await self._observer.find_leader() or node
         await self._drop_packets(
-            _drops_between([leader], [other for other in self._servers.nodes if other != leader]), fault
+            _drop_rules_between([leader], [other for other in self._servers.nodes if other != leader]), fault
         )
         return f"{leader} | other nodes; clients reach all"
 
     async def _isolate_node(self, node: str, fault: Fault, rng: random.Random) -> str:
         await self._drop_packets(
-            _drops_between([node], [other for other in [*self._servers.names, HUB] if other != node]), fault
+            _drop_rules_between([node], [other for other in [*self._servers.names, HUB] if other != node]), fault
         )
         return f"{node} | all others"
 
@@ -196,7 +196,7 @@ class Nemesis:
         """Partition the other nodes into two halves, both of which can still reach ``node``."""
         others = [other for other in rng.sample(self._servers.nodes, len(self._servers.nodes)) if other != node]
         one, two = others[: len(others) // 2], others[len(others) // 2 :]
-        await self._drop_packets(_drops_between(one, two), fault)
+        await self._drop_packets(_drop_rules_between(one, two), fault)
         return f"{' '.join(one)} | {' '.join(two)}, {node} reaches both"
 
     async def _break_connections(self, node: str, fault: Fault, rng: random.Random) -> str:
@@ -210,25 +210,31 @@ class Nemesis:
         percent = rng.randint(*_LOSS_PERCENT)
         hosts = self._servers.nodes if rng.random() < 0.5 else [node]
         for host in hosts:
-            await asyncio.to_thread(self._network.lose, host, percent)
+            await asyncio.to_thread(self._network.add_packet_loss, host, percent)
         try:
             await asyncio.sleep(fault.duration_s)
         finally:
             for host in hosts:
-                await asyncio.shield(asyncio.to_thread(self._network.lose, host, -percent))
+                await asyncio.shield(asyncio.to_thread(self._network.add_packet_loss, host, -percent))
         return f"{percent} % of the packets to {' '.join(hosts)} lost"
 
     async def _limit_bandwidth(self, node: str, fault: Fault, rng: random.Random) -> str:
         rate = rng.choice(_RATES_KBIT_PER_S)
-        hosts = await self._degrade(node, fault, rng, lambda host, on: self._network.limit_rate(host, rate, on=on))
+        hosts = await self._degrade_network_links(
+            node, fault, rng, lambda host, on: self._network.limit_rate(host, rate, on=on)
+        )
         return f"{rate / 1000:g} Mbit/s for {hosts}"
 
     async def _add_latency(self, node: str, fault: Fault, rng: random.Random) -> str:
         delay_s = rng.choice(_ONE_WAY_DELAYS_S)
-        hosts = await self._degrade(node, fault, rng, lambda host, on: self._network.delay(host, delay_s, on=on))
+        hosts = await self._degrade_network_links(
+            node, fault, rng, lambda host, on: self._network.set_latency(host, delay_s, on=on)
+        )
         return f"round trips of {2000 * delay_s:g} ms for {hosts}"
 
-    async def _degrade(self, node: str, fault: Fault, rng: random.Random, switch: Callable[[str, bool], None]) -> str:
+    async def _degrade_network_links(
+        self, node: str, fault: Fault, rng: random.Random, switch: Callable[[str, bool], None]
+    ) -> str:
         """Degrade the network link of one node or of all, and return the names of the affected nodes."""
         hosts = list(self._servers.nodes) if rng.random() < 0.5 else [node]
         for host in hosts:
@@ -259,7 +265,7 @@ class Nemesis:
             await asyncio.sleep(fault.duration_s)
         finally:
             for node in nodes:
-                await asyncio.shield(asyncio.to_thread(self._servers.free_disk, node))
+                await asyncio.shield(asyncio.to_thread(self._servers.restore_free_space, node))
         return f"no room on {' '.join(nodes)}"
 
     async def _step_one_clock(self, node: str, fault: Fault, rng: random.Random) -> str:
@@ -272,7 +278,7 @@ class Nemesis:
         for node, ahead_s in steps.items():
             self._servers.set_clock_offset(node, ahead_s)
         try:
-            await self._verify_steps(
+            await self._verify_clock_steps(
                 [node for node, ahead_s in steps.items() if is_offset_detectable(ahead_s)], fault.duration_s
             )
         finally:
@@ -280,7 +286,7 @@ class Nemesis:
                 self._servers.set_clock_offset(node, 0)
         return ", ".join(f"{node} {ahead_s:+d} s" for node, ahead_s in steps.items())
 
-    async def _verify_steps(self, nodes: Sequence[str], lasts_s: float) -> None:
+    async def _verify_clock_steps(self, nodes: Sequence[str], lasts_s: float) -> None:
         """Wait for the fault's duration, and until at least one node shows its clock step; nodes may be starting."""
         loop, seen = asyncio.get_running_loop(), 0
         start = loop.time()
@@ -295,5 +301,5 @@ class Nemesis:
         self._steps_seen += seen
 
 
-def _drops_between(one: Sequence[str], two: Sequence[str]) -> list[DropRule]:
+def _drop_rules_between(one: Sequence[str], two: Sequence[str]) -> list[DropRule]:
     return [drop for a in one for b in two for drop in ((a, b), (b, a))]

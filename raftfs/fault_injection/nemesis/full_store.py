@@ -41,7 +41,7 @@ class FullStoreFault:
         async with AsyncClient([self._servers.urls[name] for name in FRONTENDS], deadline_s=_REQUEST_S_MAX) as fs:
             try:
                 for node in nodes:
-                    await asyncio.to_thread(self._servers.limit_disk, node, _FREE_BYTES)
+                    await asyncio.to_thread(self._servers.limit_free_space, node, _FREE_BYTES)
                 names = await _fill_cluster(fs, directory)
                 await self._free_space(fs, names, nodes)
             except _StepFailed as stuck:
@@ -49,7 +49,7 @@ class FullStoreFault:
                 return "the cluster did not recover"
             finally:
                 for node in nodes:
-                    await asyncio.shield(asyncio.to_thread(self._servers.limit_disk, node, None))
+                    await asyncio.shield(asyncio.to_thread(self._servers.limit_free_space, node, None))
         return f"{len(names)} files filled the disks, and three quarters were deleted"
 
     async def _free_space(self, fs: AsyncClient, names: list[str], nodes: list[str]) -> None:
@@ -63,14 +63,14 @@ class FullStoreFault:
         await _retry("history could not be shortened", lambda: fs.cluster_configure({"history_age_s": 0}))
         for node in nodes:
             goal = packed[node] - len(deleted) * _FILE_BYTES // 2
-            await _retry(f"{node} did not reclaim the space", partial(self._check_packs, node, goal))
+            await _retry(f"{node} did not reclaim the space", partial(self._check_pack_files_shrank, node, goal))
         await _retry("the setting could not be restored", lambda: fs.cluster_configure({"history_age_s": None}))
         await _retry("writes did not resume", lambda: _write_files(fs, deleted[:_BATCH_FILES]))
         await _retry("deletions did not resume", lambda: _delete_files(fs, deleted[:_BATCH_FILES]))
         for name in retained:
             await _retry(f"{name} could not be read afterwards", partial(_verify_file, fs, name))
 
-    async def _check_packs(self, node: str, goal: int) -> None:
+    async def _check_pack_files_shrank(self, node: str, goal: int) -> None:
         """Raise if the node's packs still occupy more than ``goal`` bytes. Free space would prove nothing: dropping the
         history of other clients' large files also frees space, even if deleting the small files frees none."""
         if (found := self._servers.pack_usage_bytes(node)) > goal:

@@ -28,14 +28,14 @@ _FAKETIME_LIBRARY: Final = "faketime/libfaketimeMT.so.1"
 
 
 @dataclass(frozen=True)
-class ResourceScope:
+class ResourceNaming:
     """The naming of one test tool's resources: the parent of its run directories, and its network namespace prefix."""
 
     root: Path
     prefix: str
 
 
-NEMESIS_SCOPE: Final = ResourceScope(Path("/run/raftfs-nemesis"), "rfn")
+NEMESIS_SCOPE: Final = ResourceNaming(Path("/run/raftfs-nemesis"), "rfn")
 
 
 class CannotRun(RaftfsError):
@@ -74,10 +74,10 @@ def find_libfaketime() -> Path:
     raise CannotRun("no libfaketime here; on Debian: apt install faketime")
 
 
-class RunReservation:
+class RunIdReservation:
     """Reserves a unique run id and its directory, until ``release`` or the end of this process."""
 
-    def __init__(self, scope: ResourceScope = NEMESIS_SCOPE) -> None:
+    def __init__(self, scope: ResourceNaming = NEMESIS_SCOPE) -> None:
         self.run_id = secrets.token_hex(3)
         self.directory = scope.root / self.run_id
         self.directory.mkdir(parents=True)
@@ -128,7 +128,7 @@ class TmpfsDisk:
         run_cmd("mount", "-o", f"remount,size={size}", str(self.mountpoint))
 
 
-def clean_up(run_id: str | None = None, scope: ResourceScope = NEMESIS_SCOPE) -> list[str]:
+def clean_up(run_id: str | None = None, scope: ResourceNaming = NEMESIS_SCOPE) -> list[str]:
     """Remove everything that one run, or by default every dead run, left behind. Return the ids of those runs."""
     found = {run_id} if run_id else _list_run_ids(scope)
     dead = [one for one in sorted(found) if run_id or not is_run_alive(one, scope)]
@@ -144,23 +144,23 @@ def clean_up(run_id: str | None = None, scope: ResourceScope = NEMESIS_SCOPE) ->
     return dead
 
 
-def _list_run_ids(scope: ResourceScope) -> set[str]:
+def _list_run_ids(scope: ResourceNaming) -> set[str]:
     names = run_cmd("ip", "netns", "list", check=False).split()
     runs = {match[1] for name in names if (match := re.fullmatch(rf"{scope.prefix}-([0-9a-f]{{6}})-\w+", name))}
     return runs | ({folder.name for folder in scope.root.iterdir()} if scope.root.exists() else set())
 
 
-def _list_namespaces(run_id: str, scope: ResourceScope) -> Sequence[str]:
+def _list_namespaces(run_id: str, scope: ResourceNaming) -> Sequence[str]:
     names = run_cmd("ip", "netns", "list", check=False).split()
     return [name for name in names if name.startswith(f"{scope.prefix}-{run_id}-")]
 
 
-def _list_mounts(run_id: str, scope: ResourceScope) -> Sequence[str]:
+def _list_mounts(run_id: str, scope: ResourceNaming) -> Sequence[str]:
     mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
     return [mount for mount in mounts if mount.startswith(f"{scope.root}/{run_id}/")]
 
 
-def is_run_alive(run_id: str, scope: ResourceScope = NEMESIS_SCOPE) -> bool:
+def is_run_alive(run_id: str, scope: ResourceNaming = NEMESIS_SCOPE) -> bool:
     try:
         lock = os.open(scope.root / run_id / "lock", os.O_RDWR)
     except FileNotFoundError:

@@ -56,7 +56,7 @@ class MembershipFaults:
                 node = rng.choice(self._servers.initial_nodes)
             await asyncio.to_thread(self._servers.kill_and_wipe, node)
             self._servers.start(node)
-            seen = await self._wait_for_rejection(node, lasts_s)
+            seen = await self._is_wiped_member_rejected(node, lasts_s)
             if seen is None:
                 return f"{node} emptied, and let in"
             reused = rng.random() < 0.5
@@ -112,7 +112,7 @@ class MembershipFaults:
         if body or self._copies:
             await self._send_until_done("POST", "placement", body, f"chunks were not placed by {body}", rng)
 
-    async def _wait_for_rejection(self, node: str, lasts_s: float) -> bool | None:
+    async def _is_wiped_member_rejected(self, node: str, lasts_s: float) -> bool | None:
         """Return True if the cluster rejects a wiped member, None if it accepts it, and False if neither is seen."""
         start, seen_s = time.monotonic(), None
         while time.monotonic() - start < _REJECTION_S_MAX and (seen_s is None or time.monotonic() - seen_s < lasts_s):

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from raftfs.fault_injection.nemesis import delay_line
-from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, CannotRun, ResourceScope, run_cmd
+from raftfs.fault_injection.nemesis.machine import NEMESIS_SCOPE, CannotRun, ResourceNaming, run_cmd
 
 HUB: Final = "hub"
 _CLONE_NEWNET: Final = 0x40000000
@@ -32,7 +32,7 @@ DropRule = tuple[str, str]
 class NamespaceNetwork:
     """The network of ``hosts`` and the hub. ``up`` creates it, and ``machine.clean_up`` removes it."""
 
-    def __init__(self, run_id: str, hosts: Iterable[str], scope: ResourceScope = NEMESIS_SCOPE) -> None:
+    def __init__(self, run_id: str, hosts: Iterable[str], scope: ResourceNaming = NEMESIS_SCOPE) -> None:
         self._run_id, self._scope = run_id, scope
         self.hosts = list(hosts)
         self.addresses = {host: f"{_SUBNET}.{number}" for number, host in enumerate([HUB, *self.hosts], start=1)}
@@ -48,25 +48,25 @@ class NamespaceNetwork:
         """Create the network. Raise CannotRun if this machine does not allow it."""
         for host in (HUB, *self.hosts):
             run_cmd("ip", "netns", "add", self.namespace_name(host))
-            self._run_in(host, "ip", "link", "set", "lo", "up")
-        self._run_in(HUB, "ip", "link", "add", "bridge0", "type", "bridge")
-        self._run_in(HUB, "ip", "address", "add", f"{self.addresses[HUB]}/24", "dev", "bridge0")
-        self._run_in(HUB, "ip", "link", "set", "bridge0", "up")
+            self._run_in_namespace(host, "ip", "link", "set", "lo", "up")
+        self._run_in_namespace(HUB, "ip", "link", "add", "bridge0", "type", "bridge")
+        self._run_in_namespace(HUB, "ip", "address", "add", f"{self.addresses[HUB]}/24", "dev", "bridge0")
+        self._run_in_namespace(HUB, "ip", "link", "set", "bridge0", "up")
         for host in self.hosts:
             ends = ("ip", "link", "add", f"to-{host}", "type", "veth", "peer", "name", "eth0")
-            self._run_in(HUB, *ends, "netns", self.namespace_name(host))
-            self._run_in(HUB, "ip", "link", "set", f"to-{host}", "master", "bridge0", "up")
-            self._run_in(host, "ip", "address", "add", f"{self.addresses[host]}/24", "dev", "eth0")
-            self._run_in(host, "ip", "link", "set", "eth0", "up")
+            self._run_in_namespace(HUB, *ends, "netns", self.namespace_name(host))
+            self._run_in_namespace(HUB, "ip", "link", "set", f"to-{host}", "master", "bridge0", "up")
+            self._run_in_namespace(host, "ip", "address", "add", f"{self.addresses[host]}/24", "dev", "eth0")
+            self._run_in_namespace(host, "ip", "link", "set", "eth0", "up")
             rules = "table inet nemesis {\nchain input {\ntype filter hook input priority -10; policy accept;\n}\n}\n"
-            self._run_in(host, "nft", "-f", "-", text=rules)
-        self._can_kill_sockets = self._probe_socket_kill()
+            self._run_in_namespace(host, "nft", "-f", "-", text=rules)
+        self._can_kill_sockets = self._kernel_can_kill_sockets()
 
-    def inside(self, host: str) -> list[str]:
+    def netns_exec_prefix(self, host: str) -> list[str]:
         """Return the command prefix that runs a command in the namespace of ``host``."""
         return ["ip", "netns", "exec", self.namespace_name(host)]
 
-    def enter_hub(self) -> AbstractContextManager[None]:
+    def enter_hub_namespace(self) -> AbstractContextManager[None]:
         """Move this thread, and any it starts, into the hub for a ``with`` block. Call before other threads exist."""
         return self._enter_namespace(HUB)
 
@@ -86,17 +86,17 @@ class NamespaceNetwork:
 
     # Faults may overlap: packets that two faults drop stay dropped until both have ended.
 
-    def drop(self, drops: Iterable[DropRule]) -> None:
+    def add_drop_rules(self, drops: Iterable[DropRule]) -> None:
         drops = list(drops)
         self._drops.update(drops)
         self._apply_drop_rules(drop[1] for drop in drops)
 
-    def restore(self, drops: Iterable[DropRule]) -> None:
+    def remove_drop_rules(self, drops: Iterable[DropRule]) -> None:
         drops = list(drops)
         self._drops.subtract(drops)
         self._apply_drop_rules(drop[1] for drop in drops)
 
-    def lose(self, host: str, percent: int) -> None:
+    def add_packet_loss(self, host: str, percent: int) -> None:
         """Add ``percent`` to the packet loss from other servers to ``host``. A negative value undoes this."""
         self._loss_percent[host] += percent
         self._apply_drop_rules([host])
@@ -108,9 +108,11 @@ class NamespaceNetwork:
             rates.append(kbit_per_s) if on else rates.remove(kbit_per_s)
             for namespace, device in ((host, "eth0"), (HUB, f"to-{host}")):
                 queue = ("tbf", "rate", f"{min(rates)}kbit", *_TBF_OPTIONS) if rates else ()
-                self._run_in(namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue)
+                self._run_in_namespace(
+                    namespace, "tc", "qdisc", "replace" if rates else "del", "dev", device, "root", *queue
+                )
 
-    def delay(self, host: str, one_way_s: float, *, on: bool) -> None:
+    def set_latency(self, host: str, one_way_s: float, *, on: bool) -> None:
         """Add or remove latency between a host and all other servers. The longest of several delays applies. Delayed
         packets bypass the limits of ``limit_rate``."""
         with self._shaping_lock:
@@ -125,7 +127,7 @@ class NamespaceNetwork:
                     for to in self.hosts
                     if to != sender
                 ]
-                self._run_in(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
+                self._run_in_namespace(sender, "ip", "-batch", "-", text="\n".join(routes) + "\n")
 
     def _start_delay_line(self) -> delay_line.DelayLine:
         devices = {}
@@ -141,7 +143,7 @@ class NamespaceNetwork:
                         Path(f"/proc/sys/net/ipv4/conf/{device}/rp_filter").write_text("0", encoding="ascii")
             except OSError as error:
                 raise CannotRun(f"the fault `delay` needs TUN devices: {error}") from error
-            self._run_in(
+            self._run_in_namespace(
                 host, "ip", "link", "set", delay_line.TUN_DEVICE, "txqueuelen", str(_DELAYED_PACKETS_MAX), "up"
             )
         return delay_line.DelayLine(devices)
@@ -164,23 +166,25 @@ class NamespaceNetwork:
             if (percent := min(90, self._loss_percent[host])) > 0:
                 others = f"ip saddr != {self.addresses[HUB]} ip saddr {_SUBNET}.0/24"
                 lines.append(f"add rule inet nemesis input {others} numgen random mod 100 < {percent} drop")
-            self._run_in(host, "nft", "-f", "-", text="\n".join(lines) + "\n")
+            self._run_in_namespace(host, "nft", "-f", "-", text="\n".join(lines) + "\n")
 
     def break_connections(self, host: str) -> int:
         """Reset all TCP connections of a host, so that both ends notice. Return how many there were."""
         where = ("state", "established", "dst", f"{_SUBNET}.0/24")
         if self._can_kill_sockets:
-            return len(self._run_in(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines())
-        found = len(self._run_in(host, "ss", "--no-header", "--tcp", "--numeric", *where).splitlines())
+            return len(
+                self._run_in_namespace(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines()
+            )
+        found = len(self._run_in_namespace(host, "ss", "--no-header", "--tcp", "--numeric", *where).splitlines())
         rule = "add rule inet nemesis input meta l4proto tcp tcp flags & (syn | ack) == ack reject with tcp reset\n"
-        self._run_in(host, "nft", "-f", "-", text=rule)
+        self._run_in_namespace(host, "nft", "-f", "-", text=rule)
         self._apply_drop_rules([host])
         return found
 
-    def _probe_socket_kill(self) -> bool:
+    def _kernel_can_kill_sockets(self) -> bool:
         """Return True if the kernel allows ``ss --kill`` to end connections (INET_DIAG_DESTROY)."""
         try:
-            self._run_in(self.hosts[0], "ss", "--kill", "--tcp", "dst", "127.0.0.2")
+            self._run_in_namespace(self.hosts[0], "ss", "--kill", "--tcp", "dst", "127.0.0.2")
         except CannotRun:
             return False
         return True
@@ -188,8 +192,8 @@ class NamespaceNetwork:
     def namespace_name(self, host: str) -> str:
         return f"{self._scope.prefix}-{self._run_id}-{host}"
 
-    def set_plugged_in(self, host: str, *, on: bool) -> None:
-        self._run_in(HUB, "ip", "link", "set", f"to-{host}", "up" if on else "down")
+    def set_link_up(self, host: str, *, on: bool) -> None:
+        self._run_in_namespace(HUB, "ip", "link", "set", f"to-{host}", "up" if on else "down")
 
-    def _run_in(self, host: str, *command: str, text: str | None = None) -> str:
-        return run_cmd(*self.inside(host), *command, text=text)
+    def _run_in_namespace(self, host: str, *command: str, text: str | None = None) -> str:
+        return run_cmd(*self.netns_exec_prefix(host), *command, text=text)

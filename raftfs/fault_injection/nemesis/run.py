@@ -12,7 +12,7 @@ from typing import Final
 
 from raftfs.fault_injection.nemesis.clients import Workload
 from raftfs.fault_injection.nemesis.faults import Nemesis
-from raftfs.fault_injection.nemesis.machine import RunReservation, TmpfsDisk, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.machine import RunIdReservation, TmpfsDisk, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
 from raftfs.fault_injection.nemesis.replica_count import find_missing_replicas
@@ -47,7 +47,7 @@ class Options:
 def run(options: Options) -> Report:
     """Run the test, as root. Raise CannotRun if a prerequisite is missing, and ConfigError for invalid options."""
     check_prerequisites()
-    claim = RunReservation()
+    claim = RunIdReservation()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-nemesis-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
     names = [f"n{number}" for number in range(1, options.nodes + 1)]
@@ -55,7 +55,7 @@ def run(options: Options) -> Report:
         spare = f"n{options.nodes + 1}"
         network = NamespaceNetwork(claim.run_id, [*names, spare, *FRONTENDS])
         network.up()
-        with network.enter_hub():
+        with network.enter_hub_namespace():
             disks = {name: TmpfsDisk(claim.directory / name) for name in [*names, spare]}
             roots = {name: disk.mountpoint for name, disk in disks.items()}
             servers = ServerProcesses(
@@ -115,7 +115,7 @@ class _NemesisTrial(FaultTrial):
         self.report.complaints += self._nemesis.complaints
         self.report.faults, self.report.schedule = dict(sorted(self._nemesis.injected.items())), self._nemesis.log
 
-    def check_coverage(self, results: ClientResults) -> Sequence[str]:
+    def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         found = []
         if results.outcomes["ok"] < _SUCCESSES_PER_S_MIN * self._options.duration_s:
             found.append(f"only {results.outcomes['ok']} operations succeeded, which is too few for a verdict")

@@ -117,7 +117,7 @@ class ServerProcesses:
             [kind, "run", "--config", str(self._config_file(name))],
             log=self.log_path(name),
             exit_pipe=self._exit_pipe,
-            program=[*self.network.inside(name), *program],
+            program=[*self.network.netns_exec_prefix(name), *program],
         )
 
     def kill(self, names: Sequence[str]) -> None:
@@ -128,7 +128,7 @@ class ServerProcesses:
         """Send SIGTERM. Return False if the server did not exit in time and had to be killed."""
         return self._terminate([name], signal.SIGTERM)
 
-    def kill_with_disks(self, names: Sequence[str], power_off: Callable[[], object]) -> None:
+    def kill_and_power_off_disks(self, names: Sequence[str], power_off: Callable[[], object]) -> None:
         """Send SIGKILL, and call ``power_off`` before waiting, because a process blocked on a disk cannot exit."""
         self._terminate(names, signal.SIGKILL, power_off)
 
@@ -168,12 +168,12 @@ class ServerProcesses:
         self._full_until[name] = math.inf
         self._disks[name].fill()
 
-    def free_disk(self, name: str) -> None:
+    def restore_free_space(self, name: str) -> None:
         self._disks[name].restore_free_space()
         if name in self._full_until:
             self._full_until[name] = time.monotonic() + _FULL_DISK_GRACE_S
 
-    def limit_disk(self, name: str, free_bytes: int | None) -> None:
+    def limit_free_space(self, name: str, free_bytes: int | None) -> None:
         """Leave a node only ``free_bytes`` of free space. None removes the limit."""
         self._disks[name].limit_free_space(free_bytes)
 
@@ -210,7 +210,7 @@ class ServerProcesses:
         """End all server faults: reset the clocks, free the disks, and resume or start every process."""
         for name in self.peers:
             if name in self._disks:
-                self.free_disk(name)
+                self.restore_free_space(name)
             self.set_clock_offset(name, 0)
         for process in self._processes.values():
             process.send(signal.SIGCONT)
@@ -230,7 +230,7 @@ class ServerProcesses:
     def _node_command(self, name: str) -> list[str]:
         script = self._node_script
         program = raftfs_command() if script is None else [sys.executable, "-P", str(script.resolve())]
-        return [*clock.faketime_prefix(find_libfaketime(), self._clock_file(name)), *program]
+        return [*clock.faketime_command_prefix(find_libfaketime(), self._clock_file(name)), *program]
 
     def _clock_file(self, name: str) -> Path:
         return self.directory / f"{name}.clock"

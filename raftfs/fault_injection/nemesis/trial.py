@@ -84,7 +84,7 @@ class FaultTrial(ABC):
         """End all faults that keep a server from working."""
 
     @abstractmethod
-    def check_coverage(self, results: ClientResults) -> Sequence[str]:
+    def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         """Return the reasons, if any, why too little happened for this run to prove anything."""
 
     async def _run_under_faults(self) -> None:
@@ -138,5 +138,5 @@ class FaultTrial(ABC):
         verdict = check(results.history)
         report.parts = verdict.parts
         report.complaints += [*map(str, verdict.violations), *revision_faults(results.history)[:5]]
-        report.complaints += [] if self.is_aborted else self.check_coverage(results)
+        report.complaints += [] if self.is_aborted else self.find_coverage_gaps(results)
         report.verdict = "violated" if report.complaints else "undecided" if verdict.undecided else "clean"

@@ -35,8 +35,8 @@ class PowerCutDisk:
     """A disk that is mounted while it has power. A "cycle" lasts from one ``power_on`` to the next, and ``trees``
     receives one directory per cycle with the files that are durable at its start.
 
-    Call ``power_on``, then ``cut_power`` or ``cut_after``, kill the processes that use the disk, then ``power_off``,
-    and repeat; ``close`` at the end. Between the cut and ``power_off``, all requests to the disk hang.
+    Call ``power_on``, then ``cut_power`` or ``cut_power_after``, kill the processes that use the disk, then
+    ``power_off``, and repeat; ``close`` at the end. Between the cut and ``power_off``, all requests to the disk hang.
     """
 
     def __init__(self, mountpoint: Path, trees: Path, seed: str) -> None:
@@ -45,12 +45,12 @@ class PowerCutDisk:
         self.last_stats: dict[str, int] = {}
         """For the last cycle: the number of changes and syncs, and of files and names left unsynced at its end."""
         mountpoint.mkdir(parents=True)
-        self.cycle_dir.mkdir(parents=True)
+        self.cycle_start_files_dir.mkdir(parents=True)
         self._process: subprocess.Popen[str] | None = None
         self._was_cut = threading.Event()
 
     @property
-    def cycle_dir(self) -> Path:
+    def cycle_start_files_dir(self) -> Path:
         """The directory with the files as they were at the start of the current cycle."""
         return self._trees_dir / f"{self.cycle:04d}"
 
@@ -75,7 +75,7 @@ class PowerCutDisk:
                 "-P",
                 "-m",
                 "raftfs.fault_injection.powercut.mount",
-                str(self.cycle_dir),
+                str(self.cycle_start_files_dir),
                 str(self.mountpoint),
             ],
             stdin=subprocess.PIPE,
@@ -96,7 +96,7 @@ class PowerCutDisk:
             self._send_command("cut")
             self._wait_for_reply("cut")
 
-    def cut_after(self, changes: int) -> None:
+    def cut_power_after(self, changes: int) -> None:
         """Schedule a power cut after ``changes`` more changes. ``was_cut`` becomes True when it happens."""
         self._send_command(f"cut-after {changes}")
         self._wait_for_reply("armed")
@@ -112,7 +112,7 @@ class PowerCutDisk:
         self._reap_and_unmount()
         self.cycle += 1
 
-    def prune_cycles(self, keep: int) -> None:
+    def delete_old_cycle_dirs(self, keep: int) -> None:
         """Delete the saved files of all but the last ``keep`` cycles."""
         for directory in sorted(self._trees_dir.iterdir())[:-keep]:
             shutil.rmtree(directory)

@@ -94,7 +94,7 @@ class FileInode:
             return bytes(self.data)
         durable, count = self.durable_content(), len(self.pending)
         sector = rng.choice(SECTOR_BYTES)
-        progress = _SectorProgress(count, rng)
+        progress = _PersistedWritesPerSector(count, rng)
         size = self._torn_size(len(durable), progress, rng)
         largest = max(size, max(change.new_size for change in self.pending), len(durable))
         fill = (
@@ -108,19 +108,19 @@ class FileInode:
             else:
                 new = change.new
             for start in range(change.offset - change.offset % sector, end, sector):
-                if number < progress.writes_at(start // sector):
+                if number < progress.persisted_write_count(start // sector):
                     low, high = max(start, change.offset), min(start + sector, end)
                     torn[low:high] = new[low - change.offset : high - change.offset]
         return bytes(torn[:size])
 
-    def _torn_size(self, durable: int, progress: _SectorProgress, rng: random.Random) -> int:
-        number = progress.writes_at(-1)
+    def _torn_size(self, durable: int, progress: _PersistedWritesPerSector, rng: random.Random) -> int:
+        number = progress.persisted_write_count(-1)
         size = self.pending[number - 1].new_size if number else durable
         following = self.pending[number].new_size if number < len(self.pending) else size
         return rng.randint(size, following) if following > size and rng.random() < 0.5 else size
 
 
-class _SectorProgress:
+class _PersistedWritesPerSector:
     """How many of the ``count`` pending writes have reached each sector, drawn at random on first use."""
 
     def __init__(self, count: int, rng: random.Random) -> None:
@@ -129,12 +129,12 @@ class _SectorProgress:
         self._prefix_length = rng.randint(0, count)
         self._by_sector: dict[int, int] = {}
 
-    def writes_at(self, sector: int) -> int:
+    def persisted_write_count(self, sector: int) -> int:
         if sector not in self._by_sector:
-            self._by_sector[sector] = self._draw_count()
+            self._by_sector[sector] = self._random_write_count()
         return self._by_sector[sector]
 
-    def _draw_count(self) -> int:
+    def _random_write_count(self) -> int:
         rng = self._rng
         match self._strategy:
             case "none":
@@ -251,7 +251,7 @@ class DiskImage:
             raise OSError(errno.EEXIST, path)
         number = next(self._inode_numbers)
         self.inodes[number] = node
-        self._change_names([NameChange(parent, name, number)])
+        self._apply_name_changes([NameChange(parent, name, number)])
         return number
 
     def remove(self, path: str) -> None:
@@ -260,7 +260,7 @@ class DiskImage:
         node = self.inodes[self.lookup(path)]
         if isinstance(node, DirectoryInode) and node.names:
             raise OSError(errno.ENOTEMPTY, path)
-        self._change_names([NameChange(parent, name, None)])
+        self._apply_name_changes([NameChange(parent, name, None)])
 
     def rename(self, source: str, target: str) -> None:
         number = self.lookup(source)
@@ -270,7 +270,7 @@ class DiskImage:
             return
         if replaced is not None:
             self._check_replaceable(self.inodes[number], self.inodes[replaced], target)
-        self._change_names([NameChange(to_parent, to_name, number), NameChange(from_parent, from_name, None)])
+        self._apply_name_changes([NameChange(to_parent, to_name, number), NameChange(from_parent, from_name, None)])
 
     def _check_replaceable(
         self, node: FileInode | DirectoryInode, replaced: FileInode | DirectoryInode, path: str
@@ -289,7 +289,7 @@ class DiskImage:
         self.directory(parent)
         return parent, name
 
-    def _change_names(self, change: list[NameChange]) -> None:
+    def _apply_name_changes(self, change: list[NameChange]) -> None:
         for one in change:
             _apply_name_change(self.directory(one.directory).names, one)
         self._pending_names.append(change)
@@ -313,7 +313,7 @@ class DiskImage:
                 remaining.append(rest)
         self._pending_names = [change for change in remaining if change]
 
-    def survivors(self, rng: random.Random) -> Iterator[tuple[str, FileInode | None]]:
+    def paths_surviving_power_cut(self, rng: random.Random) -> Iterator[tuple[str, FileInode | None]]:
         """Yield each relative path that survives a power cut, parents first, with its file (None for a directory)."""
         names = {number: dict(node.synced) for number, node in self.inodes.items() if isinstance(node, DirectoryInode)}
         for change in self._surviving_changes(rng):
@@ -353,7 +353,7 @@ class DiskImage:
         dirty = sum(1 for node in self.inodes.values() if isinstance(node, FileInode) and node.pending)
         unsynced_names = len(self._pending_names)
         tree.mkdir()
-        for path, file in self.survivors(rng):
+        for path, file in self.paths_surviving_power_cut(rng):
             if file is None:
                 (tree / path).mkdir()
             else:

@@ -62,11 +62,11 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         with self._lock:
             self.is_off = True
 
-    def cut_after(self, changes: int) -> None:
+    def cut_power_after(self, changes: int) -> None:
         with self._lock:
             self._cut_at = self.changes + changes
 
-    def _admit_request(self, *, change: bool) -> threading.Lock:
+    def _request_lock_or_hang(self, *, change: bool) -> threading.Lock:
         """Return the lock that a request must hold while it is processed, or hang forever if the power is cut."""
         with self._lock:
             if change and not self.is_off:
@@ -93,7 +93,7 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         send_reply(ready=True)
 
     def getattr(self, path: str, fh: int | None = None) -> dict[str, Any]:
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             inode = self._resolve_inode(path, fh)
             node = self.image.inodes[inode]
             size = len(node.data) if isinstance(node, FileInode) else 0
@@ -110,13 +110,13 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
             }
 
     def readdir(self, path: str, fh: int) -> list[tuple[str, dict[str, int], int]]:
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             inode = self.image.lookup(path)
             names = {".": inode, "..": inode, **self.image.directory(inode).names}
             return [(name, {"st_ino": of, "st_mode": self.image.inodes[of].mode}, 0) for name, of in names.items()]
 
     def statfs(self, path: str) -> dict[str, int]:
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             free = max(0, CAPACITY_BYTES - self.image.used_bytes()) // _BLOCK_BYTES
         blocks = CAPACITY_BYTES // _BLOCK_BYTES
         sizes = {"f_bsize": _BLOCK_BYTES, "f_frsize": _BLOCK_BYTES, "f_namemax": 255}
@@ -124,16 +124,16 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
 
     def mkdir(self, path: str, mode: int) -> int:
         # Not counted as a change, because a new chunk store creates 256 directories.
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             self.image.create_directory(path, stat.S_IMODE(mode), time.time_ns())
         return 0
 
     def create(self, path: str, mode: int, flags: int) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             return self._open_handle(self.image.create(path, stat.S_IMODE(mode), time.time_ns()))
 
     def unlink(self, path: str) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.image.remove(path)
         return 0
 
@@ -141,12 +141,12 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         return self.unlink(path)
 
     def rename(self, old: str, new: str) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.image.rename(old, new)
         return 0
 
     def fsyncdir(self, path: str, datasync: int, fh: int) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.syncs += 1
             self.image.sync_directory(self.image.lookup(path))
         return 0
@@ -154,7 +154,7 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
     # --- files ---------------------------------------------------------------------------------------------------
 
     def open(self, path: str, flags: int) -> int:
-        with self._admit_request(change=bool(flags & os.O_TRUNC)):
+        with self._request_lock_or_hang(change=bool(flags & os.O_TRUNC)):
             inode = self.image.lookup(path)
             file = self.image.file(inode)
             if flags & os.O_TRUNC:
@@ -162,32 +162,32 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
             return self._open_handle(inode)
 
     def read(self, path: str, size: int, offset: int, fh: int) -> bytes:
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             return bytes(memoryview(self.image.file(self._handles[fh]).data)[offset : offset + size])
 
     def write(self, path: str, data: bytes, offset: int, fh: int) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.image.file(self._handles[fh]).write(data, offset, time.time_ns())
         return len(data)
 
     def truncate(self, path: str, length: int, fh: int | None = None) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.image.file(self._resolve_inode(path, fh)).truncate(length, time.time_ns())
         return 0
 
     def fsync(self, path: str, datasync: int, fh: int) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.syncs += 1
             self.image.file(self._handles[fh]).sync(data_only=bool(datasync))
         return 0
 
     def utimens(self, path: str, times: tuple[int, int] | None = None) -> int:
-        with self._admit_request(change=True):
+        with self._request_lock_or_hang(change=True):
             self.image.inodes[self.image.lookup(path)].mtime_ns = time.time_ns() if times is None else times[1]
         return 0
 
     def chmod(self, path: str, mode: int) -> int:
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             node = self.image.inodes[self.image.lookup(path)]
             node.mode = stat.S_IFMT(node.mode) | stat.S_IMODE(mode)
         return 0
@@ -196,7 +196,7 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
         return 0
 
     def release(self, path: str, fh: int) -> int:
-        with self._admit_request(change=False):
+        with self._request_lock_or_hang(change=False):
             del self._handles[fh]
         return 0
 
@@ -234,7 +234,7 @@ def _execute_command(files: PowerCutFS, command: str, *args: str) -> None:
             files.cut_power()
             send_reply(cut=files.changes)
         case "cut-after":
-            files.cut_after(int(args[0]))
+            files.cut_power_after(int(args[0]))
             send_reply(armed=True)
         case "survive":
             files.cut_power()

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 from raftfs.errors import CorruptData
 from raftfs.fault_injection.nemesis.clients import Workload
-from raftfs.fault_injection.nemesis.machine import CannotRun, RunReservation, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.machine import CannotRun, RunIdReservation, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.membership import MembershipFaults
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 from raftfs.fault_injection.nemesis.operations import ClientResults
@@ -65,7 +65,7 @@ def run(options: PowerCutOptions) -> Report:
     """Run the test, which needs root and FUSE. Raise CannotRun if a prerequisite is missing."""
     check_prerequisites()
     check_fuse()
-    claim = RunReservation()
+    claim = RunIdReservation()
     folder = (options.folder or Path(tempfile.mkdtemp(prefix="raftfs-powercut-"))).resolve()
     folder.mkdir(parents=True, exist_ok=True)
     disks = {
@@ -74,7 +74,7 @@ def run(options: PowerCutOptions) -> Report:
     try:
         network = NamespaceNetwork(claim.run_id, [*NODES, *FRONTENDS])
         network.up()
-        with network.enter_hub():
+        with network.enter_hub_namespace():
             roots = {name: disk.mountpoint for name, disk in disks.items()}
             servers = ServerProcesses(folder, network, roots, options.node_script, options=SMALL_LOG_OPTIONS)
             try:
@@ -82,7 +82,7 @@ def run(options: PowerCutOptions) -> Report:
             finally:
                 # Also save the files of the last cycle. A disk that has failed is closed below.
                 with contextlib.suppress(CannotRun):
-                    servers.kill_with_disks(NODES, lambda: _power_off(disks.values()))
+                    servers.kill_and_power_off_disks(NODES, lambda: _power_off(disks.values()))
                 servers.close()
         if report.verdict != "clean" or options.keep or options.folder:
             report.folder = str(folder)
@@ -136,10 +136,10 @@ class _PowerCutTrial(FaultTrial):
         for frontend in FRONTENDS:
             self.servers.start(frontend)
         for _ in range(_FIRST_START_CUTS):
-            await self._schedule_cuts(NODES, _FIRST_START_CHANGES_MAX)
+            await self._schedule_power_cuts(NODES, _FIRST_START_CHANGES_MAX)
             await self._start_nodes(NODES)
-            await self._wait_for_cuts(NODES)
-            await self._cut_and_restore(NODES, "at the first start")
+            await self._wait_for_power_cuts(NODES)
+            await self._cut_and_restore_power(NODES, "at the first start")
         await self._start_nodes(NODES)
 
     async def inject_faults(self) -> None:
@@ -149,14 +149,14 @@ class _PowerCutTrial(FaultTrial):
                 self.report.complaints += self._membership.complaints
             victims, kind = await self._pick_victims()
             await self._wait_before_cut(victims)
-            await self._cut_and_restore(victims, kind)
+            await self._cut_and_restore_power(victims, kind)
             if kind == "one for long":
                 await asyncio.sleep(self._rng.uniform(2, 6))
             while self._rng.random() < _REPEAT_CUT_CHANCE:
-                await self._schedule_cuts(victims, _RESTART_CHANGES_MAX)
+                await self._schedule_power_cuts(victims, _RESTART_CHANGES_MAX)
                 await self._start_nodes(victims)
-                await self._wait_for_cuts(victims)
-                await self._cut_and_restore(victims, "again, at the start")
+                await self._wait_for_power_cuts(victims)
+                await self._cut_and_restore_power(victims, "again, at the start")
             await self._start_nodes(victims)
             self.report.complaints += await self._wait_for_restart(f"after the cut in round {number + 1}", victims)
             if (
@@ -181,7 +181,9 @@ class _PowerCutTrial(FaultTrial):
     async def heal_faults(self) -> None:
         for disk in self._disks.values():
             if disk.is_mounted and disk.was_cut:
-                await self._cut_and_restore([name for name, one in self._disks.items() if one is disk], "unplanned")
+                await self._cut_and_restore_power(
+                    [name for name, one in self._disks.items() if one is disk], "unplanned"
+                )
 
     async def _pick_victims(self) -> tuple[list[str], str]:
         roll, node = self._rng.random(), self._rng.choice(NODES)
@@ -199,14 +201,14 @@ class _PowerCutTrial(FaultTrial):
         await asyncio.sleep(self._rng.uniform(0.2, 4.0))
         if self._rng.random() < 0.6:
             first = [self._rng.choice(victims)]
-            await self._schedule_cuts(first, 150)
-            await self._wait_for_cuts(first)
+            await self._schedule_power_cuts(first, 150)
+            await self._wait_for_power_cuts(first)
 
-    async def _schedule_cuts(self, names: Sequence[str], changes_max: int) -> None:
+    async def _schedule_power_cuts(self, names: Sequence[str], changes_max: int) -> None:
         for name in names:
-            await asyncio.to_thread(self._disks[name].cut_after, self._rng.randint(1, changes_max))
+            await asyncio.to_thread(self._disks[name].cut_power_after, self._rng.randint(1, changes_max))
 
-    async def _wait_for_cuts(self, names: Sequence[str]) -> None:
+    async def _wait_for_power_cuts(self, names: Sequence[str]) -> None:
         """Wait until all named nodes have lost power, for at most ``_CUT_WAIT_S_MAX``. Nodes without power hang."""
         end = time.monotonic() + _CUT_WAIT_S_MAX
         for name in names:
@@ -216,13 +218,13 @@ class _PowerCutTrial(FaultTrial):
         for name in names:
             await asyncio.to_thread(self.servers.start, name)
 
-    async def _cut_and_restore(self, names: Sequence[str], kind: str) -> None:
+    async def _cut_and_restore_power(self, names: Sequence[str], kind: str) -> None:
         """Cut and restore the power of the named nodes, without restarting their processes."""
         await self.observer.poll_statuses()  # afterwards, no node may have a lower term than it reports now
         await asyncio.to_thread(self._power_cycle, names)
         self._cut_counts[kind] += 1
         for name in names:
-            if (term := _read_stored_term(self._disks[name].cycle_dir)) < (
+            if (term := _read_stored_term(self._disks[name].cycle_start_files_dir)) < (
                 reported := self.observer.last_reported_term(name)
             ):
                 self.observer.violations.append(
@@ -240,10 +242,10 @@ class _PowerCutTrial(FaultTrial):
         disks = [self._disks[name] for name in names]
         for disk in disks:
             disk.cut_power()
-        self.servers.kill_with_disks(names, lambda: _power_off(disks))
+        self.servers.kill_and_power_off_disks(names, lambda: _power_off(disks))
         for disk in disks:
             if self._options.folder is None and not self._options.keep:
-                disk.prune_cycles(_CYCLES_RETAINED)
+                disk.delete_old_cycle_dirs(_CYCLES_RETAINED)
             disk.power_on()
 
     def fill_report(self) -> None:
@@ -263,7 +265,7 @@ class _PowerCutTrial(FaultTrial):
         )
         return [line for line in lines if re.search(pattern, line)]
 
-    def check_coverage(self, results: ClientResults) -> Sequence[str]:
+    def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
         found = []
         if results.outcomes["ok"] < _SUCCESSES_PER_ROUND_MIN * self._options.rounds:
             found.append(f"only {results.outcomes['ok']} operations were answered: that is too little to judge by")

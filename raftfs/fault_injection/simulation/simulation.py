@@ -36,7 +36,7 @@ from raftfs.fault_injection.simulation.faults.eviction_schedules import Eviction
 from raftfs.fault_injection.simulation.faults.full_disks import FullDiskScenario
 from raftfs.fault_injection.simulation.faults.schedule import FaultScheduler
 from raftfs.fault_injection.simulation.single_faults import SingleFaultScenarios
-from raftfs.fault_injection.simulation.workloads.client import ClientNet, SimClient
+from raftfs.fault_injection.simulation.workloads.client import SimClient, SimClientNetwork
 from raftfs.fault_injection.simulation.workloads.compose import ComposingClient
 from raftfs.fault_injection.simulation.workloads.forget import ForgettingClient
 from raftfs.fault_injection.simulation.workloads.locking import LockingClient
@@ -216,13 +216,13 @@ class Simulation:
                 self._loop.run_until_complete(self._run_phases())
                 self._oracle.check_client_results()
             except BaseException as error:
-                raise self._to_failure(self._loop.failure or error) from error
+                raise self._to_simulation_failure(self._loop.failure or error) from error
             finally:
                 for node in self._nodes.values():
                     node.stop()
         return self._build_report()
 
-    def _to_failure(self, error: BaseException) -> BaseException:
+    def _to_simulation_failure(self, error: BaseException) -> BaseException:
         if isinstance(error, Violation):
             return SimulationFailed(self.seed, error.rule, str(error))
         if isinstance(error, Exception):
@@ -238,7 +238,7 @@ class Simulation:
         self._oracle.cluster_time.membership_changes = self._oracle.chunks.membership_changes = self._reconfigures
         self._network = SimNetwork(loop, self._names, self._new_rng(), self._trace)
         self._network.on_violation = self._record_failure
-        self._client_net = ClientNet(self._network.can_reach)
+        self._client_net = SimClientNetwork(self._network.can_reach)
         members = [member_config(name) for name in self._names]
         sizes, flows = (
             rng.choice(_LOG_SIZES),
@@ -251,8 +251,8 @@ class Simulation:
             machine = SimMachine(loop, root / name, rng)
             machine.disk.unsynced_suffix, machine.disk.skips_name = self._plant.forgets, self._plant.forgets_names
             return SimNode(
-                self._settings(name, root / name, members), machine, self._network, self._oracle, parts, sizes, flows,
-                self._trace, roster=self._plant.roster, checks_uuids=self._reconfigures,
+                self._create_node_config(name, root / name, members), machine, self._network, self._oracle, parts,
+                sizes, flows, self._trace, roster=self._plant.roster, checks_uuids=self._reconfigures,
                 patch_state=self._plant.machine, patch_service=self._plant.service,
                 store=self._plant.store if self._has_large_files else EmptyChunkStore,
             )  # fmt: skip
@@ -294,7 +294,7 @@ class Simulation:
                 allow_direct=not self._has_large_files,
             )  # fmt: skip
 
-    def _settings(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeConfig:
+    def _create_node_config(self, name: str, directory: Path, members: list[MemberConfig]) -> NodeConfig:
         settings = NodeConfig(
             id=name,
             cluster_id="simulated",
@@ -336,7 +336,7 @@ class Simulation:
         if self._prunes_history:
             running.append(asyncio.ensure_future(self._clients[0].enable_history_pruning()))
         if self._erases_data:
-            running.append(asyncio.ensure_future(self._clients[0].seal_erasures_repeatedly()))
+            running.append(asyncio.ensure_future(self._clients[0].erase_pruned_data_repeatedly()))
         if self._has_large_files:
             self._check_chunks_periodically()
         if self._has_early_faults:

@@ -79,7 +79,7 @@ class SingleFaultScenarios:
         links = [(leader.name, follower), (follower, leader.name)]
         cut = links if self._rng.random() < 0.5 else links[:1]
         self._trace("one link cut", cut)
-        self._network.cut_off(cut)
+        self._network.partition_links(cut)
         self._network.break_connection(leader.name, follower)
         await asyncio.sleep(_BROKEN_LINK_S)
         self._network.heal_links(cut)
@@ -105,7 +105,7 @@ class SingleFaultScenarios:
         leader = self._leader()
         cut = [link for name in self._follower_names(leader) for link in ((leader.name, name), (name, leader.name))]
         self._trace("leader silenced", leader.name)
-        self._network.cut_off(cut)
+        self._network.partition_links(cut)
         await asyncio.sleep(self._election_timeout_max_s + _SLACK_S)
         if leader.consensus.is_leader:
             raise Violation("check-quorum", f"{leader.name} leads on without a quorum")
@@ -116,7 +116,7 @@ class SingleFaultScenarios:
         re-elected. The acknowledgement must not count. Needs five nodes, so that these two are a minority."""
         leader = self._leader()
         near, *far = self._rng.sample(self._follower_names(leader), len(self._nodes) - 1)
-        self._network.cut_off([link for a in (leader.name, near) for b in far for link in ((a, b), (b, a))])
+        self._network.partition_links([link for a in (leader.name, near) for b in far for link in ((a, b), (b, a))])
         await _append_empty_entries(leader, 8)
         await asyncio.sleep(_SLACK_S)
         stale_ack = m.AppendAck(leader.consensus.term, 1, self._nodes[near].consensus._journal.durable_index, False)
@@ -131,7 +131,7 @@ class SingleFaultScenarios:
             return
         self._trace("old answer", near, leader.name)
         mute = [(leader.name, name) for name in (near, *far[1:])]
-        self._network.cut_off(mute)
+        self._network.partition_links(mute)
         await _append_empty_entries(leader, 1)
         self._network.inject_message(near, leader.name, m.encode(stale_ack))
         await asyncio.sleep(_SLACK_S)

@@ -13,8 +13,8 @@ from raftfs.disk.file_attributes import MTIME
 from raftfs.errors import Forbidden, InvalidRequest
 from raftfs.follow import advice
 from raftfs.follow.batch import is_replicated
-from raftfs.follow.bucket.marker import MARKER_NAME, MarkerRecord, StoredRecord, load_record
-from raftfs.follow.bucket.object_headers import legacy_form
+from raftfs.follow.bucket.marker import MARKER_NAME, MarkerRecord, StoredMarkerRecord, load_record
+from raftfs.follow.bucket.object_headers import legacy_metadata_headers
 from raftfs.follow.bucket.objects import key_of, path_of
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.source_check import file_versions_at, verify_source
@@ -28,16 +28,16 @@ log = logging.getLogger(__name__)
 async def verify_bucket(source: AsyncClient, bucket: Bucket, marker: Marker) -> Marker:
     """Verify a bucket's marker against the source, and return it with missing fields filled in. Raises Conflict if it
     names another cluster, and Diverged if the source has lost changes that the bucket has."""
-    return await BucketEnrollment(source, bucket, marker.paths).verify(marker)
+    return await BucketReplicationSetup(source, bucket, marker.paths).verify(marker)
 
 
-class BucketEnrollment:
+class BucketReplicationSetup:
     def __init__(self, source: AsyncClient, bucket: Bucket, roots: Sequence[str]) -> None:
         self._source, self._bucket, self._roots = source, bucket, [*roots]
         self.request = advice.FollowArgs.from_clients(source, bucket.url, roots)
         self._has_reseeded = False  # if True, objects from another source are expected
 
-    async def prepare(self, *, accepts_loss: bool = False) -> StoredRecord:
+    async def prepare(self, *, accepts_loss: bool = False) -> StoredMarkerRecord:
         """Return the bucket's record; create it for a new target, or complete one from an older release. Raises
         Conflict if the bucket must not be changed, and the errors of ``verify_source``."""
         stored = await load_record(self._bucket) or await self._create_record()
@@ -46,7 +46,7 @@ class BucketEnrollment:
             if (old.source, old.paths) == (name, self._roots):
                 return stored
             if await self._find_conflicting_key([*old.paths, *self._roots]) is not None:
-                raise advice.target_promoted(self.request)
+                raise advice.target_promoted_error(self.request)
             await self._reset_record(stored)
         if (marker := await self.verify(stored.record.marker, accepts_loss=accepts_loss)) != stored.record.marker:
             await stored.save(**dict(marker))
@@ -56,23 +56,23 @@ class BucketEnrollment:
             and is_replicated(marker_path, self._roots)
             and await self._source.isfile(marker_path)
         ):
-            raise advice.bucket_inside_source(marker_path)
+            raise advice.bucket_inside_source_error(marker_path)
         return stored
 
     async def verify(self, marker: Marker, *, accepts_loss: bool = False, any_paths: bool = False) -> Marker:
         """Verify a marker without writing anything, and return it with missing fields filled in."""
-        origin_check = None if self._has_reseeded else partial(self._has_file_from, marker.paths)
+        origin_check = None if self._has_reseeded else partial(self._is_empty_or_from_source, marker.paths)
         marker = await verify_source(self._source, marker, self.request, origin_check, accepts_loss=accepts_loss)
         if marker.paths != self._roots and not any_paths:
-            raise advice.paths_mismatch(self.request, marker)
+            raise advice.paths_mismatch_error(self.request, marker)
         return marker
 
-    async def change_paths(self) -> None:
+    async def change_replicated_paths(self) -> None:
         """Replicate ``roots`` from now on. Objects at dropped paths remain."""
         if (stored := await load_record(self._bucket)) is None:
             return
         if stored.record.marker.is_promoted:
-            raise advice.target_promoted(self.request)
+            raise advice.target_promoted_error(self.request)
         marker = await self.verify(stored.record.marker, any_paths=True)
         if added := [root for root in self._roots if not is_replicated(root, marker.paths)]:
             await self._require_empty(added, marker.paths)
@@ -89,9 +89,9 @@ class BucketEnrollment:
             await self._reset_record(stored)
             self._has_reseeded = True
 
-    async def _create_record(self) -> StoredRecord:
+    async def _create_record(self) -> StoredMarkerRecord:
         await self._require_empty(self._roots)
-        stored = StoredRecord(self._bucket, MarkerRecord(marker=await self._initial_marker()), None)
+        stored = StoredMarkerRecord(self._bucket, MarkerRecord(marker=await self._initial_marker()), None)
         await stored.save()
         with suppress(Forbidden, InvalidRequest):
             if (await self._bucket.call("get_bucket_versioning")).get("Status") != "Enabled":
@@ -101,7 +101,7 @@ class BucketEnrollment:
                 )
         return stored
 
-    async def _reset_record(self, stored: StoredRecord) -> None:
+    async def _reset_record(self, stored: StoredMarkerRecord) -> None:
         stored.record = MarkerRecord(marker=await self._initial_marker(), uploads=stored.record.uploads)
         await stored.save()
 
@@ -111,7 +111,7 @@ class BucketEnrollment:
 
     async def _require_empty(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> None:
         if (key := await self._find_conflicting_key(roots, replicated)) is not None:
-            raise advice.bucket_not_empty(self.request, key)
+            raise advice.bucket_not_empty_error(self.request, key)
 
     async def _find_conflicting_key(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> str | None:
         """Return a key inside ``roots`` but outside ``replicated``, which replication would overwrite."""
@@ -133,7 +133,7 @@ class BucketEnrollment:
                     if found not in (below, self._bucket.prefix + MARKER_NAME):
                         yield found
 
-    async def _has_file_from(self, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
+    async def _is_empty_or_from_source(self, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
         """Return True if the bucket appears to be a replica of ``source``: an object has exactly the modification time
         of its file, or there are no objects."""
         is_empty = True
@@ -144,7 +144,7 @@ class BucketEnrollment:
                 is_empty = False
                 versions = await file_versions_at(source, path_of(self._bucket, key))
                 if versions and (head := await self._bucket.head(key)) is not None:
-                    times = {legacy_form(one)["Metadata"].get(MTIME) for one in versions} - {None}
+                    times = {legacy_metadata_headers(one)["Metadata"].get(MTIME) for one in versions} - {None}
                     if head["Metadata"].get(MTIME) in times:
                         return True
         return is_empty

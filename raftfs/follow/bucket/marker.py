@@ -47,7 +47,7 @@ class MarkerRecord(BaseModel):
         self.left_out_files = {entry.path: entry.files for entry in failures.entries if entry.files > 1}
 
 
-class StoredRecord:
+class StoredMarkerRecord:
     """A marker record together with the ETag of its object, which is None until the object exists."""
 
     def __init__(self, bucket: Bucket, record: MarkerRecord, etag: str | None) -> None:
@@ -74,7 +74,7 @@ class StoredRecord:
                 raise error.kind(error.detail) from None  # the error concerns the whole bucket, not one file
             self.record.marker, self._etag, self._saved_s = record.marker, response["ETag"], start_s
 
-    async def check_provider(self, age_s: float = 0.0) -> None:
+    async def require_bucket_writable(self, age_s: float = 0.0) -> None:
         """Raise the provider's error unless it accepts a write now, or did within ``age_s``. This distinguishes an
         outage, revoked credentials or a missing bucket from the failure of a single key."""
         since_s = time.monotonic() - age_s
@@ -89,11 +89,11 @@ class StoredRecord:
             raise PreconditionFailed(f"the replication marker of {self._bucket.url} was changed by another client")
 
 
-async def load_record(bucket: Bucket) -> StoredRecord | None:
+async def load_record(bucket: Bucket) -> StoredMarkerRecord | None:
     """Read the marker object. Return None if the bucket has never been a replication target."""
     try:
         response = await bucket.call("get_object", Key=bucket.prefix + MARKER_NAME)
-        return StoredRecord(bucket, MarkerRecord.model_validate_json(response["Body"]), response["ETag"])
+        return StoredMarkerRecord(bucket, MarkerRecord.model_validate_json(response["Body"]), response["ETag"])
     except NotFound:
         return None
     except ValidationError:
@@ -102,7 +102,7 @@ async def load_record(bucket: Bucket) -> StoredRecord | None:
         ) from None
 
 
-async def _require_record(bucket: Bucket) -> StoredRecord:
+async def _require_record(bucket: Bucket) -> StoredMarkerRecord:
     if (stored := await load_record(bucket)) is None:
         raise NotFound(f"{bucket.url} is not a replication target: it has no {MARKER_NAME}")
     return stored

@@ -19,7 +19,7 @@ from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import InvalidRequest, NotFound, PreconditionFailed, Unavailable, UploadNotFound
 from raftfs.follow.batch import SINGLE_ENTRY_KINDS, changed_paths, is_replicated, outermost_paths
-from raftfs.follow.bucket.marker import MARKER_NAME, StoredRecord
+from raftfs.follow.bucket.marker import MARKER_NAME, StoredMarkerRecord
 from raftfs.follow.bucket.objects import ObjectWriter, is_key_length_valid, key_of, path_of
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.contents import UNREADABLE_ERRORS, describe_unreadable
@@ -38,7 +38,7 @@ class MirrorPass:
     it also checks the bytes of existing objects."""
 
     def __init__(
-        self, source: RemoteTree, bucket: Bucket, objects: ObjectWriter, stored: StoredRecord,
+        self, source: RemoteTree, bucket: Bucket, objects: ObjectWriter, stored: StoredMarkerRecord,
         changes: Sequence[Change], jobs: int, *, verify: bool,
     ) -> None:  # fmt: skip
         self._source, self._bucket, self._objects, self._stored, self._jobs = source, bucket, objects, stored, jobs
@@ -63,21 +63,25 @@ class MirrorPass:
         with closing(sqlite3.connect("")) as db:  # a temporary file: memory does not grow with the tree
             db.execute("CREATE TABLE key (key TEXT PRIMARY KEY, is_wanted INTEGER) WITHOUT ROWID")
             await for_each(
-                trees, lambda path: self._run_isolated(path, lambda _: self._record_existing_keys(db, path)), self._jobs
+                trees,
+                lambda path: self._run_recording_failure(path, lambda _: self._record_existing_keys(db, path)),
+                self._jobs,
             )
-            await for_each(trees, lambda path: self._classify_keys(db, path), self._jobs)
-            await for_each(_keys_marked(db, -1), self._delete_object, 1)
+            await for_each(trees, lambda path: self._mark_wanted_and_blocking_keys(db, path), self._jobs)
+            await for_each(_iter_keys_with_mark(db, -1), self._delete_object, 1)
             await for_each(sorted(single), self._write_path, self._jobs)
-            for wave in self._order_in_waves(trees):
+            for wave in self._group_by_copy_dependencies(trees):
                 await for_each(wave, lambda path: self._write_tree(db, path), self._jobs)
             await for_each(
-                (key for key in _keys_marked(db, 0) if not key.endswith("/")), self._delete_object, self._jobs
+                (key for key in _iter_keys_with_mark(db, 0) if not key.endswith("/")), self._delete_object, self._jobs
             )
-            await for_each((key for key in _keys_marked(db, 0) if key.endswith("/")), self._delete_object, 1)
+            await for_each((key for key in _iter_keys_with_mark(db, 0) if key.endswith("/")), self._delete_object, 1)
         await for_each({paths.split(path)[0] for path in trees}, self._preserve_empty_directory, self._jobs)
         self._stored.record.set_failures(self._failures)
 
-    async def _run_isolated(self, path: str, work: Callable[[ProviderError | None], Awaitable[object]]) -> None:
+    async def _run_recording_failure(
+        self, path: str, work: Callable[[ProviderError | None], Awaitable[object]]
+    ) -> None:
         """Run ``work`` for one path, and record a failure instead of raising it, unless it affects the whole provider.
         After a possibly transient error, ``work`` is called once more, with that error as its argument."""
         previous = None
@@ -89,14 +93,14 @@ class MirrorPass:
             except ProviderError as error:
                 is_transient = isinstance(error, Unavailable | PreconditionFailed | UploadNotFound)
                 if error.operation:
-                    await self._stored.check_provider(0.0 if is_transient else _HEALTH_CHECK_S)
+                    await self._stored.require_bucket_writable(0.0 if is_transient else _HEALTH_CHECK_S)
                 if is_transient and previous is None:
                     previous = error
                     continue
                 self._failures.add(path, error.detail)
             return
 
-    def _order_in_waves(self, trees: Sequence[str]) -> Iterator[list[str]]:
+    def _group_by_copy_dependencies(self, trees: Sequence[str]) -> Iterator[list[str]]:
         """Yield groups of subtrees that can be written concurrently. A subtree is overwritten only after the copies
         from it are done, as in a log rotation. In a cycle, a copy finds its source changed and becomes an upload."""
         roots, origins = set(trees), dict[str, set[str]]()
@@ -105,7 +109,7 @@ class MirrorPass:
             return next((one for one in (path, *paths.ancestors(path)) if one in roots), path)
 
         for path in self._moves:
-            origins.setdefault(root_of(path), set()).add(root_of(self._original_path(path)))
+            origins.setdefault(root_of(path), set()).add(root_of(self._path_before_moves(path)))
         waiting = [*trees]
         while waiting:
             needed = {origin for tree in waiting for origin in origins.get(tree, ()) if origin != tree}
@@ -130,7 +134,7 @@ class MirrorPass:
             async for found in self._bucket.list_key_pages(below):
                 insert(found)
 
-    async def _classify_keys(self, db: sqlite3.Connection, path: str) -> None:
+    async def _mark_wanted_and_blocking_keys(self, db: sqlite3.Connection, path: str) -> None:
         """Mark the bucket's keys in ``db``: 1 if the source has the key, -1 if it must be deleted first because it is a
         file where the source has a directory, or vice versa."""
         if db.execute("SELECT 1 FROM key LIMIT 1").fetchone() is None:
@@ -176,11 +180,11 @@ class MirrorPass:
     async def _write_file(self, entry: TreeEntry, *, is_new: bool) -> None:
         if reason := path_length_error(entry.path):
             return self._failures.add(entry.path, reason)
-        revision, old_path = self._source.revision, self._original_path(entry.path)
+        revision, old_path = self._source.revision, self._path_before_moves(entry.path)
         write = partial(self._objects.write, entry, revision, old_path, is_new=is_new, verify=self._verify)
-        return await self._run_isolated(entry.path, lambda error: write(after=error))
+        return await self._run_recording_failure(entry.path, lambda error: write(after=error))
 
-    def _original_path(self, path: str) -> str:
+    def _path_before_moves(self, path: str) -> str:
         """Return the path that a file had before the renames and copies of this pass."""
         before = len(self._changes)
         while found := [
@@ -209,24 +213,25 @@ class MirrorPass:
     async def _put_directory(self, path: str) -> None:
         async def put(_: ProviderError | None) -> None:
             if path != paths.ROOT and not await self._objects.find_key_problem(key := f"{key_of(self._bucket, path)}/"):
-                await self._objects.mutate("put_object", Key=key, Body=b"")
+                await self._objects.send_write_under_lease("put_object", Key=key, Body=b"")
 
-        await self._run_isolated(path, put)
+        await self._run_recording_failure(path, put)
 
     async def _delete_object(self, key: str) -> None:
         async def delete(_: ProviderError | None) -> None:
             try:
                 with suppress(NotFound):
-                    await self._objects.mutate("delete_object", Key=key)
+                    await self._objects.send_write_under_lease("delete_object", Key=key)
             except InvalidRequest as error:
                 if not key.endswith("/"):
                     raise
                 # MinIO does not version directory objects, so object lock forbids deleting them. No file is affected.
                 log.warning("the empty directory %s remains in the bucket: %s", key, error.detail)
 
-        await self._run_isolated(path_of(self._bucket, key), delete)
+        await self._run_recording_failure(path_of(self._bucket, key), delete)
 
 
-def _keys_marked(db: sqlite3.Connection, mark: int) -> Iterator[str]:
-    """Yield the keys to which ``_classify_keys`` gave this mark (0 if obsolete), children before their directories."""
+def _iter_keys_with_mark(db: sqlite3.Connection, mark: int) -> Iterator[str]:
+    """Yield the keys to which ``_mark_wanted_and_blocking_keys`` gave this mark (0 if obsolete), children before their
+    directories."""
     return (key for (key,) in db.execute("SELECT key FROM key WHERE is_wanted = ? ORDER BY key DESC", (mark,)))

@@ -18,7 +18,7 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.api.transfer import for_each
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import InvalidRequest, NotFound
-from raftfs.follow.bucket.marker import StoredRecord
+from raftfs.follow.bucket.marker import StoredMarkerRecord
 from raftfs.follow.bucket.object_headers import Headers, stored_digest
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.follow.contents import SourceReader
@@ -40,7 +40,7 @@ class CopySource(NamedTuple):
         return {"CopySource": {"Bucket": bucket.name, "Key": self.key}, "CopySourceIfMatch": self.head["ETag"]}
 
 
-class PendingObject(NamedTuple):
+class ObjectToWrite(NamedTuple):
     """A version of a source file to be written. ``put_args`` holds the object's key and the write conditions."""
 
     entry: TreeEntry
@@ -55,7 +55,7 @@ def choose_part_bytes(size: int, least: int = PART_BYTES) -> int:
 
 
 async def read_range(
-    reader: SourceReader, version: PendingObject, chunks: Sequence[LocatedChunk], start: int, stop: int
+    reader: SourceReader, version: ObjectToWrite, chunks: Sequence[LocatedChunk], start: int, stop: int
 ) -> bytes:
     inside = _overlapping_chunks(chunks, start, stop)
     data = b"".join([await reader.read_chunk(version.entry.path, version.revision, chunk) for chunk in inside])
@@ -71,7 +71,12 @@ class MultipartUploads:
     """Writes, resumes and aborts multipart uploads. ``in_memory`` limits the buffered parts across all files."""
 
     def __init__(
-        self, reader: SourceReader, bucket: Bucket, stored: StoredRecord, lease: HeldLease, in_memory: asyncio.Semaphore
+        self,
+        reader: SourceReader,
+        bucket: Bucket,
+        stored: StoredMarkerRecord,
+        lease: HeldLease,
+        in_memory: asyncio.Semaphore,
     ) -> None:
         self._reader, self._bucket, self._stored, self._lease, self._in_memory = (
             reader,
@@ -82,7 +87,7 @@ class MultipartUploads:
         )
 
     async def write(
-        self, version: PendingObject, origin: CopySource | None, least_bytes: int, headers: Headers
+        self, version: ObjectToWrite, origin: CopySource | None, least_bytes: int, headers: Headers
     ) -> None:
         """Write an object in parts of at least ``least_bytes``. The provider copies the parts that ``origin`` has."""
         new, key, bucket = version.entry, version.put_args["Key"], self._bucket
@@ -137,7 +142,7 @@ class MultipartUploads:
                     etags |= {part["PartNumber"]: part["ETag"] for part in page.get("Parts", ())}
                     if not page.get("IsTruncated"):
                         return upload, etags
-            await self._stored.check_provider()  # an outage must not discard the parts
+            await self._stored.require_bucket_writable()  # an outage must not discard the parts
             await self._abort(name)
         uploads[name] = key, (await self._bucket.call("create_multipart_upload", Key=key, **headers))["UploadId"]
         await self._stored.save()
@@ -156,6 +161,6 @@ class MultipartUploads:
             with suppress(NotFound):
                 await self._bucket.call("abort_multipart_upload", Key=key, UploadId=upload)
         except ProviderError as error:
-            await self._stored.check_provider()
+            await self._stored.require_bucket_writable()
             log.warning("an unfinished upload of %s remains until a lifecycle rule deletes it: %s", key, error)
         del self._stored.record.uploads[name]

@@ -31,7 +31,7 @@ TOO_LARGE_REASON: Final = f"they exceed the {_METADATA_BYTES_MAX} bytes that S3 
 Headers = dict[str, Any]
 
 
-class HeaderForms(NamedTuple):
+class MetadataEncodings(NamedTuple):
     """Encodings of a file's metadata: the lossless ones, best first, and a fallback with only mtime and ownership."""
 
     complete: list[Headers]
@@ -52,26 +52,28 @@ def stored_digest(head: Headers) -> str | None:
     return _user_metadata(head).get(_DIGEST_KEY)
 
 
-def encode_forms(entry: TreeEntry) -> HeaderForms:
+def build_metadata_encodings(entry: TreeEntry) -> MetadataEncodings:
     # The S3 gateway's checksums describe the parts of the upload to the source, which do not apply to this object.
     own = {name: text for name, text in entry.metadata.items() if name not in S3_SUMS}
     dated, kind, checksum = _mtime_metadata(entry) | own, entry.content_type or "", content_digest(entry)
     native = {name: text for name, text in own.items() if name in _NATIVE_ARGUMENTS and _HEADER_VALUE.fullmatch(text)}
-    compact = _encode_form(
+    compact = _encode_metadata_headers(
         {name: text for name, text in own.items() if name not in native}, kind, None, is_compact=True
     )
     candidates = [
-        _encode_form(dated, kind, checksum),
-        _encode_form(dated, kind, checksum, is_type_hidden=True),
+        _encode_metadata_headers(dated, kind, checksum),
+        _encode_metadata_headers(dated, kind, checksum, is_type_hidden=True),
         compact | {_NATIVE_ARGUMENTS[name]: text for name, text in native.items()},
     ]
     complete = [one for at, one in enumerate(candidates) if one not in candidates[:at] and _fits_size_limit(one)]
     essential = {name: text for name, text in dated.items() if name in (MTIME, *OWNERSHIP) and len(text) < 64}
-    return HeaderForms(complete, _encode_form(essential, kind, checksum))
+    return MetadataEncodings(complete, _encode_metadata_headers(essential, kind, checksum))
 
 
-def legacy_form(entry: TreeEntry) -> Headers:
-    return _encode_form(_mtime_metadata(entry) | entry.metadata, entry.content_type or "", legacy_digest(entry))
+def legacy_metadata_headers(entry: TreeEntry) -> Headers:
+    return _encode_metadata_headers(
+        _mtime_metadata(entry) | entry.metadata, entry.content_type or "", legacy_digest(entry)
+    )
 
 
 def headers_match(head: Headers, form: Headers) -> bool:
@@ -84,7 +86,7 @@ def _mtime_metadata(entry: TreeEntry) -> dict[str, str]:
     return {MTIME: time_text(entry.modified_ms * 10**6)}
 
 
-def _encode_form(
+def _encode_metadata_headers(
     given: Mapping[str, str], kind: str, checksum: str | None, *, is_type_hidden: bool = False, is_compact: bool = False
 ) -> Headers:
     """With ``is_compact``, names with underscores become headers too, although some proxies drop them."""

@@ -15,8 +15,8 @@ from raftfs.client.api.leases import HeldLease
 from raftfs.client.export_pages import TreeEntry
 from raftfs.errors import InvalidRequest, PreconditionFailed, Pruned, Unavailable
 from raftfs.follow.bucket import object_headers
-from raftfs.follow.bucket.marker import MARKER_NAME, StoredRecord
-from raftfs.follow.bucket.multipart import PART_BYTES, PART_BYTES_MIN, CopySource, MultipartUploads, PendingObject
+from raftfs.follow.bucket.marker import MARKER_NAME, StoredMarkerRecord
+from raftfs.follow.bucket.multipart import PART_BYTES, PART_BYTES_MIN, CopySource, MultipartUploads, ObjectToWrite
 from raftfs.follow.bucket.object_headers import Headers, content_digest, headers_match, legacy_digest, stored_digest
 from raftfs.follow.bucket.requests import Bucket, ProviderError, provider_error
 from raftfs.follow.bucket.verification import contents_match
@@ -45,12 +45,12 @@ def is_key_length_valid(key: str) -> bool:
 class ObjectWriter:
     """Writes to a bucket while ``lease`` is held."""
 
-    def __init__(self, reader: SourceReader, bucket: Bucket, stored: StoredRecord, lease: HeldLease) -> None:
+    def __init__(self, reader: SourceReader, bucket: Bucket, stored: StoredMarkerRecord, lease: HeldLease) -> None:
         self._reader, self._bucket, self._stored, self._lease = reader, bucket, stored, lease
         self._in_memory, self._large_put_lock = asyncio.Semaphore(reader.jobs), asyncio.Semaphore(1)
         self.uploads = MultipartUploads(reader, bucket, stored, lease, self._in_memory)
 
-    async def mutate(self, operation: str, **arguments: Any) -> Any:
+    async def send_write_under_lease(self, operation: str, **arguments: Any) -> Any:
         """Send a request whose effect is visible to readers of the bucket. Raises LeaseLost."""
         self._lease.check()
         return await self._bucket.call(operation, **arguments)
@@ -74,23 +74,25 @@ class ObjectWriter:
         """Write a file's object unless it is up to date. Raises ProviderError if that fails or its metadata is lost.
         ``old_path``: the file's path at the marker's revision. ``is_new``: the object probably does not exist.
         ``verify``: check the bytes of an existing object. ``after``: the error of the previous attempt."""
-        key, forms = key_of(self._bucket, new.path), object_headers.encode_forms(new)
+        key, forms = key_of(self._bucket, new.path), object_headers.build_metadata_encodings(new)
         if unusable := await self.find_key_problem(key):
             raise provider_error(InvalidRequest, unusable)
         if is_new and old_path == new.path and new.size <= limits.INLINE_BYTES_MAX and forms.complete and not after:
             with suppress(ProviderError):
                 return await self._put_object(
-                    PendingObject(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0]
+                    ObjectToWrite(new, revision, {"Key": key, "IfNoneMatch": "*"}), forms.complete[0]
                 )
         head = await self._bucket.head(key)
         condition = {"IfNoneMatch": "*"} if head is None else {"IfMatch": head["ETag"]}
         # The marker was still unchanged after a failed precondition, so the cause was not another replicator.
-        version = PendingObject(
+        version = ObjectToWrite(
             new, revision, {"Key": key} | ({} if isinstance(after, PreconditionFailed) else condition)
         )
         if head is not None and not await self._is_intact(version, head, verify=verify):
             head = None
-        if head and any(headers_match(head, form) for form in (*forms.complete, object_headers.legacy_form(new))):
+        if head and any(
+            headers_match(head, form) for form in (*forms.complete, object_headers.legacy_metadata_headers(new))
+        ):
             return None
         origin = await self._find_copy_source(new, old_path, head) if new.size > limits.INLINE_BYTES_MAX else None
         missing = set(locate_chunks(new.chunks)).difference(origin.chunks if origin else ())
@@ -108,7 +110,7 @@ class ObjectWriter:
             await write(forms.reduced)
         raise provider_error(InvalidRequest, f"the file's contents were replicated, but not its metadata: {reason}")
 
-    async def _is_intact(self, version: PendingObject, head: Headers, *, verify: bool) -> bool:
+    async def _is_intact(self, version: ObjectToWrite, head: Headers, *, verify: bool) -> bool:
         """Return False if an object contradicts its stored digest or, with ``verify``, lacks the file's bytes."""
         new = version.entry
         if stored_digest(head) not in (content_digest(new), legacy_digest(new)):
@@ -138,18 +140,18 @@ class ObjectWriter:
             return None
         is_legacy = stored_digest(head) == legacy_digest(same)
         is_usable = (
-            await self._bucket.checks_copy_source(MARKER_NAME)
+            await self._bucket.enforces_copy_precondition(MARKER_NAME)
             if is_legacy
             else stored_digest(head) == content_digest(same)
         )
         return CopySource(key, head, locate_chunks(same.chunks)) if is_usable else None
 
     async def _write_with_fallbacks(
-        self, version: PendingObject, origin: CopySource | None, headers: Headers, *, is_last_attempt: bool
+        self, version: ObjectToWrite, origin: CopySource | None, headers: Headers, *, is_last_attempt: bool
     ) -> None:
         """Try each write method until one succeeds, starting with the cheapest."""
         size = version.entry.size
-        for method in await self._copy_methods(version, origin):
+        for method in await self._server_side_copy_methods(version, origin):
             if await _try_write_method(method, headers, is_last_attempt=is_last_attempt) is None:
                 return
         put, in_parts = partial(self._put_object, version), partial(self.uploads.write, version, None)
@@ -165,7 +167,7 @@ class ObjectWriter:
                 return
         raise error
 
-    async def _copy_methods(self, version: PendingObject, origin: CopySource | None) -> list[_WriteMethod]:
+    async def _server_side_copy_methods(self, version: ObjectToWrite, origin: CopySource | None) -> list[_WriteMethod]:
         """Return the usable server-side copy methods. A single-request copy is visible immediately, so it is safe only
         if the provider enforces its condition. A multipart copy is verified before it is completed."""
         if origin is None:
@@ -175,7 +177,7 @@ class ObjectWriter:
         if (
             origin.chunks == chunks
             and new.size <= _COPY_BYTES_MAX
-            and await self._bucket.checks_copy_source(MARKER_NAME)
+            and await self._bucket.enforces_copy_precondition(MARKER_NAME)
         ):
             copy = {
                 "Key": version.put_args["Key"],
@@ -185,7 +187,7 @@ class ObjectWriter:
 
             async def copy_whole(headers: Headers) -> None:
                 tags = {"TaggingDirective": "REPLACE"} if "Tagging" in headers else {}
-                await self.mutate("copy_object", **copy, **tags, **headers)
+                await self.send_write_under_lease("copy_object", **copy, **tags, **headers)
 
             methods.append(copy_whole)
         is_worthwhile = new.size > PART_BYTES or (origin.chunks == chunks and new.size > limits.CHUNK_BYTES)
@@ -193,10 +195,10 @@ class ObjectWriter:
             methods.append(partial(self.uploads.write, version, origin, PART_BYTES))
         return methods
 
-    async def _put_object(self, version: PendingObject, headers: Headers) -> None:
+    async def _put_object(self, version: ObjectToWrite, headers: Headers) -> None:
         async with self._in_memory if version.entry.size <= PART_BYTES else self._large_put_lock:
             data = await self._reader.read_file(version.entry, version.revision)
-            await self.mutate("put_object", Body=data, **version.put_args, **headers)
+            await self.send_write_under_lease("put_object", Body=data, **version.put_args, **headers)
 
 
 async def _try_write_method(method: _WriteMethod, headers: Headers, *, is_last_attempt: bool) -> ProviderError | None:
@@ -205,7 +207,9 @@ async def _try_write_method(method: _WriteMethod, headers: Headers, *, is_last_a
     try:
         await method(headers)
     except ProviderError as error:
-        is_transient = isinstance(error, Unavailable) or (isinstance(error, PreconditionFailed) and not error.is_copy)
+        is_transient = isinstance(error, Unavailable) or (
+            isinstance(error, PreconditionFailed) and not error.is_from_copy_request
+        )
         if is_transient and not is_last_attempt:
             raise
         return error

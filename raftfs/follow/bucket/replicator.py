@@ -25,20 +25,20 @@ from raftfs.follow.batch import (
     replicated_changes,
     split_into_batches,
 )
-from raftfs.follow.bucket.enrollment import BucketEnrollment
-from raftfs.follow.bucket.marker import MarkerRecord, StoredRecord, load_record, read_record
+from raftfs.follow.bucket.enrollment import BucketReplicationSetup
+from raftfs.follow.bucket.marker import MarkerRecord, StoredMarkerRecord, load_record, read_record
 from raftfs.follow.bucket.mirror import MirrorPass
 from raftfs.follow.bucket.objects import ObjectWriter, path_of
 from raftfs.follow.bucket.requests import Bucket
 from raftfs.follow.contents import SourceReader
 from raftfs.follow.failures import RetrySchedule
-from raftfs.follow.lag import has_caught_up, report_divergence, report_lag, reporting_lag
+from raftfs.follow.lag import has_caught_up, periodic_lag_reports, report_divergence, report_lag
 from raftfs.follow.retry_loop import (
     REPLICATOR_LEASE,
     break_lease,
     retry_until_result,
-    run_with_forced_lease,
     run_with_lease,
+    seize_lease_and_run,
 )
 from raftfs.follow.tree_comparison import RemoteTree
 from raftfs.models import Change, WatchEvent
@@ -74,7 +74,7 @@ async def follow_to_bucket(
         if await run_with_lease(source, name, lambda lease: replicator.run(lease, until)):
             record = replicator.record
             if until is not None and record.marker.is_promoted and not await is_caught_up(record, until):
-                raise advice.target_promoted(enrollment.request)
+                raise advice.target_promoted_error(enrollment.request)
             return record
         if until is not None and not replicator.accepts_loss and (stored := await load_record(bucket)) is not None:
             return stored.record if await is_caught_up(stored.record, until) else None
@@ -85,7 +85,7 @@ async def follow_to_bucket(
 
     try:
         if change_paths or reseed:
-            await run_with_forced_lease(source, name, enrollment.reseed if reseed else enrollment.change_paths)
+            await seize_lease_and_run(source, name, enrollment.reseed if reseed else enrollment.change_replicated_paths)
         return await retry_until_result(attempt)
     except Diverged:
         if not (marker := (await read_record(bucket)).marker).is_promoted:
@@ -96,8 +96,8 @@ async def follow_to_bucket(
 class _BucketReplicator:
     def __init__(self, reader: SourceReader, bucket: Bucket, roots: list[str], *, accepts_loss: bool) -> None:
         self._reader, self._bucket, self._roots, self.accepts_loss = reader, bucket, roots, accepts_loss
-        self.enrollment = BucketEnrollment(reader.source, bucket, roots)
-        self._stored: StoredRecord
+        self.enrollment = BucketReplicationSetup(reader.source, bucket, roots)
+        self._stored: StoredMarkerRecord
         self._objects: ObjectWriter
         self._retries = RetrySchedule(reader.source)
 
@@ -108,7 +108,7 @@ class _BucketReplicator:
     async def run(self, lease: HeldLease, until: int | None) -> None:
         """Replicate until the bucket is promoted or has reached the source revision ``until``."""
         source, url = self._reader.source, self._bucket.url
-        await self._bucket.drain()
+        await self._bucket.wait_for_abandoned_requests()
         self._stored = await self.enrollment.prepare(accepts_loss=self.accepts_loss)
         self._objects = ObjectWriter(self._reader, self._bucket, self._stored, lease)
         if self.record.marker.is_promoted:
@@ -123,9 +123,11 @@ class _BucketReplicator:
 
     async def _replicate(self, until: int | None) -> None:
         source, url = self._reader.source, self._bucket.url
-        async with reporting_lag(source, None, url, lambda: self.record.marker, lambda: self.record.failures().entries):
+        async with periodic_lag_reports(
+            source, None, url, lambda: self.record.marker, lambda: self.record.failures().entries
+        ):
             if self.accepts_loss or self.record.marker.revision is None or self.record.marker.goal is not None:
-                await self._skip_ahead()
+                await self._skip_to_latest_revision()
             while True:
                 try:
                     return await self._watch(until)
@@ -135,9 +137,9 @@ class _BucketReplicator:
                         "intermediate version: %s",
                         error,
                     )
-                    await self._skip_ahead()
+                    await self._skip_to_latest_revision()
 
-    async def _skip_ahead(self) -> None:
+    async def _skip_to_latest_revision(self) -> None:
         """Update the bucket to the source's current revision, without intermediate versions. Check only the paths that
         the source's events name, or the whole tree if the events cannot be used."""
         source, marker = self._reader.source, self.record.marker
@@ -176,7 +178,7 @@ class _BucketReplicator:
         record, before = self.record, self.record.model_copy()
         if not self._retries.is_due(record.left_out):
             return
-        with self._retries.retrying():
+        with self._retries.timed_retry_attempt():
             await self._stored.require_unchanged()
             async with pinned_revision(self._reader.source, record.marker.revision) as revision:
                 changes = [Change(change="reset", path=entry.path) for entry in record.failures().entries]

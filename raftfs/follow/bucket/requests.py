@@ -37,7 +37,7 @@ class ProviderError(errors.RaftfsError):
         return self.provider_code in ("EntityTooLarge", "MaxMessageLengthExceeded")
 
     @property
-    def is_copy(self) -> bool:
+    def is_from_copy_request(self) -> bool:
         return self.operation in ("copy_object", "upload_part_copy")
 
     @property
@@ -146,7 +146,7 @@ class Bucket:
             for length in lengths:
                 yield await self._run_in_thread("get_object", partial(read, length))
 
-    async def checks_copy_source(self, name: str) -> bool:
+    async def enforces_copy_precondition(self, name: str) -> bool:
         """Return True if the provider rejects a copy whose source has changed. Some silently ignore the condition, so
         this is probed once, in a never-completed upload that copies ``name``, an existing object below the prefix."""
         async with self._probe_lock:
@@ -179,7 +179,7 @@ class Bucket:
                 self._alters_backslashes = False
         return "\\" in key and bool(self._alters_backslashes)
 
-    async def drain(self) -> None:
+    async def wait_for_abandoned_requests(self) -> None:
         """Wait for the requests of cancelled tasks, which could otherwise overwrite later writes."""
         if running := [asyncio.wrap_future(one) for one in self._in_flight.copy()]:
             await asyncio.gather(*running, return_exceptions=True)

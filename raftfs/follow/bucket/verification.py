@@ -11,14 +11,14 @@ from blake3 import blake3
 
 from raftfs.client.api.chunk_lists import locate_chunks
 from raftfs.errors import Unavailable
-from raftfs.follow.bucket.multipart import PendingObject, choose_part_bytes, read_range
+from raftfs.follow.bucket.multipart import ObjectToWrite, choose_part_bytes, read_range
 from raftfs.follow.bucket.requests import Bucket, ProviderError
 from raftfs.follow.contents import UNREADABLE_ERRORS, SourceReader
 
 _ALWAYS_DOWNLOAD_BYTES_MAX: Final = 1024**2  # a larger object is downloaded only if its ETag is inconclusive
 
 
-async def contents_match(reader: SourceReader, bucket: Bucket, version: PendingObject, etag: str) -> bool:
+async def contents_match(reader: SourceReader, bucket: Bucket, version: ObjectToWrite, etag: str) -> bool:
     """Return True if an object, already known to have the file's size, also has the file's bytes."""
     is_small = version.entry.size <= _ALWAYS_DOWNLOAD_BYTES_MAX
     if not is_small and await _etag_matches(reader, version, etag):
@@ -31,7 +31,7 @@ async def contents_match(reader: SourceReader, bucket: Bucket, version: PendingO
         return is_small and await _etag_matches(reader, version, etag)
 
 
-async def _download_matches(reader: SourceReader, bucket: Bucket, version: PendingObject) -> bool:
+async def _download_matches(reader: SourceReader, bucket: Bucket, version: ObjectToWrite) -> bool:
     chunks = version.entry.chunks
     expected = iter(chunks)
     async with aclosing(bucket.download(version.put_args["Key"], [length for _, length in chunks])) as pieces:
@@ -42,7 +42,7 @@ async def _download_matches(reader: SourceReader, bucket: Bucket, version: Pendi
     return True
 
 
-async def _etag_matches(reader: SourceReader, version: PendingObject, etag: str) -> bool:
+async def _etag_matches(reader: SourceReader, version: ObjectToWrite, etag: str) -> bool:
     """Return True if the ETag is the file's MD5 or multipart MD5. With some encryption or providers, it is neither."""
     new, chunks, etag = version.entry, locate_chunks(version.entry.chunks), etag.strip('"')
     size, is_multipart = choose_part_bytes(new.size), "-" in etag

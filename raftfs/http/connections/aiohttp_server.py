@@ -22,7 +22,7 @@ from multidict import CIMultiDictProxy
 
 from raftfs.errors import HeadersTooLarge, IncompleteBody, InvalidRequest, RaftfsError
 from raftfs.http.body import RequestBody
-from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_probe
+from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
 from raftfs.http.connections.interfaces import ConnectionOwner
 from raftfs.http.dispatcher import iter_response_slices, slow_client_error
 from raftfs.http.http11 import SERVER_NAME
@@ -280,7 +280,7 @@ class AiohttpHandler(web.RequestHandler):
     def probe_client(self) -> None:
         """Check whether a half-closed client is still waiting for the response to its read."""
         if self._half_closed and self.cancellable_task is not None and self.transport is not None:
-            self.transport = wrap_with_probe(self.transport)
+            self.transport = wrap_with_disconnect_probe(self.transport)
 
     def _pending_bodies(self) -> list[StreamReader]:
         return [*(body for _, body in self._queued_requests()), *([self.current_body] if self.current_body else [])]

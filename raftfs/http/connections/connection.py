@@ -15,7 +15,7 @@ from typing import Protocol, cast
 from raftfs.http.body import RequestBody
 from raftfs.http.connections import multiplexed_connection
 from raftfs.http.connections.aiohttp_server import AiohttpHandler, AiohttpServer
-from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_probe
+from raftfs.http.connections.half_closed import READ_METHODS, wrap_with_disconnect_probe
 from raftfs.http.connections.interfaces import RequestServer
 from raftfs.http.connections.multiplexed_connection import MultiplexedHandler
 from raftfs.http.connections.zero_copy import ZeroCopySender
@@ -28,7 +28,7 @@ from raftfs.limits import BODY_IDLE_S_MAX, PLAIN_BODY_BYTES_MAX, PLAIN_HEAD_BYTE
 from raftfs.net.file_parts import LocalPart, SocketPart
 
 
-class ConnectionServer(RequestServer, Protocol):
+class AcceptingServer(RequestServer, Protocol):
     aiohttp_server: AiohttpServer
     connections: set[HttpConnection]
     is_closing: bool
@@ -41,7 +41,7 @@ class HttpConnection(asyncio.Protocol):
 
     can_stream = True
 
-    def __init__(self, server: ConnectionServer) -> None:
+    def __init__(self, server: AcceptingServer) -> None:
         self.server = server
         self._transport: asyncio.Transport | None = None
         self.peer = ConnectionPeer()
@@ -155,14 +155,14 @@ class HttpConnection(asyncio.Protocol):
         """Handle a half-close: the client sends no more data, but may still be waiting for a response."""
         self._half_closed = True
         if self._is_handling_request:
-            self._probe_client()
+            self._probe_half_closed_client()
             return self._transport is not None and self._transport.get_extra_info("sslcontext") is None
         return self._pass_to_aiohttp(None).eof_received() if self._buffer else None
 
-    def _probe_client(self) -> None:
+    def _probe_half_closed_client(self) -> None:
         """Check whether a half-closed client is still waiting for the response to its last read."""
         if self._is_cancellable and self._half_closed and not self._buffer and self._transport is not None:
-            self._transport = wrap_with_probe(self._transport)
+            self._transport = wrap_with_disconnect_probe(self._transport)
 
     def pause_writing(self) -> None:
         self._writable = asyncio.get_running_loop().create_future()
@@ -205,7 +205,7 @@ class HttpConnection(asyncio.Protocol):
     def run_on_slow_path(self, request: Request) -> None:
         self._call, self._task = None, asyncio.get_running_loop().create_task(self._run_request(request))
         self._is_cancellable = request.method in READ_METHODS
-        self._probe_client()
+        self._probe_half_closed_client()
 
     def write_response(self, status: int, data: bytes) -> None:
         self._call, self.idle_since_s = None, time.monotonic()

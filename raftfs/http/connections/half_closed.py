@@ -18,7 +18,7 @@ _FIRST_DELAY_S: Final = 0.05
 _BACKOFF_FACTOR: Final = 1.5
 
 
-class _ProbingTransport:
+class _DisconnectProbeTransport:
     """A transport wrapper that sends ``_RESPONSE_PREFIX`` early, and strips the sent bytes from the response."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
@@ -51,7 +51,7 @@ class _ProbingTransport:
         self.write(b"".join(pieces))
 
 
-def wrap_with_probe(transport: asyncio.Transport) -> asyncio.Transport:
+def wrap_with_disconnect_probe(transport: asyncio.Transport) -> asyncio.Transport:
     """Wrap the transport of a half-closed connection, so that a disconnected client is soon reported as a lost
     connection. The next write must be the start of a response."""
-    return cast(asyncio.Transport, _ProbingTransport(transport))
+    return cast(asyncio.Transport, _DisconnectProbeTransport(transport))

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from raftfs.models import Entry
 from raftfs.mount.cache.inodes import Inode
-from raftfs.mount.store_client import ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision
 
 log = logging.getLogger(__name__)
 
@@ -45,7 +45,7 @@ class SpilledInode(NamedTuple):
 
     def to_inode(self, parent: Inode | None) -> Inode:
         node = Inode(
-            self.number, parent, self.name, ObservedEntry(Entry.model_validate_json(self.entry), self.revision)
+            self.number, parent, self.name, EntryAtRevision(Entry.model_validate_json(self.entry), self.revision)
         )
         node.st_ino, node.is_current, node.lookup_count = self.st_ino, bool(self.is_current), self.lookup_count
         node.moved_revision, node.names_revision = self.moved_revision, self.names_revision

@@ -20,21 +20,21 @@ from raftfs.mount.cache.inode_spill import InodeSpillStore, SpilledInode
 from raftfs.mount.cache.inodes import PATH_ONLY_REVISION, Inode
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.channel import FuseError
-from raftfs.mount.store_client import ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision
 
 _LOCAL_INO_BIT: Final = 1 << 60
 """A bit that distinguishes the inode numbers that the mount assigns from the store's."""
 _SPILL_BATCH_SIZE: Final = 500
 
 
-def _resolve_merged(node: Inode) -> Inode:
+def _resolve_merged_inode(node: Inode) -> Inode:
     while node.merged_into is not None:
         node = node.merged_into
     return node
 
 
 class InodeTable:
-    def __init__(self, root_path: str, observed: ObservedEntry) -> None:
+    def __init__(self, root_path: str, observed: EntryAtRevision) -> None:
         self.root_path = root_path  # the path of the mounted directory in the store
         self._root_depth = len(paths.components(root_path))
         self._last_node_id = abi.ROOT_NODE_ID
@@ -74,7 +74,7 @@ class InodeTable:
         spilled = self.spill_store.pop_by_name(parent.node_id, name)
         return None if spilled is None else self._restore_spilled(spilled)
 
-    def add_lookup(self, node: Inode) -> None:
+    def increment_lookup_count(self, node: Inode) -> None:
         node.lookup_count += 1
         if node.node_id in self._nodes:
             self._nodes.move_to_end(node.node_id)
@@ -82,10 +82,10 @@ class InodeTable:
     def path(self, node: Inode) -> str | None:
         """Return the inode's path in the store, or None if the file was deleted or replaced."""
         names = []
-        node = _resolve_merged(node)
+        node = _resolve_merged_inode(node)
         while node.parent is not None:
             names.append(node.name)
-            node = _resolve_merged(node.parent)
+            node = _resolve_merged_inode(node.parent)
         if node is not self.root:
             return None
         return paths.join(self.root_path, "/".join(reversed(names))) if names else self.root_path
@@ -102,16 +102,16 @@ class InodeTable:
             node = None if node is None else self.child(node, name)
         return node
 
-    def get_or_add(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
+    def get_or_add(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the inode for a directory entry: the known one if it is the same file, else a new replacement."""
-        parent = _resolve_merged(parent)
+        parent = _resolve_merged_inode(parent)
         old, applied_revision = self.child(parent, name), min(self.applied_revision, parent.children_revision)
         if old is not None and old.is_same_file(observed.entry):
             old.update_entry(observed, applied_revision)
             return old
         node = self._create_inode(parent, name, observed)
         node.is_current = observed.revision >= applied_revision
-        parent.add_possible_name(name)
+        parent.note_possible_child_name(name)
         if old is not None:
             # A PUT over HTTP or S3 keeps the inode number, but counts as another file (``IDENTITY_KEY``). Programs that
             # have the old file open must not see the same number for both.
@@ -128,18 +128,18 @@ class InodeTable:
             return known
         if revision < parent.names_revision or (known is not None and not known.is_same_file(entry)):
             return None
-        return self.get_or_add(parent, entry.name, ObservedEntry(entry, revision))
+        return self.get_or_add(parent, entry.name, EntryAtRevision(entry, revision))
 
-    def add_unsaved(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
+    def add_unsaved(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Add a file or directory that is not in the store yet, with one reference for ``Writeback``."""
         node = parent.children[name] = self._create_inode(parent, name, observed)
         node.is_new, node.ref_count, node.st_ino = True, 1, _LOCAL_INO_BIT | node.node_id
-        parent.add_possible_name(name)
+        parent.note_possible_child_name(name)
         if node.is_directory:
             node.possible_names = set()
         return node
 
-    def _create_inode(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
+    def _create_inode(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Create an inode with the next node ID, without adding it to its parent's children."""
         self._last_node_id += 1
         node = self._add_to_index(Inode(self._last_node_id, parent, name, observed))
@@ -155,7 +155,7 @@ class InodeTable:
     def detach(self, node: Inode) -> None:
         """Unlink an inode that the store no longer has under its name. Open descriptors remain usable."""
         if node.merged_into is not None:
-            self._unmerge(node)
+            self._undo_inode_merge(node)
             self._remove_unused(node)
         elif node.parent is not None:
             node.former_path = self.path(node)
@@ -174,13 +174,13 @@ class InodeTable:
             if existing.st_ino != node.st_ino:
                 self.detach(existing)
             elif existing.content is not None and node.content is None:
-                self._merge(existing, node)
+                self._merge_duplicate_inode(existing, node)
                 node = existing
             else:
-                self._merge(node, existing)
+                self._merge_duplicate_inode(node, existing)
         self.set_location(node, parent, name, revision)
 
-    def _merge(self, node: Inode, other: Inode) -> None:
+    def _merge_duplicate_inode(self, node: Inode, other: Inode) -> None:
         """Merge ``other`` into ``node``, which is the same file. If both are open, ``other`` becomes an open duplicate
         and retains its unsaved writes. Otherwise its node IDs become aliases of ``node``."""
         if other.parent is not None and other.parent.children.get(other.name) is other:
@@ -189,7 +189,11 @@ class InodeTable:
         node.note_child_changed(other.children_revision)
         for name, child in list(other.children.items()):
             known = self.child(node, name)
-            if known is None or known.st_ino == child.st_ino or known.location_revision < child.location_revision:
+            if (
+                known is None
+                or known.st_ino == child.st_ino
+                or known.last_revision_at_path < child.last_revision_at_path
+            ):
                 self.move(child, node, name, child.moved_revision)
             else:
                 self.detach(child)
@@ -201,7 +205,7 @@ class InodeTable:
             node.alias_ids.append(node_id)
         node.lookup_count, other.lookup_count = node.lookup_count + other.lookup_count, 0
 
-    def _unmerge(self, node: Inode) -> None:
+    def _undo_inode_merge(self, node: Inode) -> None:
         """Separate an inode from the one into which it was merged, and remove the latter if it is now unreferenced."""
         main, node.merged_into = node.merged_into, None
         if main is not None and node in main.open_duplicates:
@@ -213,7 +217,7 @@ class InodeTable:
         if node.parent is not None and node.parent.children.get(node.name) is node:
             del node.parent.children[node.name]
         node.parent, node.name, node.moved_revision = parent, name, revision
-        parent.add_possible_name(name)
+        parent.note_possible_child_name(name)
         self._nodes[node.node_id] = parent.children[name] = node
 
     def ensure_directory(self, path: str) -> Inode:
@@ -223,7 +227,7 @@ class InodeTable:
             child = self.child(node, name)
             if child is None:
                 entry = Entry(path=path, name=name, type="directory", size=0, revision=0, created_ms=0, modified_ms=0)
-                child = node.children[name] = self._create_inode(node, name, ObservedEntry(entry, PATH_ONLY_REVISION))
+                child = node.children[name] = self._create_inode(node, name, EntryAtRevision(entry, PATH_ONLY_REVISION))
             node = child
         return node
 
@@ -250,7 +254,7 @@ class InodeTable:
             for node_id in (node.node_id, *node.alias_ids):
                 if self._nodes.get(node_id) is node:
                     del self._nodes[node_id]
-            self._unmerge(node)
+            self._undo_inode_merge(node)
             parent, node.parent = node.parent, None
             if parent is None:
                 return

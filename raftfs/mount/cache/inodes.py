@@ -12,7 +12,7 @@ from raftfs import limits
 from raftfs.disk.file_attributes import CTIME, MTIME, SYMLINK_TYPE, FileAttributes, read_attributes, time_text
 from raftfs.models import Entry
 from raftfs.mount.kernel.channel import FuseError
-from raftfs.mount.store_client import MetadataChanges, ObservedEntry, apply_changes
+from raftfs.mount.store_client import EntryAtRevision, MetadataChanges, apply_changes
 
 if TYPE_CHECKING:
     from raftfs.mount.content.file_content import FileContent
@@ -22,10 +22,10 @@ IDENTITY_KEY: Final = "inode"
 contents are a new version of the same file, and open descriptors see them. Otherwise new contents count as another file
 that was renamed over the old one, and open descriptors keep the old contents."""
 
-PATH_ONLY_REVISION: Final = -1  # ``ObservedEntry.revision`` of a directory of which only the path is known
+PATH_ONLY_REVISION: Final = -1  # ``EntryAtRevision.revision`` of a directory of which only the path is known
 
 
-def new_identity() -> str:
+def new_random_file_id() -> str:
     return str(secrets.randbits(52))
 
 
@@ -99,7 +99,7 @@ class Inode:
         "writers",
     )  # fmt: skip
 
-    def __init__(self, node_id: int, parent: Inode | None, name: str, observed: ObservedEntry) -> None:
+    def __init__(self, node_id: int, parent: Inode | None, name: str, observed: EntryAtRevision) -> None:
         # The kernel's ID for this inode; never reused.
         self.node_id = node_id
         # ``parent.children[name]`` is this inode, except while a rename over it is being completed. ``parent`` is None
@@ -131,7 +131,7 @@ class Inode:
         self.former_path: str | None = None
         # True if it was open when it left the mounted directory. Unlike a deleted file, it still exists in the store.
         self.is_moved_out = False
-        # For a copy that ``link`` has just created; see ``CachedView.note_link``.
+        # For a copy that ``link`` has just created; see ``CachedView.fake_hard_link_inode_once``.
         self.link_override: LinkStatOverride | None = None
         # The inode that has represented this file since ``InodeTable.move`` merged them. ``parent`` is then None.
         self.merged_into: Inode | None = None
@@ -169,7 +169,7 @@ class Inode:
         return self.observed.entry
 
     @property
-    def location_revision(self) -> int:
+    def last_revision_at_path(self) -> int:
         """The last revision at which the file is known to have had this parent and name."""
         return max(self.observed.revision, self.moved_revision)
 
@@ -208,13 +208,13 @@ class Inode:
         """Return False if the store certainly has no such name in this directory."""
         return self.possible_names is None or name in self.possible_names
 
-    def add_possible_name(self, name: str) -> None:
+    def note_possible_child_name(self, name: str) -> None:
         if self.possible_names is not None:
             self.possible_names.add(name)
             if len(self.possible_names) > limits.MOUNT_NAMES_MAX:
                 self.possible_names = None
 
-    def remove_possible_name(self, name: str) -> None:
+    def drop_possible_child_name(self, name: str) -> None:
         if self.possible_names is not None:
             self.possible_names.discard(name)
 
@@ -234,7 +234,7 @@ class Inode:
         identity = old.metadata.get(IDENTITY_KEY)
         return identity is not None and identity == entry.metadata.get(IDENTITY_KEY)
 
-    def update_entry(self, observed: ObservedEntry, applied_revision: int) -> None:
+    def update_entry(self, observed: EntryAtRevision, applied_revision: int) -> None:
         """Update the inode from an entry of the same file, unless a newer one is known.
 
         An entry from before ``applied_revision`` does not count as current: it may have changed since, and the watch
@@ -251,7 +251,7 @@ class Inode:
         if has_changed and self.content is not None:
             self.content.refresh()
 
-    def mark_saved(self, observed: ObservedEntry, changes: MetadataChanges, applied_revision: int) -> None:
+    def mark_saved(self, observed: EntryAtRevision, changes: MetadataChanges, applied_revision: int) -> None:
         """Apply the entry that a save returned. Metadata modified after ``changes`` was sent stays pending."""
         self.pending_metadata = {
             name: value for name, value in self.pending_metadata.items() if changes.get(name) != value

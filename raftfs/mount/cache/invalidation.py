@@ -88,7 +88,7 @@ class CacheInvalidator:
     def _inode_before_event(self, path: str, event: WatchEvent) -> Inode | None:
         """Return the inode that was at ``path`` before this event, or None if there is none or it arrived later."""
         node = self._tree.find(path)
-        return node if node is not None and not node.is_new and node.location_revision < event.revision else None
+        return node if node is not None and not node.is_new and node.last_revision_at_path < event.revision else None
 
     def _note_name_change(self, path: str, event: WatchEvent) -> None:
         """Record that the parent directory of ``path`` has gained or lost that name."""
@@ -96,7 +96,7 @@ class CacheInvalidator:
         parent = self._tree.find(parent_path)
         if parent is None:
             return
-        parent.add_possible_name(name)
+        parent.note_possible_child_name(name)
         parent.note_child_changed(event.revision)
         if parent is self._tree.root:
             self._view.invalidate_root()

@@ -75,7 +75,7 @@ class StaleNameGuard:
         ):
             raise self._reject_with_estale(thread)
 
-    def describe_open(self, node: Inode, thread: int) -> OpenCall:
+    def inspect_open_syscall(self, node: Inode, thread: int) -> OpenCall:
         """Estimate when a thread's ``open`` call started, and whether it may have used a cached name. The kernel looks
         up the name just before opening, unless the name is cached or is /proc/self/fd/N."""
         now_s, rejected_s = _now_s(), self._rejected_at_s.pop(thread, None)
@@ -84,7 +84,7 @@ class StaleNameGuard:
         started_s = now_s if may_be_cached or now_s >= node.looked_up_s + _LOOKUP_TO_USE_S else node.looked_up_s
         return OpenCall(thread, started_s, may_be_cached, rejected_s is not None)
 
-    def check_open(self, node: Inode, call: OpenCall, *, has_name: bool) -> None:
+    def reject_open_if_stale(self, node: Inode, call: OpenCall, *, has_name: bool) -> None:
         """Raise FuseError (ESTALE), which makes the kernel resolve the path again, if an ``open`` may have reached the
         wrong file. ``has_name``: the file is not unlinked.
 

@@ -48,7 +48,7 @@ class LookupPrefetcher:
         except RaftfsError:  # the lookup itself will report the error
             return
         progress.cursor = page.next
-        if not await self._validator.has_left_path(directory, path, page.revision):
+        if not await self._validator.was_directory_moved_or_removed(directory, path, page.revision):
             for entry in page.entries:
                 if self._tree.child(directory, entry.name) is None or not directory.children[entry.name].ref_count:
                     self._tree.get_or_add_listed(directory, entry, page.revision)

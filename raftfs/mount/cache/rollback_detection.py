@@ -62,7 +62,7 @@ class RollbackGuardedClient(MountClient):
         return _GuardedMultiplexedTransport(self)  # a program is blocked on each request, so latency matters most
 
     @cached_property
-    def _downloads(self) -> Transport:
+    def _download_transport(self) -> Transport:
         return _GuardedTransport(self)
 
     async def close(self) -> None:
@@ -70,7 +70,7 @@ class RollbackGuardedClient(MountClient):
             self._verify_task.cancel()
         await super().close()
 
-    async def verify_history(self, within_s: float | None = None) -> None:
+    async def verify_no_rollback(self, within_s: float | None = None) -> None:
         """Raise Diverged unless the store had the known history a moment ago. Raise the store's error if the check
         fails, and DeadlineExceeded after ``within_s``."""
         if _is_verifying.get():
@@ -95,7 +95,7 @@ class RollbackGuardedClient(MountClient):
                 position = await self.bookmark(self._position)
                 if position.revision < newest:
                     raise Diverged.at(newest, position.revision)
-                self._advance_position(position)
+                self._advance_bookmark(position)
             self._verified_s = sent_s
         except Diverged as error:
             self._mark_diverged(error)
@@ -106,7 +106,7 @@ class RollbackGuardedClient(MountClient):
         if (revision := response.headers.get(REVISION, "")).isdecimal():
             self._newest_revision = max(self._newest_revision, int(revision))
 
-    def _advance_position(self, position: Bookmark) -> None:
+    def _advance_bookmark(self, position: Bookmark) -> None:
         if self._position is None or position.revision >= self._position.revision:
             self._position = position
 
@@ -122,7 +122,7 @@ class RollbackGuardedClient(MountClient):
         try:
             async with aclosing(super()._watch_bookmarks(path, since, progress=progress)) as steps:
                 async for position, events in steps:
-                    self._advance_position(position)
+                    self._advance_bookmark(position)
                     yield position, events
         except Diverged as error:
             self._mark_diverged(error)
@@ -143,7 +143,7 @@ class _GuardedTransport(Transport):
             return await consume(response)
 
         if request.timeout_s is None:
-            await self._store.verify_history()  # before an endpoint is chosen, since the check may find one down
+            await self._store.verify_no_rollback()  # before an endpoint is chosen, since the check may find one down
         return await super().send(request, record_and_consume)
 
     async def _attempt(
@@ -151,7 +151,7 @@ class _GuardedTransport(Transport):
         consume: Callable[[NodeResponse], Awaitable[T]], *, direct: bool = False,
     ) -> T:  # fmt: skip
         if request is not LEADER_REQUEST:
-            await self._store.verify_history(deadline.left_s(asyncio.get_running_loop().time()))
+            await self._store.verify_no_rollback(deadline.left_s(asyncio.get_running_loop().time()))
         return await super()._attempt(request, headers, endpoint, deadline, consume, direct=direct)
 
 

@@ -57,9 +57,9 @@ class CacheValidator:
     def note_watch_progress(self, revision: int) -> None:
         """Record that all changes up to ``revision`` were reported by the watch and applied."""
         self._reported_revision = max(self._reported_revision, revision)
-        self._advance_applied(revision)
+        self._advance_applied_revision(revision)
 
-    def _advance_applied(self, revision: int) -> None:
+    def _advance_applied_revision(self, revision: int) -> None:
         """Advance ``applied_revision`` to ``revision``, and then past any contiguous local changes."""
         self._tree.applied_revision = max(self._tree.applied_revision, revision)
         while (last := self._own_changes.pop(self._tree.applied_revision + 1, None)) is not None:
@@ -73,7 +73,7 @@ class CacheValidator:
     def note_own_change(self, first: int, last: int) -> None:
         """Record that a local change got the revisions ``first`` to ``last``, which the store has thus reached."""
         self._own_changes[first] = last
-        self._advance_applied(self._tree.applied_revision)
+        self._advance_applied_revision(self._tree.applied_revision)
         self._store_revision = max(self._store_revision, last)
         self._fresh_until_s = max(self._fresh_until_s, asyncio.get_running_loop().time() + self.latency_s)
 
@@ -93,7 +93,7 @@ class CacheValidator:
         """Return how long the kernel may cache the current entries of a listing: as long as the listing has taken since
         ``started_s``. Return 0 if the watch lags too much to know which entries are current."""
         if not self.is_fresh():
-            await self._fetch_revision_shared()
+            await self._fetch_revision_coalesced()
             reached = self._store_revision
             with suppress(TimeoutError):
                 async with asyncio.timeout(_LISTING_WAIT_S_MAX):
@@ -111,7 +111,7 @@ class CacheValidator:
             and asyncio.get_running_loop().time() < self._fresh_until_s + grace_s
         )
 
-    async def validate(self, since_s: float | None = None) -> bool:
+    async def confirm_cache_is_current(self, since_s: float | None = None) -> bool:
         """Return True if the cache is current, or was at some time after ``since_s``; False if the watch is lagging.
 
         Fetch the store's revision if the last response is too old, and raise the store's error if that fails.
@@ -120,7 +120,7 @@ class CacheValidator:
         while self._tree.applied_revision >= self._store_revision:
             if self._fresh_until_s >= now_s if since_s is None else self.sent_s >= since_s:
                 return True
-            await self._fetch_revision_shared()
+            await self._fetch_revision_coalesced()
         return False
 
     async def catch_up(self, *, data_at_risk: bool = False) -> None:
@@ -131,7 +131,7 @@ class CacheValidator:
         """
         now_s = asyncio.get_running_loop().time()
         while self.sent_s < now_s:
-            await self._fetch_revision_shared()
+            await self._fetch_revision_coalesced()
         reached = self._store_revision
         with suppress(TimeoutError):
             async with asyncio.timeout(_LONG_CATCH_UP_TIMEOUT_S if data_at_risk else _CATCH_UP_TIMEOUT_S):
@@ -139,7 +139,7 @@ class CacheValidator:
                     self._change_applied.clear()
                     await self._change_applied.wait()
 
-    async def has_left_path(self, directory: Inode, path: str, revision: int | None = None) -> bool:
+    async def was_directory_moved_or_removed(self, directory: Inode, path: str, revision: int | None = None) -> bool:
         """Return True if a directory was renamed or deleted, so that a response about a name below ``path`` did not
         concern it. ``revision``: that of the response, if any.
 
@@ -155,11 +155,11 @@ class CacheValidator:
                 await self.catch_up()
         return self._tree.path(directory) != path
 
-    async def _fetch_revision_shared(self) -> None:
+    async def _fetch_revision_coalesced(self) -> None:
         """Fetch the store's revision. Concurrent callers share one request."""
         if self._fetch_task is None:
             self._fetch_task = asyncio.create_task(self._fetch_revision())
-            self._fetch_task.add_done_callback(_retrieve_error)
+            self._fetch_task.add_done_callback(_mark_exception_retrieved)
         await asyncio.shield(self._fetch_task)
 
     async def _fetch_revision(self) -> None:
@@ -170,7 +170,7 @@ class CacheValidator:
             self._fetch_task = None
 
 
-def _retrieve_error(task: asyncio.Task[None]) -> None:
+def _mark_exception_retrieved(task: asyncio.Task[None]) -> None:
     """Mark a task's exception as retrieved; otherwise asyncio logs it if all callers were cancelled."""
     if not task.cancelled():
         task.exception()

@@ -22,8 +22,8 @@ from raftfs.mount.cache.replies import Owner
 from raftfs.mount.cache.validation import CacheValidator
 from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
-from raftfs.mount.kernel.thread_status import is_creating_name
-from raftfs.mount.store_client import MountClient, ObservedEntry
+from raftfs.mount.kernel.thread_status import is_in_create_syscall
+from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _WRITEBACK_TTL_S: Final = 1.0
 """With ``-o writeback``: how long cached directory information may be used without validation."""
@@ -101,9 +101,9 @@ class CachedView:
         if is_miss := self._cached_child_if_current(parent, name) is None:
             await self._prefetcher.prefetch_if_due(parent)
         validate_since_s = since_s if since_s <= self.name_guard.bypass_until_s else None
-        is_checked = self._cached_child_if_current(parent, name) is not None and await self.validator.validate(
-            validate_since_s
-        )
+        is_checked = self._cached_child_if_current(
+            parent, name
+        ) is not None and await self.validator.confirm_cache_is_current(validate_since_s)
         if is_checked and (
             known := self._cached_child_if_current(parent, name)
         ):  # it may have changed during validation
@@ -111,7 +111,7 @@ class CachedView:
         try:
             node = await self.fetch_child(parent, name)
         except FuseError:
-            if await self._exists_at_old_path(parent, name) and not is_creating_name(thread):
+            if await self._exists_at_old_path(parent, name) and not is_in_create_syscall(thread):
                 self.name_guard.reject_if_stale(parent, thread)
             raise
         if is_miss:
@@ -142,7 +142,7 @@ class CachedView:
     def lookup_reply(self, node: Inode, ttl_s: float = 0.0, attributes: bytes | None = None) -> bytes:
         """Return a lookup reply, and count the reference that it gives the kernel. If the inode is current, the kernel
         may cache the reply for ``ttl_s``. ``attributes``: the encoded attributes, if the caller already has them."""
-        self.tree.add_lookup(node)
+        self.tree.increment_lookup_count(node)
         return replies.lookup_reply(node, attributes or self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
 
     def invalidate_root(self, *, is_watching: bool = True) -> None:
@@ -179,19 +179,21 @@ class CachedView:
             try:
                 observed = await self.store.read_entry(path, is_directory=is_directory)
             except (NotFound, NotADirectory):
-                if await self.validator.has_left_path(parent, parent_path):
+                if await self.validator.was_directory_moved_or_removed(parent, parent_path):
                     continue
                 if known is not None:
                     await self.detach_unless_moved(known, path)
                 raise FuseError(errno.ENOENT) from None
             self.validator.note_revision(observed.revision, observed.sent_s)
             is_known = known is not None and known.is_same_file(observed.entry)
-            if not is_known and await self.validator.has_left_path(parent, parent_path, observed.revision):
+            if not is_known and await self.validator.was_directory_moved_or_removed(
+                parent, parent_path, observed.revision
+            ):
                 continue
             if observed.revision >= parent.names_revision:  # otherwise the file may have been deleted since
                 return await self.get_or_add(parent, name, observed)
 
-    async def get_or_add(self, parent: Inode, name: str, observed: ObservedEntry) -> Inode:
+    async def get_or_add(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
         """Return the inode for an entry that was fetched or created, detaching any other file known under its name."""
         known = self.tree.child(parent, name)
         if known is not None and not known.is_same_file(observed.entry):
@@ -206,11 +208,11 @@ class CachedView:
         if node.ref_count or node.is_directory:
             await self.validator.catch_up(data_at_risk=node.is_dirty)
         elif node.parent is not None and path is not None:
-            await self.validator.has_left_path(node.parent, paths.split(path)[0])
+            await self.validator.was_directory_moved_or_removed(node.parent, paths.split(path)[0])
         if path is not None and self.tree.path(node) == path:
             self.tree.detach(node)
 
-    async def has_moved(self, parent: Inode, path: str) -> bool:
+    async def has_directory_moved(self, parent: Inode, path: str) -> bool:
         """Return True if a directory that the store did not find at ``path`` is now at another path."""
         await self.validator.catch_up()
         return self.tree.path(parent) not in (path, None)
@@ -223,7 +225,7 @@ class CachedView:
             self.touch_directory(parent)
 
     def touch_directory(self, directory: Inode) -> None:
-        """Set a directory's mtime to now. ``MetadataHandlers.save_directories`` saves it later."""
+        """Set a directory's mtime to now. ``MetadataHandlers.save_directory_mtimes`` saves it later."""
         directory.names_changed_ns = time.time_ns()
         if directory not in self.changed_directories:
             self.changed_directories.add(directory)
@@ -243,7 +245,7 @@ class CachedView:
             return self.attributes_reply(node, self.validator.remaining_ttl_s())
         return self._fetch_attributes(node)
 
-    def note_link(self, copy: Inode, source: Inode, thread: int) -> None:
+    def fake_hard_link_inode_once(self, copy: Inode, source: Inode, thread: int) -> None:
         """Show a copy with the inode number of its source, once, to the thread that called ``link``. Programs such as
         git compare the two numbers to verify the call. All other calls see two separate files."""
         copy.link_override = LinkStatOverride(
@@ -255,7 +257,7 @@ class CachedView:
         a short timeout, because `umount` requests them and must work without a cluster."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_ROOT_FETCH_TIMEOUT_S if node is self.tree.root else None):
-                if not (node.is_current and await self.validator.validate() and node.is_current):
+                if not (node.is_current and await self.validator.confirm_cache_is_current() and node.is_current):
                     await self.refresh(node)
         return self.attributes_reply(node, self.validator.remaining_ttl_s())
 
@@ -271,7 +273,9 @@ class CachedView:
     async def revalidate(self, node: Inode, since_s: float) -> bool:
         """Revalidate a file, and return True if it still has its name. Afterwards the mount knows every version that
         was closed before ``since_s``, and the kernel has no pages of an older one."""
-        is_checked = node.is_current and (node.observed.sent_s >= since_s or await self.validator.validate(since_s))
+        is_checked = node.is_current and (
+            node.observed.sent_s >= since_s or await self.validator.confirm_cache_is_current(since_s)
+        )
         if is_checked and node.is_current:
             await self.invalidate_old_pages(node)
             return self.tree.path(node) is not None

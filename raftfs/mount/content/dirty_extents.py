@@ -16,7 +16,7 @@ _BEYOND_ANY_OFFSET: Final = 2**63
 
 
 @dataclass(slots=True, eq=False)
-class StoredExtent:
+class UnchangedExtent:
     """A range of the stored version, at the same offset."""
 
     start: int
@@ -65,7 +65,7 @@ class SpilledExtent:
 
 
 NewExtent: TypeAlias = ZeroExtent | BufferedExtent | RemoteExtent | SpilledExtent
-Extent: TypeAlias = StoredExtent | NewExtent
+Extent: TypeAlias = UnchangedExtent | NewExtent
 
 
 class DirtyExtents:
@@ -107,7 +107,7 @@ class DirtyExtents:
     def size(self, stored_size: int) -> int:
         return self.size_before_appends(stored_size) + len(self.appended)
 
-    def overlay(self, stored_size: int, start: int = 0, stop: int = _BEYOND_ANY_OFFSET) -> Iterator[Extent]:
+    def extents_in_range(self, stored_size: int, start: int = 0, stop: int = _BEYOND_ANY_OFFSET) -> Iterator[Extent]:
         """Yield contiguous extents that cover the file from ``start`` to ``stop``, excluding appended data. The first
         and last new extent may reach beyond that range."""
         offset, stop, stored_end = (
@@ -116,15 +116,15 @@ class DirtyExtents:
             min(stored_size, self._truncated_at),
         )
         for extent in self._overlapping_extents(start, stop):
-            yield from _unwritten_extents(offset, extent.start, stored_end)
+            yield from _stored_or_zero_extents(offset, extent.start, stored_end)
             yield ZeroExtent(extent.start, min(extent.stop, stop)) if isinstance(extent, ZeroExtent) else extent
             offset = extent.stop
-        yield from _unwritten_extents(offset, stop, stored_end)
+        yield from _stored_or_zero_extents(offset, stop, stored_end)
 
     def has_remote_data(self, start: int, stop: int) -> bool:
         return any(isinstance(extent, RemoteExtent) for extent in self._overlapping_extents(start, stop))
 
-    def last_full_extent(self) -> BufferedExtent | None:
+    def extent_ready_for_upload(self) -> BufferedExtent | None:
         """Return the second-to-last extent if it is long: the writer has moved on, so it can be uploaded early."""
         extent = self._extents[-2] if len(self._extents) > 1 else None
         return extent if isinstance(extent, BufferedExtent) and len(extent.data) > EXTENT_BYTES_MAX // 2 else None
@@ -133,7 +133,7 @@ class DirtyExtents:
         """Write data at an offset.
 
         Here and in the following methods, the caller ensures that the range has no remote extent (``has_remote_data``),
-        and that any data appended before it was saved or given an offset (``pin_appended``).
+        and that any data appended before it was saved or given an offset (``convert_appends_to_writes``).
         """
         if not data:
             return
@@ -164,7 +164,7 @@ class DirtyExtents:
             self._truncated_at = min(self._truncated_at, size)
         self._min_size = size
 
-    def pin_appended(self, stored_size: int) -> None:
+    def convert_appends_to_writes(self, stored_size: int) -> None:
         """Turn the appended data into a write at the end of the file, once no other machine can append to it."""
         appended, self.appended = self.appended, bytearray()
         self.write(self.size_before_appends(stored_size), appended)
@@ -225,10 +225,10 @@ class DirtyExtents:
         return first + len(left)
 
 
-def _unwritten_extents(start: int, stop: int, stored_end: int) -> Iterator[Extent]:
+def _stored_or_zero_extents(start: int, stop: int, stored_end: int) -> Iterator[Extent]:
     """Yield the extents of an unwritten range: the stored version up to ``stored_end``, and zeros after it."""
     if start < min(stop, stored_end):
-        yield StoredExtent(start, min(stop, stored_end))
+        yield UnchangedExtent(start, min(stop, stored_end))
     if max(start, stored_end) < stop:
         yield ZeroExtent(max(start, stored_end), stop)
 

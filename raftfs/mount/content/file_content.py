@@ -33,7 +33,7 @@ from raftfs.errors import (
 )
 from raftfs.models import Entry
 from raftfs.mount.cache.inode_table import InodeTable
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_identity
+from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_random_file_id
 from raftfs.mount.cache.validation import CacheValidator
 from raftfs.mount.content.dirty_extents import (
     EXTENT_BYTES_MAX,
@@ -42,7 +42,7 @@ from raftfs.mount.content.dirty_extents import (
     Extent,
     RemoteExtent,
     SpilledExtent,
-    StoredExtent,
+    UnchangedExtent,
     ZeroExtent,
 )
 from raftfs.mount.content.readahead import VersionReader
@@ -52,9 +52,9 @@ from raftfs.mount.kernel.channel import FuseError
 from raftfs.mount.locking.file_locks import LockManager
 from raftfs.mount.store_client import (
     TRANSIENT_ERRORS,
+    EntryAtRevision,
     MetadataChanges,
     MountClient,
-    ObservedEntry,
     PreparedAppend,
     apply_changes,
 )
@@ -136,9 +136,9 @@ class FileContent:
     def refresh(self) -> None:
         """Rebase the changes onto the inode's newest version. During a save, this is deferred until the save ends."""
         if not self._is_saving:
-            self._rebase()
+            self._switch_to_inode_version()
 
-    def _rebase(self) -> None:
+    def _switch_to_inode_version(self) -> None:
         if self._version.entry.contents_revision != self._node.entry.contents_revision:
             self._reader.close()
             self._reader = VersionReader(self._store, self._node.observed)
@@ -162,16 +162,16 @@ class FileContent:
             stop = min(start + size, self.size)
             if start >= stop:
                 return b""
-            await self._save_if_remote(start, stop)
+            await self._save_if_range_not_in_memory(start, stop)
             data = bytearray(stop - start)
             stored_size = self._version.entry.size
-            for extent in list(self._dirty.overlay(stored_size, start, stop)):
+            for extent in list(self._dirty.extents_in_range(stored_size, start, stop)):
                 first, last = max(start, extent.start), min(stop, extent.stop)
                 if isinstance(extent, BufferedExtent):
                     data[first - start : last - start] = extent.data[first - extent.start : last - extent.start]
                 elif isinstance(extent, SpilledExtent):
                     data[first - start : last - start] = extent.file.read(first, last)
-                elif isinstance(extent, StoredExtent):
+                elif isinstance(extent, UnchangedExtent):
                     data[first - start : last - start] = await self._read_version(first, last)
             if stop > (end := self._dirty.size_before_appends(stored_size)):
                 append_start = max(start, end)
@@ -185,10 +185,10 @@ class FileContent:
             try:
                 return await reader.read(start, stop)
             except (Pruned, Conflict, NotFound):
-                if self._reader is reader and not await self._renew_reader(reader):
+                if self._reader is reader and not await self._reopen_pruned_reader(reader):
                     raise FuseError(errno.ESTALE) from None
 
-    async def _renew_reader(self, reader: VersionReader) -> bool:
+    async def _reopen_pruned_reader(self, reader: VersionReader) -> bool:
         """Recover from a pruned revision: if the file's content is unchanged, read it at the current revision from now
         on. Return False if the file has changed or no longer exists."""
         path = self._tree.path(self._node)
@@ -219,9 +219,9 @@ class FileContent:
                 self._note_append(start, start + len(data), thread)
             else:
                 start = self.size if append else start
-                await self._prepare_range(start, start + len(data))
+                await self._save_if_range_not_editable(start, start + len(data))
                 self._dirty.write(start, data)
-                await self._upload_full_extent()
+                await self._upload_ready_extent()
             self._touch()
 
     async def spill(self) -> None:
@@ -234,7 +234,7 @@ class FileContent:
         """Like ``spill``, but raise FuseError (ENOSPC). Skip files that have a name. The caller holds ``_lock``."""
         if self._node.is_new or self._tree.path(self._node) is not None:
             return
-        self._dirty.pin_appended(self._version.entry.size)
+        self._dirty.convert_appends_to_writes(self._version.entry.size)
         try:
             self._spill_file = self._spill_file or SpillFile()
             self._dirty.spill(self._spill_file)
@@ -268,7 +268,7 @@ class FileContent:
         async with self._lock:
             if self._tree.path(self._node) is None:
                 raise FuseError(errno.EOPNOTSUPP)
-            await self._prepare_range(start, start + length)
+            await self._save_if_range_not_editable(start, start + length)
             self._dirty.insert_remote(start, length, part)
             self._touch()
 
@@ -278,7 +278,7 @@ class FileContent:
             if size > min(self.size + HOLE_BYTES_MAX, limits.FILE_BYTES_MAX):
                 raise FuseError(errno.EFBIG)
             if size > self.size or not only_grow:
-                await self._prepare_range(size, max(size, self.size))
+                await self._save_if_range_not_editable(size, max(size, self.size))
                 self._dirty.resize(self._version.entry.size, size)
                 if self._spill_file is not None:
                     self._spill_file.truncate(size)
@@ -288,21 +288,21 @@ class FileContent:
         """Replace a range with zeros, without changing the length."""
         async with self._lock:
             stop = min(stop, self.size)
-            await self._prepare_range(start, stop)
+            await self._save_if_range_not_editable(start, stop)
             if start < stop:
                 self._dirty.punch_hole(start, stop)
                 self._touch()
 
-    async def _prepare_range(self, start: int, stop: int) -> None:
+    async def _save_if_range_not_editable(self, start: int, stop: int) -> None:
         """Save the file if a range cannot yet be changed in place: appended data gets its offset only from a save, and
         remote extents become readable only after one."""
         if self._dirty.appended and stop > self._dirty.size_before_appends(self._version.entry.size):
             await self._save_until_clean()
             if self._dirty.appended:  # the file was unlinked, so no other machine appends to it
-                self._dirty.pin_appended(self._version.entry.size)
-        await self._save_if_remote(start, stop)
+                self._dirty.convert_appends_to_writes(self._version.entry.size)
+        await self._save_if_range_not_in_memory(start, stop)
 
-    async def _save_if_remote(self, start: int, stop: int) -> None:
+    async def _save_if_range_not_in_memory(self, start: int, stop: int) -> None:
         """Save the file if the range includes remote extents, which are not in memory but can be read from the new
         version. Raise FuseError (ESTALE) if the file was unlinked, because it cannot be saved then."""
         if self._dirty.has_remote_data(start, stop):
@@ -313,7 +313,7 @@ class FileContent:
     async def prepare_for_unlink(self) -> None:
         """Keep all data readable through open descriptors after the file loses its name."""
         async with self._lock:
-            await self._save_if_remote(0, self.size)
+            await self._save_if_range_not_in_memory(0, self.size)
 
     def _touch(self) -> None:
         self._node.touch()
@@ -350,7 +350,7 @@ class FileContent:
         If the store's version differs from ``_version``, rebase onto it for the caller to retry. Raise other errors.
         """
         node, is_in_place = self._node, self._dirty.has_in_place_changes and self._pending_append is None
-        changes = {IDENTITY_KEY: node.metadata.get(IDENTITY_KEY) or new_identity()} | node.pending_metadata
+        changes = {IDENTITY_KEY: node.metadata.get(IDENTITY_KEY) or new_random_file_id()} | node.pending_metadata
         if (node.attributes.mode or 0) & (stat.S_ISUID | stat.S_ISGID):  # the kernel decides which writes clear these
             changes[MODE] = node.metadata[MODE]
         try:
@@ -369,18 +369,18 @@ class FileContent:
         else:
             if is_in_place:
                 self._dirty = DirtyExtents(self._dirty.appended)
-            self._adopt_saved_version(ObservedEntry(entry, entry.revision), changes)
+            self._adopt_saved_version(EntryAtRevision(entry, entry.revision), changes)
 
     def new_file_data(self) -> bytes:
         """Return the complete data of a file that is not in the store yet."""
-        return _join_extents(self._dirty.overlay(0))
+        return _join_extents(self._dirty.extents_in_range(0))
 
-    def mark_saved(self, observed: ObservedEntry, changes: MetadataChanges) -> None:
+    def mark_saved(self, observed: EntryAtRevision, changes: MetadataChanges) -> None:
         """Record that the store has all dirty extents, and the metadata ``changes``."""
         self._dirty = DirtyExtents()
         self._adopt_saved_version(observed, changes)
 
-    def _adopt_saved_version(self, observed: ObservedEntry, changes: MetadataChanges) -> None:
+    def _adopt_saved_version(self, observed: EntryAtRevision, changes: MetadataChanges) -> None:
         """Rebase onto the version that was just saved. If the kernel's cached pages matched the previous version, they
         match this one too, because programs wrote the new data through the kernel."""
         node = self._node
@@ -388,16 +388,16 @@ class FileContent:
             node.page_cache_revision = observed.entry.contents_revision
         node.mark_saved(observed, changes, self._tree.applied_revision)
         self._may_be_saved = False
-        self._rebase()
+        self._switch_to_inode_version()
 
     async def to_local_copy(self, *, may_fetch: bool = True) -> LocalCopy:
         """Return the file's data for a local copy. ``may_fetch``: also try briefly to fetch the stored data."""
         extents: list[tuple[int, bytes | bytearray]] = []
         missing, stored_size = 0, self._version.entry.size
-        for extent in list(self._dirty.overlay(stored_size)):
+        for extent in list(self._dirty.extents_in_range(stored_size)):
             if isinstance(extent, BufferedExtent | SpilledExtent):
                 extents.append((extent.start, extent.data))
-            elif may_fetch and isinstance(extent, StoredExtent) and extent.stop - extent.start <= EXTENT_BYTES_MAX:
+            elif may_fetch and isinstance(extent, UnchangedExtent) and extent.stop - extent.start <= EXTENT_BYTES_MAX:
                 try:
                     async with asyncio.timeout(_COPY_FETCH_TIMEOUT_S):
                         extents.append((extent.start, await self._read_version(extent.start, extent.stop)))
@@ -428,7 +428,7 @@ class FileContent:
             observed = await self._store.read_entry(path)
             if self._node.is_same_file(observed.entry):
                 self._node.update_entry(observed, self._tree.applied_revision)
-                self._rebase()
+                self._switch_to_inode_version()
                 return
         await self._validator.catch_up(data_at_risk=True)
         if self._tree.path(self._node) == path:
@@ -470,10 +470,10 @@ class FileContent:
             "metadata": apply_changes(for_new_contents(entry.metadata), changes),
             "lease": self._locks.lease_for_paths(path),
         }  # fmt: skip
-        extents = list(self._dirty.overlay(entry.size))
+        extents = list(self._dirty.extents_in_range(entry.size))
         try:
             if self._dirty.size_before_appends(entry.size) <= _REWRITE_BYTES_MAX and not any(
-                isinstance(extent, StoredExtent | RemoteExtent) for extent in extents
+                isinstance(extent, UnchangedExtent | RemoteExtent) for extent in extents
             ):
                 entry = await self._store.write(path, _join_extents(extents), **options)
             else:
@@ -491,8 +491,8 @@ class FileContent:
 
     async def _parts_to_compose(self, path: str) -> list[Part]:
         parts: list[Part] = []
-        for extent in list(self._dirty.overlay(self._version.entry.size)):
-            if isinstance(extent, StoredExtent):
+        for extent in list(self._dirty.extents_in_range(self._version.entry.size)):
+            if isinstance(extent, UnchangedExtent):
                 parts.append(Slice(path, extent.start, extent.stop - extent.start))
             elif isinstance(extent, RemoteExtent):
                 parts.append(extent.part)
@@ -511,9 +511,9 @@ class FileContent:
         whole, rest = divmod(size, part)
         return [Held(await self._store.upload_part(path, bytes(part)))] * whole + await self._hole_parts(path, rest)
 
-    async def _upload_full_extent(self) -> None:
+    async def _upload_ready_extent(self) -> None:
         """Start uploading a full extent in the background. If too many uploads are in flight, wait for one."""
-        extent, path = self._dirty.last_full_extent(), self._tree.path(self._node)
+        extent, path = self._dirty.extent_ready_for_upload(), self._tree.path(self._node)
         if extent is not None and path is not None:
             self._start_upload(path, extent)
             if len(self._uploads) > _CONCURRENT_UPLOADS:

@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import Final
 
 from raftfs.mount.content.block_cache import BLOCK_BYTES, CACHED_BLOCKS_MAX, BlockCache, has_failed
-from raftfs.mount.store_client import MountClient, ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 _READAHEAD_BLOCKS: Final = 3
 _WINDOW_BLOCKS: Final = _READAHEAD_BLOCKS + 3  # the cache limit for a file that is not cached whole
@@ -18,7 +18,7 @@ _RANDOM_FETCHES_MAX: Final = 16  # after this many random fetches, a file that f
 class VersionReader:
     """Fetches the data of one file version. Each new version gets a new reader."""
 
-    def __init__(self, store: MountClient, observed: ObservedEntry) -> None:
+    def __init__(self, store: MountClient, observed: EntryAtRevision) -> None:
         self._store, self.observed = store, observed
         self._blocks = BlockCache()
         # Where the last read ended. A read that starts there is sequential.

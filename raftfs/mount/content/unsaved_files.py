@@ -21,7 +21,7 @@ log = logging.getLogger(__name__)
 
 _ABOUT_FILE: Final = "about.json"
 _DATA_DIRECTORY: Final = "bytes"
-_LOCK_FILE_PREFIX: Final = "mounted-"  # of the files that ``hold_running_lock`` locks
+_LOCK_FILE_PREFIX: Final = "mounted-"  # of the files that ``hold_mount_running_lock`` locks
 _POLL_INTERVAL_S: Final = 0.05
 
 
@@ -63,7 +63,7 @@ def list_unsaved(directory: Path) -> Iterator[UnsavedFile]:
 
 
 @contextmanager
-def hold_running_lock(directory: Path, mount: Path) -> Iterator[None]:
+def hold_mount_running_lock(directory: Path, mount: Path) -> Iterator[None]:
     """Hold a lock on a file that names the mount point, for as long as the process may have unsaved data."""
     with ExitStack() as stack:
         with suppress(OSError):  # the machine may have no writable location for it

@@ -42,7 +42,7 @@ class WriteErrors:
         if handle in self._errors:
             raise FuseError(self._errors[handle])
 
-    def raise_for_fsync(self, node: Inode, handle: int) -> None:
+    def raise_unreported_on_fsync(self, node: Inode, handle: int) -> None:
         """Like ``raise_if_failed``, but also raise any error of the file that no ``fsync`` has reported yet."""
         unreported = self._unreported.pop(node, None)
         self.raise_if_failed(handle)

@@ -12,7 +12,7 @@ from raftfs.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_name, new_identity
+from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_name, new_random_file_id
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.content.file_content import FileContent
 from raftfs.mount.handlers.open_files import OpenFiles
@@ -58,7 +58,7 @@ class HardLinkHandler:
         node = await self._view.fetch_child(parent, name)
         if source.writers and source.content is not None:
             self._copies[source.content] = _LinkedCopy(node, result.revision)
-        self._view.note_link(node, source, request.pid)
+        self._view.fake_hard_link_inode_once(node, source, request.pid)
         return self._view.lookup_reply(node)
 
     async def _copy_file(self, source: Inode, parent: Inode, name: str, thread: int) -> TransactionResult:
@@ -68,19 +68,19 @@ class HardLinkHandler:
             transaction = Transaction()
             transaction.copy(origin, path, if_match=source.entry.revision)
             mtime, ctime = time_text(replies.file_times(source).mtime_ns), time_text(time.time_ns())
-            transaction.set_metadata(path, {IDENTITY_KEY: new_identity(), MTIME: mtime, CTIME: ctime})
+            transaction.set_metadata(path, {IDENTITY_KEY: new_random_file_id(), MTIME: mtime, CTIME: ctime})
             try:
                 return await self._store.commit(transaction, lease=self._locks.lease_for_paths(path))
             except (PreconditionFailed, NotFound, NotADirectory) as error:
                 has_changed = not await self._view.refresh(source) or self._tree.path(source) != origin
                 if not (has_changed or isinstance(error, PreconditionFailed)):
                     assert parent_path is not None, "``child_path`` has checked it"
-                    if not await self._view.has_moved(parent, parent_path):
+                    if not await self._view.has_directory_moved(parent, parent_path):
                         raise
         self._view.name_guard.reject_if_stale(source, thread)
         raise FuseError(errno.ENOENT)
 
-    async def rename_over_copy(self, node: Inode) -> bool:
+    async def unlink_by_renaming_over_copy(self, node: Inode) -> bool:
         """Instead of deleting a file that is open for writing and has an unchanged copy, rename it over the copy. For
         any other file, do nothing and return False.
 
@@ -103,6 +103,6 @@ class HardLinkHandler:
         except (PreconditionFailed, NotFound, NotADirectory):
             return False
         self._view.note_name_changes(result.revision, result.revision, old_parent, parent)
-        old_parent.remove_possible_name(old_name)
+        old_parent.drop_possible_child_name(old_name)
         self._tree.move(node, parent, name, result.revision)
         return True

@@ -13,13 +13,13 @@ from raftfs import limits
 from raftfs.disk.file_attributes import CTIME, MTIME, time_text
 from raftfs.errors import NotADirectory, NotFound, PreconditionFailed, RaftfsError
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_identity
+from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, new_random_file_id
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.handlers import xattrs
 from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
-from raftfs.mount.store_client import MetadataChanges, ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision, MetadataChanges
 from raftfs.mount.writeback import Writeback
 
 _MTIME_SAVE_DELAY_NS: Final = 3 * 10**9  # a directory's mtime is saved after this long without a name change
@@ -37,7 +37,7 @@ class MetadataHandlers:
         if MTIME not in node.metadata or node.names_changed_ns:
             implied[MTIME] = time_text(replies.file_times(node).mtime_ns)
         if not node.is_directory:
-            implied[IDENTITY_KEY] = node.metadata.get(IDENTITY_KEY) or new_identity()
+            implied[IDENTITY_KEY] = node.metadata.get(IDENTITY_KEY) or new_random_file_id()
         if node.writers or node.is_new or self._tree.path(node) is None:
             node.pending_metadata |= implied | changes
             node.names_changed_ns = 0
@@ -77,11 +77,11 @@ class MetadataHandlers:
                 node.page_cache_revision = (
                     entry.contents_revision
                 )  # the data is unchanged, even if it gets a new revision
-            node.mark_saved(ObservedEntry(entry, entry.revision), changes, self._tree.applied_revision)
+            node.mark_saved(EntryAtRevision(entry, entry.revision), changes, self._tree.applied_revision)
             return
         node.pending_metadata |= changes  # the file was unlinked; open descriptors still see the changes
 
-    async def save_directories(self, quiet_ns: int = _MTIME_SAVE_DELAY_NS) -> None:
+    async def save_directory_mtimes(self, quiet_ns: int = _MTIME_SAVE_DELAY_NS) -> None:
         """Save the mtime of locally changed directories in which no name has changed for ``quiet_ns``."""
         now_ns, changed = time.time_ns(), self._view.changed_directories
         idle = [node for node in changed if now_ns - node.names_changed_ns >= quiet_ns]

@@ -19,7 +19,7 @@ from raftfs.errors import AlreadyExists, IsADirectory, NotADirectory, NotFound, 
 from raftfs.models import Entry
 from raftfs.models.transactions import TransactionResult
 from raftfs.mount.cache import replies
-from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_name, new_identity
+from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode, decode_name, new_random_file_id
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.handlers.hard_links import HardLinkHandler
 from raftfs.mount.handlers.open_files import OpenFiles
@@ -27,7 +27,7 @@ from raftfs.mount.kernel import abi
 from raftfs.mount.kernel.abi import FuseRequest
 from raftfs.mount.kernel.channel import FuseError, Reply
 from raftfs.mount.locking.file_locks import LockManager
-from raftfs.mount.store_client import ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision
 from raftfs.mount.writeback import Writeback
 
 T = TypeVar("T")
@@ -44,7 +44,7 @@ class NamespaceHandlers:
         self._view, self._store, self._tree = view, view.store, view.tree
         self._files, self._writeback, self._locks, self._links = files, writeback, locks, links
 
-    def _checked_directory(self, node_id: int, request: FuseRequest) -> Inode:
+    def _get_directory_unless_stale(self, node_id: int, request: FuseRequest) -> Inode:
         """Return a request's directory. Raise FuseError (ESTALE), once, if it was possibly reached by a stale name."""
         directory = self._tree[node_id]
         self._view.name_guard.reject_if_stale(directory, request.pid)
@@ -60,9 +60,15 @@ class NamespaceHandlers:
         ``is_exclusive``: the caller must be certain that no other program created the file."""
         # The kernel does not retry ``bind`` after ESTALE.
         parent = (
-            self._tree[request.node_id] if stat.S_ISSOCK(mode) else self._checked_directory(request.node_id, request)
+            self._tree[request.node_id]
+            if stat.S_ISSOCK(mode)
+            else self._get_directory_unless_stale(request.node_id, request)
         )
-        new_metadata = {**(metadata or {}), IDENTITY_KEY: new_identity(), **self._new_metadata(request, parent, mode)}
+        new_metadata = {
+            **(metadata or {}),
+            IDENTITY_KEY: new_random_file_id(),
+            **self._new_metadata(request, parent, mode),
+        }
         is_free = not is_exclusive and self._tree.child(parent, name) is None
         lease = self._locks.lease_for_journal(self._view.child_path(parent, name)) if is_free else None
         if lease is not None or (
@@ -84,22 +90,24 @@ class NamespaceHandlers:
                 lease=self._locks.lease_for_paths(path),
             )
 
-        entry = await self._run_at_path(parent, name, write)
+        entry = await self._run_retrying_if_parent_moved(parent, name, write)
         self._view.note_name_changes(entry.revision, entry.revision, parent)
-        return await self._view.get_or_add(parent, name, ObservedEntry(entry, entry.revision))
+        return await self._view.get_or_add(parent, name, EntryAtRevision(entry, entry.revision))
 
     def _is_under_lock(self, parent: Inode, name: str) -> bool:
         """Return True if a lock covers this name. ``Writeback`` would save a file there without the lease."""
         return self._locks.lease_for_paths(self._view.child_path(parent, name)) is not None
 
-    async def _run_at_path(self, parent: Inode, name: str, operation: Callable[[str], Awaitable[T]]) -> T:
+    async def _run_retrying_if_parent_moved(
+        self, parent: Inode, name: str, operation: Callable[[str], Awaitable[T]]
+    ) -> T:
         """Call ``operation`` with the path of a name in a directory, and retry if the directory has moved meanwhile."""
         while True:
             parent_path = self._tree.path(parent)
             try:
                 return await operation(self._view.child_path(parent, name))
             except (NotFound, NotADirectory):
-                if parent_path is None or not await self._view.has_moved(parent, parent_path):
+                if parent_path is None or not await self._view.has_directory_moved(parent, parent_path):
                     raise
 
     def _new_metadata(self, request: FuseRequest, parent: Inode, mode: int) -> dict[str, str]:
@@ -174,7 +182,7 @@ class NamespaceHandlers:
     async def mkdir(self, request: FuseRequest) -> Reply:
         mode, _ = abi.MAKE_DIRECTORY.unpack_from(request.body)
         name = decode_name(abi.parse_names(request.body, abi.MAKE_DIRECTORY.size)[0])
-        parent = self._checked_directory(request.node_id, request)
+        parent = self._get_directory_unless_stale(request.node_id, request)
         new_metadata = self._new_metadata(request, parent, stat.S_IFDIR | stat.S_IMODE(mode))
         if self._writeback.can_defer_create(parent, name):
             return self._view.lookup_reply(
@@ -188,7 +196,7 @@ class NamespaceHandlers:
             transaction.set_metadata(path, new_metadata)
             return await self._store.commit(transaction)
 
-        result = await self._run_at_path(parent, name, create_directory)
+        result = await self._run_retrying_if_parent_moved(parent, name, create_directory)
         self._view.note_name_changes(result.results[0].revision, result.revision, parent)
         node = await self._view.fetch_child(parent, name, is_directory=True)
         await self._writeback.note_new_directory(node, result.revision)
@@ -203,11 +211,13 @@ class NamespaceHandlers:
         return await self._remove(request, Transaction.rmdir)
 
     async def _remove(self, request: FuseRequest, add_operation: Callable[[Transaction, str], None]) -> Reply:
-        parent, name = self._checked_directory(request.node_id, request), decode_name(request.body[:-1])
+        parent, name = self._get_directory_unless_stale(request.node_id, request), decode_name(request.body[:-1])
         node = parent.children.get(name)
-        if node is not None and (self._writeback.remove_unsent(node) or await self._links.rename_over_copy(node)):
+        if node is not None and (
+            self._writeback.remove_unsent(node) or await self._links.unlink_by_renaming_over_copy(node)
+        ):
             return b""
-        await self._save_if_new(node)
+        await self._save_deferred_creates(node)
         if node is not None and any(child.is_new for child in node.children.values()):
             raise FuseError(errno.ENOTEMPTY)  # the store does not have these files, and would delete the directory
         if node is not None and node.content is not None:
@@ -216,16 +226,16 @@ class NamespaceHandlers:
         async def remove(path: str) -> TransactionResult:
             transaction = Transaction()
             add_operation(transaction, path)
-            return await self._commit_checked(transaction, node, path, self._locks.lease_for_paths(path))
+            return await self._commit_unless_parent_moved(transaction, node, path, self._locks.lease_for_paths(path))
 
-        result = await self._run_at_path(parent, name, remove)
+        result = await self._run_retrying_if_parent_moved(parent, name, remove)
         self._view.note_name_changes(result.revision, result.revision, parent)
-        parent.remove_possible_name(name)
+        parent.drop_possible_child_name(name)
         if node is not None and (parent_path := self._tree.path(parent)) is not None:
             await self._detach_removed(node, paths.join(parent_path, name))
         return b""
 
-    async def _commit_checked(
+    async def _commit_unless_parent_moved(
         self, transaction: Transaction, node: Inode | None, path: str, lease: HeldLease | None
     ) -> TransactionResult:
         """Commit a transaction that deletes or renames ``node``. Raise NotFound if its directory has left that path:
@@ -237,11 +247,11 @@ class NamespaceHandlers:
             checked.require(path, revision=node.entry.revision)
             with suppress(PreconditionFailed):
                 return await self._store.commit(checked, lease=lease)
-            if await self._view.validator.has_left_path(parent, paths.split(path)[0]):
+            if await self._view.validator.was_directory_moved_or_removed(parent, paths.split(path)[0]):
                 raise NotFound(f"the directory of {path} was renamed or deleted")
         return await self._store.commit(transaction, lease=lease)
 
-    async def _save_if_new(self, *nodes: Inode | None) -> None:
+    async def _save_deferred_creates(self, *nodes: Inode | None) -> None:
         """Save these inodes if they are new, and any new files in them, before the store deletes or renames them."""
         for node in filter(None, nodes):
             await self._writeback.ensure_saved(node)
@@ -271,15 +281,15 @@ class NamespaceHandlers:
             raise FuseError(errno.EINVAL)
         old, new = map(decode_name, abi.parse_names(request.body, names_offset))
         parent, target_parent = (
-            self._checked_directory(request.node_id, request),
-            self._checked_directory(target, request),
+            self._get_directory_unless_stale(request.node_id, request),
+            self._get_directory_unless_stale(target, request),
         )
         known = parent.children.get(old)
         may_defer = not flags and not self._is_under_lock(target_parent, new)
         if known is not None and may_defer and self._writeback.rename_unsent(known, target_parent, new):
             return b""
         await self._writeback.ensure_saved(target_parent)
-        await self._save_if_new(known, target_parent.children.get(new))
+        await self._save_deferred_creates(known, target_parent.children.get(new))
         while True:
             moved, existing = parent.children.get(old), target_parent.children.get(new)
             if moved is None:
@@ -289,7 +299,7 @@ class NamespaceHandlers:
             if existing is not None and existing.content is not None:
                 await existing.content.prepare_for_unlink()
             try:
-                result = await self._commit_checked(
+                result = await self._commit_unless_parent_moved(
                     transaction, moved, source_path, self._locks.lease_for_paths(source_path, target_path)
                 )
                 break
@@ -314,7 +324,7 @@ class NamespaceHandlers:
             self._tree.set_location(moved, target_parent, new, result.revision)
             self._tree.set_location(existing, parent, old, result.revision)
         else:
-            parent.remove_possible_name(old)
+            parent.drop_possible_child_name(old)
             if existing is None or existing.st_ino == moved.st_ino:
                 self._tree.move(moved, target_parent, new, result.revision)
             else:  # before any await: a save that sees only the old path would treat the file as deleted
@@ -339,7 +349,7 @@ def _rename_transaction(source: str, target: str, moved: Inode, existing: Inode 
     if flags & _NO_REPLACE and existing is not None:
         raise FuseError(errno.EEXIST)
     if flags & _EXCHANGE:
-        temporary = f"{target[: target.rindex('/')]}/.exchange-{new_identity()}"
+        temporary = f"{target[: target.rindex('/')]}/.exchange-{new_random_file_id()}"
         transaction.rename(target, temporary)
         transaction.rename(source, target)
         transaction.rename(temporary, source)

@@ -72,7 +72,7 @@ class OpenFiles:
 
     async def open(self, request: FuseRequest) -> Reply:
         node, flags = self._tree[request.node_id], abi.OPEN.unpack_from(request.body)[0]
-        call, fetched = self._view.name_guard.describe_open(node, request.pid), None
+        call, fetched = self._view.name_guard.inspect_open_syscall(node, request.pid), None
         if not node.is_dirty:
             should_fetch = not (
                 _is_writable_open(flags) or node.ref_count or node.page_cache_revision == node.entry.contents_revision
@@ -81,7 +81,7 @@ class OpenFiles:
                 data = await self._view.fetch_small_file(node)
                 fetched = None if data is None else (node.entry.contents_revision, data)
             has_name = await self._view.revalidate(node, call.started_s)
-            self._view.name_guard.check_open(node, call, has_name=has_name)
+            self._view.name_guard.reject_open_if_stale(node, call, has_name=has_name)
         if fetched is not None:
             self._ensure_content(node).cache_version_data(*fetched)
         return self.open_inode(node, flags)
@@ -148,7 +148,7 @@ class OpenFiles:
         append = bool(flags & os.O_APPEND) and not write_flags & abi.WRITE_FROM_CACHE
         await self._reserve_buffer(node, size)
         try:
-            await self._prepare_change(node, max(start, node.size) + size)
+            await self._prepare_to_modify_file(node, max(start, node.size) + size)
         except FuseError as rejection:
             node.page_cache_revision = 0  # the page cache has the rejected data
             if write_flags & abi.WRITE_FROM_CACHE:  # the kernel may name any handle through which the file is mapped
@@ -159,7 +159,7 @@ class OpenFiles:
             self._errors.raise_if_failed(handle)
         await self._ensure_content(node).write(start, data, append=append, thread=request.pid)
         if write_flags & abi.WRITE_KILL_SUIDGID:
-            node.pending_metadata |= self.set_id_bits_removal(node)
+            node.pending_metadata |= self.changes_to_clear_setuid_setgid(node)
         if not (append or write_flags & abi.WRITE_FROM_CACHE) and await self._is_wal_commit(node, start + size):
             await self._save_data(node)
         return abi.WRITE_OUT.pack(size, 0)
@@ -182,11 +182,11 @@ class OpenFiles:
             return
         await self._writeback.try_to_save()
         await self.save_all()
-        await self._evict_unsaveable()
+        await self._evict_unsaveable_buffers()
         if self._count_buffered_bytes() + size > _WRITE_BUFFER_BYTES_MAX:
             raise FuseError(errno.ENOSPC)
 
-    async def _evict_unsaveable(self) -> None:
+    async def _evict_unsaveable_buffers(self) -> None:
         """Free half of the write buffer from files that cannot be saved, largest first, so that they do not block other
         writers. Deleted files spill to disk; rejected changes are discarded and reported."""
         excess = self._count_buffered_bytes() - _WRITE_BUFFER_BYTES_MAX // 2
@@ -202,7 +202,7 @@ class OpenFiles:
             await self._try_to_save(node, is_final=True)
             excess -= size - content.buffered_bytes
 
-    async def _prepare_change(self, node: Inode, size: int) -> None:
+    async def _prepare_to_modify_file(self, node: Inode, size: int) -> None:
         """Prepare to change a file that will have ``size`` bytes: wait until ``Writeback`` is not sending it, and save
         a new file first if it gets too long for a batch. Raise FuseError (EIO) if the file is fenced."""
         if size > BATCHED_FILE_BYTES_MAX:
@@ -219,7 +219,7 @@ class OpenFiles:
         )
         return self._buffered_bytes
 
-    def set_id_bits_removal(self, node: Inode) -> MetadataChanges:
+    def changes_to_clear_setuid_setgid(self, node: Inode) -> MetadataChanges:
         """Return the mode change that clears the set-user-ID and set-group-ID bits: a program that another user has
         modified must not run with its owner's privileges."""
         mode = replies.file_mode(node, self._view.owner)
@@ -232,10 +232,10 @@ class OpenFiles:
             raise FuseError(errno.EISDIR)
         node.ref_count += 1
         try:
-            await self._prepare_change(node, size)
+            await self._prepare_to_modify_file(node, size)
             await self._ensure_content(node).resize(size)
             if valid & SetattrFlag.KILL_PRIVILEGES:
-                node.pending_metadata |= self.set_id_bits_removal(node)
+                node.pending_metadata |= self.changes_to_clear_setuid_setgid(node)
             if not valid & SetattrFlag.HANDLE and not node.is_new:
                 await self.save(node)
         finally:
@@ -254,7 +254,7 @@ class OpenFiles:
     async def fallocate(self, request: FuseRequest) -> Reply:
         _, start, length, mode, _ = abi.FALLOCATE.unpack_from(request.body)
         node = self._tree[request.node_id]
-        await self._prepare_change(node, start + length)
+        await self._prepare_to_modify_file(node, start + length)
         content = self._ensure_content(node)
         if mode == _PUNCH_HOLE | _KEEP_SIZE:
             await content.punch_hole(start, start + length)
@@ -274,7 +274,7 @@ class OpenFiles:
         length = min(length, source.size - start, abi.COPIED_BYTES_MAX)
         if not can_copy or source.is_dirty or length < limits.CHUNK_BYTES:
             raise FuseError(errno.EOPNOTSUPP)
-        await self._prepare_change(node, offset + length)
+        await self._prepare_to_modify_file(node, offset + length)
         (entry, revision, _) = source.observed
         await self._ensure_content(node).insert_remote(offset, length, Slice(entry.path, start, length, revision))
         return abi.WRITE_OUT.pack(length, 0)
@@ -305,7 +305,7 @@ class OpenFiles:
         try:
             await self.save(node)
         finally:
-            self._errors.raise_for_fsync(node, handle)
+            self._errors.raise_unreported_on_fsync(node, handle)
         return b""
 
     async def save(self, node: Inode) -> None:
@@ -344,7 +344,7 @@ class OpenFiles:
     async def _save_before_unlock(self, node: Inode) -> None:
         """Save the files that a lock on this file covers, before closing releases the lock. Changes that cannot be
         saved now are discarded, because a later save could overwrite the changes of the next lock holder."""
-        for each in (*sqlite_files.files_covered_by(node), node):
+        for each in (*sqlite_files.files_covered_by_lock_on(node), node):
             try:
                 await self.save(each)
             except (RaftfsError, FuseError) as error:
@@ -398,7 +398,7 @@ class OpenFiles:
             for content, path in changed if content.is_dirty
         ]  # fmt: skip
 
-    async def save_unsynced(self) -> None:
+    async def write_back_unsynced(self) -> None:
         """Save the open files that are due (``FileContent.should_save``), and retry failed saves of closed files."""
         now_s = asyncio.get_running_loop().time()
         for node in list(self._with_content):
@@ -432,7 +432,7 @@ class OpenFiles:
             since_s = asyncio.get_running_loop().time()
             if grant.revision is not None:
                 self._view.validator.note_revision(grant.revision, since_s := grant.requested_s)
-            for each in (node, *sqlite_files.files_covered_by(node)):
+            for each in (node, *sqlite_files.files_covered_by_lock_on(node)):
                 if not each.is_new:
                     await self._view.revalidate(each, since_s)
         return b""
@@ -440,7 +440,7 @@ class OpenFiles:
     async def _save_before_lock_change(self, node: Inode, unlocks: bool) -> None:
         """Save a file before its locks change. Errors are deferred to the next call when the WAL index is unlocked:
         SQLite cannot handle a failure there, and no other machine gets that lock next."""
-        for other in sqlite_files.files_covered_by(node) if unlocks else ():
+        for other in sqlite_files.files_covered_by_lock_on(node) if unlocks else ():
             await (self._try_to_save(other) if sqlite_files.is_wal_index(node) else self.save(other))
         await self.save(node)
 

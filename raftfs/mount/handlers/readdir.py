@@ -15,7 +15,7 @@ from raftfs.mount.cache import replies
 from raftfs.mount.cache.inodes import Inode, file_type_of
 from raftfs.mount.cache.view import CachedView
 from raftfs.mount.kernel.channel import FuseError
-from raftfs.mount.store_client import ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision
 
 _FIRST_PAGE_ENTRIES: Final = 1000
 _PAGE_ENTRIES: Final = 2000
@@ -62,7 +62,7 @@ class OpenDirectory:
         are ready, so that they have not expired when the program calls ``stat``."""
         started_s = asyncio.get_running_loop().time()
         names = await self._entries_that_fit(offset, size, len(_EMPTY_LOOKUP_REPLY))
-        found: dict[int, tuple[Inode, ObservedEntry, bytes]] = {}
+        found: dict[int, tuple[Inode, EntryAtRevision, bytes]] = {}
         for next_offset, dirent in names:
             if dirent.entry is not None and (
                 node := self._tree.get_or_add_listed(self._node, dirent.entry, self._revision)
@@ -133,10 +133,10 @@ class OpenDirectory:
             try:
                 page = await self._store.read_directory_page(path, _FIRST_PAGE_ENTRIES)
             except (NotFound, NotADirectory):
-                if not await self._view.has_moved(self._node, path):
+                if not await self._view.has_directory_moved(self._node, path):
                     raise
             else:
-                if not await self._view.validator.has_left_path(self._node, path, page.revision):
+                if not await self._view.validator.was_directory_moved_or_removed(self._node, path, page.revision):
                     self._path = path
                     return page
         raise FuseError(errno.ENOENT)

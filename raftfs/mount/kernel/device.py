@@ -20,7 +20,7 @@ from typing import Final
 
 from raftfs.errors import ConfigError
 from raftfs.mount.kernel.helper_process import StatHelperProcess
-from raftfs.mount.kernel.mount_replacement import move_beneath
+from raftfs.mount.kernel.mount_replacement import attach_mount_beneath
 
 log = logging.getLogger(__name__)
 
@@ -47,7 +47,7 @@ class FuseDevice:
         beneath, real_path = None, os.path.realpath(directory)  # later, this would need replies from this very process
         while beneath is None and _is_dead_mount(real_path):
             log.warning("%s is a stale mount of a process that has died: remounting it", directory)
-            beneath = _mount_beneath(directory, options) if os.geteuid() == 0 else None
+            beneath = _mount_beneath_dead_mount(directory, options) if os.geteuid() == 0 else None
             if (reason := _unmount(directory)) is not None:
                 raise ConfigError(f"cannot remount {directory}: {reason}")
         self.descriptor = _mount(directory, options) if beneath is None else beneath
@@ -90,14 +90,14 @@ def _mount(directory: Path, options: Sequence[str]) -> int:
     return descriptor
 
 
-def _mount_beneath(directory: Path, options: Sequence[str]) -> int | None:
+def _mount_beneath_dead_mount(directory: Path, options: Sequence[str]) -> int | None:
     """Mount beneath a dead mount, so that the local directory is never exposed. Return the /dev/fuse descriptor, or
     None if the system does not support this."""
     staging = Path(tempfile.mkdtemp(prefix="raftfs-mount-"))
     try:
         descriptor = _mount(staging, options)
         try:
-            move_beneath(staging, directory)
+            attach_mount_beneath(staging, directory)
         except OSError as error:
             log.info("the directory will be unmounted briefly while the stale mount is replaced: %s", error)
             os.close(descriptor)

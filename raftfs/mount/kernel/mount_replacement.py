@@ -17,7 +17,7 @@ _OPEN_TREE_CLONE: Final = 1
 _MOVE_MOUNT_EMPTY_PATH, _MOVE_MOUNT_BENEATH = 0x4, 0x200
 
 
-def move_beneath(mounted: Path, target: Path) -> None:
+def attach_mount_beneath(mounted: Path, target: Path) -> None:
     """Mount the file system at ``mounted`` a second time, beneath the one at ``target``, or raise OSError."""
     tree = _syscall(_SYS_OPEN_TREE, _AT_FDCWD, os.fsencode(mounted), _OPEN_TREE_CLONE | os.O_CLOEXEC)
     try:

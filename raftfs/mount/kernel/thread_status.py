@@ -16,7 +16,7 @@ _CREATING_SYSCALLS: Final = {
 """The system call numbers of bind, mkdir, mknod, link and symlink, and of their variants."""
 
 
-def is_creating_name(thread: int) -> bool:
+def is_in_create_syscall(thread: int) -> bool:
     """Return True if a thread is known to be in a system call that creates a name, other than ``open``."""
     try:
         with open(f"/proc/{thread}/syscall", encoding="ascii") as file:

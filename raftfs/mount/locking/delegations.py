@@ -208,10 +208,10 @@ class Delegations:
             if is_recalled:
                 self._note_contended(target)
             if is_recalled or file.is_returning or file.used_s < idle_since_s:
-                returns.append(self._return_if_current(target, number))
+                returns.append(self._return_delegation_if_held(target, number))
         await asyncio.gather(*returns)
 
-    async def _return_if_current(self, target: LockTarget, number: int) -> None:
+    async def _return_delegation_if_held(self, target: LockTarget, number: int) -> None:
         async with self._exclusive_access(target) as file:
             if file.number == number:
                 await self._return_delegation(target, file)

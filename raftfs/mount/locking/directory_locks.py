@@ -83,7 +83,7 @@ class DirectoryLocks:
     async def _run_while_open(self, node: Inode, directory: _DirectoryLock) -> None:
         try:
             while directory.handle_count:
-                await directory.share_token()
+                await directory.rotate_token_among_machines()
         finally:
             del self._by_inode[node]
             directory.ready.set()
@@ -108,42 +108,42 @@ class _DirectoryLock:
         self._has_token = False
         self._blocker: asyncio.subprocess.Process | None = None
 
-    async def share_token(self) -> None:
+    async def rotate_token_among_machines(self) -> None:
         """Pass the token between machines until the last handle is closed."""
         try:
             while self.handle_count:
                 self.unused.clear()
                 if self._has_token and self._lease_and_target is not None and not self._lease_and_target[0].is_lost:
-                    await self._pass_token_if_wanted()
+                    await self._release_token_if_contended()
                 else:
-                    await self._get_token_or_block()
+                    await self._get_token_or_block_local_locks()
                 self.ready.set()
                 await self._sleep_while_open(_POLL_INTERVAL_S)
             self.ready.clear()
         finally:
-            await self._stop_blocker()
+            await self._stop_lock_holding_process()
         await self._release_store_locks()
 
     async def _sleep_while_open(self, seconds: float) -> None:
         with suppress(TimeoutError):
             await asyncio.wait_for(self.unused.wait(), seconds)
 
-    async def _get_token_or_block(self) -> None:
+    async def _get_token_or_block_local_locks(self) -> None:
         self._has_token = False
-        request = asyncio.create_task(self._request_token())
+        request = asyncio.create_task(self._request_lock_token())
         try:
             await asyncio.wait([request], timeout=_TOKEN_WAIT_S)
             if not (request.done() and request.result()):
-                await self._start_blocker()
+                await self._start_lock_holding_process()
                 if not request.done():
                     self.ready.set()
-                if not (await request or await self._request_token()):
+                if not (await request or await self._request_lock_token()):
                     return
         finally:
             request.cancel()
-        await self._stop_blocker()
+        await self._stop_lock_holding_process()
 
-    async def _request_token(self) -> bool:
+    async def _request_lock_token(self) -> bool:
         """Return True if local programs may lock the directory. That includes the case that the store grants this mount
         no locks at all, as with a read-only access token: the lock is then local."""
         try:
@@ -169,7 +169,7 @@ class _DirectoryLock:
             log.debug("locks on %s are local to this machine: %s", self._node.entry.path, error)
         return True
 
-    async def _pass_token_if_wanted(self) -> None:
+    async def _release_token_if_contended(self) -> None:
         """Release the token if another machine is waiting for it and no local program holds the lock."""
         assert self._lease_and_target is not None
         delegations, target = self._lease_and_target
@@ -177,7 +177,7 @@ class _DirectoryLock:
             locks = await self._locks.list_locks(target)
             if (
                 any(lock.overlaps(_WAITER_LOCK) and not is_local for lock, is_local in locks)
-                and await self._start_blocker()
+                and await self._start_lock_holding_process()
             ):
                 self._has_token = False
                 await delegations.lock(target, _TOKEN_LOCK._replace(kind="none"))
@@ -195,7 +195,7 @@ class _DirectoryLock:
             else:
                 return
 
-    async def _start_blocker(self) -> bool:
+    async def _start_lock_holding_process(self) -> bool:
         """Have the helper process take the local lock. Return False if it cannot because a local program holds the
         lock. The mount process must not open its own files (see ``helper_process``)."""
         if self._blocker is not None:
@@ -210,10 +210,10 @@ class _DirectoryLock:
         )  # fmt: skip
         assert self._blocker.stdout is not None
         if not await self._blocker.stdout.readline():
-            await self._stop_blocker()
+            await self._stop_lock_holding_process()
         return self._blocker is not None
 
-    async def _stop_blocker(self) -> None:
+    async def _stop_lock_holding_process(self) -> None:
         blocker, self._blocker = self._blocker, None
         if blocker is not None:
             with suppress(ProcessLookupError):

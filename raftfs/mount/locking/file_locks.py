@@ -176,7 +176,7 @@ class LockManager:
 
     def _is_wal_used_elsewhere(self, node: Inode, requested: RangeLock, locks: list[tuple[RangeLock, bool]]) -> bool:
         """Return True if SQLite wants to map a WAL index that another machine has mapped."""
-        if not sqlite_files.is_wal_attach_lock(node, requested):
+        if not sqlite_files.is_wal_index_in_use_lock(node, requested):
             return False
         is_used = any(lock.overlaps(requested) and not is_local for lock, is_local in locks)
         if is_used and self._logged_wal_index != node.entry.path:
@@ -266,8 +266,8 @@ class LockManager:
         was_delegated = held and delegations.delegated_locks(target) is not None
         try:
             revision = await delegations.lock(target, call.lock)
-            if call.kind == fcntl.F_RDLCK and not held and sqlite_files.is_wal_attach_lock(node, call.lock):
-                await self._ensure_wal_is_local(node, delegations, target, call.lock)
+            if call.kind == fcntl.F_RDLCK and not held and sqlite_files.is_wal_index_in_use_lock(node, call.lock):
+                await self._reject_if_wal_used_elsewhere(node, delegations, target, call.lock)
         except LeaseHeld:
             holder.may_hold = could_hold
             raise
@@ -275,7 +275,7 @@ class LockManager:
             return await self._lock_under_lease(node, file, holder, call)
         return None if unlocks or (was_delegated and revision is None) else LockGrant(requested_s, revision)
 
-    async def _ensure_wal_is_local(
+    async def _reject_if_wal_used_elsewhere(
         self, node: Inode, delegations: Delegations, target: LockTarget, lock: RangeLock
     ) -> None:
         """Release a new lock on a WAL index and raise LeaseHeld if another machine also holds one. SQLite checks with
@@ -362,7 +362,7 @@ class LockManager:
 
     # Fencing
 
-    def _files_covering_paths(self, *changed: str) -> list[_LockedFile]:
+    def _locked_files_covering_paths(self, *changed: str) -> list[_LockedFile]:
         """Return the locked files whose locks cover these paths: a file that is at such a path or was when it was
         locked, and the database to which an SQLite auxiliary file belongs."""
         if not self._files:
@@ -374,35 +374,35 @@ class LockManager:
                 found.append(self._files[_file_key(node)])
         return found
 
-    def _files_covering_inode(self, node: Inode) -> list[_LockedFile]:
+    def _locked_files_covering_inode(self, node: Inode) -> list[_LockedFile]:
         if not self._files:
             return []
         own = self._files.get(_file_key(node))
-        return [*([own] if own else []), *self._files_covering_paths(self._tree.path(node) or node.entry.path)]
+        return [*([own] if own else []), *self._locked_files_covering_paths(self._tree.path(node) or node.entry.path)]
 
     def is_under_lock(self, node: Inode) -> bool:
         """Return True if a local program holds a lock that covers this file."""
-        return _weakest_lease(self._files_covering_inode(node)) is not None
+        return _lease_preferring_lost(self._locked_files_covering_inode(node)) is not None
 
     async def verify_lease(self, node: Inode) -> None:
         """Check with the store that the locks covering this file are still held, or raise LeaseLost."""
-        if (delegations := _weakest_lease(self._files_covering_inode(node))) is not None:
+        if (delegations := _lease_preferring_lost(self._locked_files_covering_inode(node))) is not None:
             await self._store.lease_renew(delegations.lease.name, delegations.lease.token, ttl_s=_LEASE_TTL_S)
 
     def is_fenced(self, node: Inode) -> bool:
         """Return True if this file must not be changed, because a lock that covers it was lost."""
-        return any(file.is_fenced() for file in self._files_covering_inode(node))
+        return any(file.is_fenced() for file in self._locked_files_covering_inode(node))
 
     def note_lease_lost(self, node: Inode) -> None:
         """Record that the store rejected a change to this file because of its lease. After a suspend, the local clock
         may not show that the lease has expired."""
-        if (delegations := _weakest_lease(self._files_covering_inode(node))) is not None:
+        if (delegations := _lease_preferring_lost(self._locked_files_covering_inode(node))) is not None:
             delegations.note_lease_lost()
 
     def lease_for_paths(self, *changed: str) -> HeldLease | None:
         """Return the lease on which a change to these paths must be conditional, or None if no local lock covers them.
         A lost lease takes precedence, so that the change fails."""
-        delegations = _weakest_lease(self._files_covering_paths(*changed))
+        delegations = _lease_preferring_lost(self._locked_files_covering_paths(*changed))
         return None if delegations is None else delegations.lease
 
     def lease_for_journal(self, path: str) -> HeldLease | None:
@@ -410,7 +410,7 @@ class LockManager:
         Saving the journal can then be deferred: another machine must recall the delegation before it looks for one."""
         if (
             not path.endswith(sqlite_files.JOURNAL_SUFFIX)
-            or (delegations := _weakest_lease(self._files_covering_paths(path))) is None
+            or (delegations := _lease_preferring_lost(self._locked_files_covering_paths(path))) is None
         ):
             return None
         database = self._tree.find(sqlite_files.database_path(path))
@@ -461,7 +461,7 @@ def _owners_using_handle(file: _LockedFile, handle: int) -> list[int]:
     return [owner for owner, holder in file.holders.items() if handle in holder.handles]
 
 
-def _weakest_lease(files: list[_LockedFile]) -> Delegations | None:
+def _lease_preferring_lost(files: list[_LockedFile]) -> Delegations | None:
     """Return a lease under which locks on these files are held, preferring a lost one."""
     found = (
         delegations

@@ -36,13 +36,13 @@ def is_wal_index(node: Inode) -> bool:
     return node.name.endswith(_WAL_INDEX_SUFFIX)
 
 
-def is_wal_attach_lock(node: Inode, lock: RangeLock) -> bool:
+def is_wal_index_in_use_lock(node: Inode, lock: RangeLock) -> bool:
     """Return True for the lock that every process holds while it has a WAL index mapped. The index is shared memory, so
     all these processes must be on one machine."""
     return is_wal_index(node) and (lock.start, lock.stop) == (_WAL_IN_USE_OFFSET, _WAL_IN_USE_OFFSET + 1)
 
 
-def files_covered_by(node: Inode) -> list[Inode]:
+def files_covered_by_lock_on(node: Inode) -> list[Inode]:
     """Return the other open files that a lock on this file covers, in the order in which they must be saved."""
     if node.parent is None:
         return []

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Final
 
 from raftfs.client.gateway_client import AnonymousClient, GatewayClient
-from raftfs.client.options import Options, create_ignoring_env
+from raftfs.client.options import Options, create_client_ignoring_env
 from raftfs.errors import NotFound
 from raftfs.net.tokens import s3_token
 
@@ -30,7 +30,7 @@ class AccessKeys:
         self._options = options
         self.gateway_store = GatewayClient.from_options(options)
         # For unsigned requests. Ignores the environment, which may contain the gateway's token.
-        self.anonymous_store = create_ignoring_env(
+        self.anonymous_store = create_client_ignoring_env(
             AnonymousClient, dataclasses.replace(options, token=None, direct=False)
         )
         self._secrets: dict[str, tuple[float, str]] = {}  # access key → (time of the read, secret)
@@ -92,7 +92,7 @@ class AccessKeys:
             return cached[1]  # while one request refreshes the secret, the others use the stale one
         return None
 
-    def store_for_secret(self, secret: str) -> GatewayClient:
+    def client_for_secret(self, secret: str) -> GatewayClient:
         if not self._has_credentials:
             return self.gateway_store
         if secret not in self._stores:

@@ -94,7 +94,7 @@ def _parse_credential(text: str, error_code: str) -> _Credential:
     return _Credential(*parts[:4])
 
 
-class SignatureClaim(NamedTuple):
+class UnverifiedSignature(NamedTuple):
     """A request's parsed but unverified signature. ``signed_headers`` is a semicolon-separated list of names.
     ``payload`` is the declared payload hash, which the signature of a presigned URL need not cover."""
 
@@ -128,7 +128,7 @@ async def authenticate(request: S3Request, get_secret: SecretLookup, now: dateti
     return claim.verify(request, await get_secret(claim.credential.access_key)), claim.payload
 
 
-def parse_signature(request: S3Request, now: datetime) -> SignatureClaim:
+def parse_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
     """Parse a request's signature without verifying it. Raise S3Error if it is missing or not valid at ``now``."""
     if request.header("Authorization"):
         return _parse_header_signature(request, now)
@@ -137,7 +137,7 @@ def parse_signature(request: S3Request, now: datetime) -> SignatureClaim:
     raise S3Error("AccessDenied", "This request must be signed.")
 
 
-def has_only_signature(query: S3Query) -> bool:
+def has_only_presign_parameters(query: S3Query) -> bool:
     return len(query.pairs) == len(_PRESIGN_PARAMETERS) and all(map(query.__contains__, _PRESIGN_PARAMETERS))
 
 
@@ -147,7 +147,7 @@ def _unsupported_scheme_error() -> S3Error:
     )
 
 
-def _parse_header_signature(request: S3Request, now: datetime) -> SignatureClaim:
+def _parse_header_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
     text = request.headers["Authorization"]
     if not text.startswith(ALGORITHM):
         raise _unsupported_scheme_error()
@@ -167,7 +167,7 @@ def _parse_header_signature(request: S3Request, now: datetime) -> SignatureClaim
     payload = request.headers.get(_PAYLOAD_HEADER)
     if payload is None:
         raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD_HEADER}")
-    return SignatureClaim(
+    return UnverifiedSignature(
         credential,
         _strftime(time, _TIME_FORMAT),
         match[3],
@@ -199,7 +199,7 @@ def _signing_time(headers: Mapping[str, str]) -> datetime:
         raise S3Error("AccessDenied", "AWS authentication requires a valid Date or x-amz-date header") from None
 
 
-def _parse_query_signature(request: S3Request, now: datetime) -> SignatureClaim:
+def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSignature:
     values = [value for name in _PRESIGN_PARAMETERS if (value := request.query.get(name)) is not None]
     code = "AuthorizationQueryParametersError"
     if len(values) != len(_PRESIGN_PARAMETERS):
@@ -223,10 +223,12 @@ def _parse_query_signature(request: S3Request, now: datetime) -> SignatureClaim:
     if now > expiry:
         raise S3Error("AccessDenied", "Request has expired", Expires=format_time(expiry), ServerTime=format_time(now))
     payload = request.headers.get(_PAYLOAD_HEADER) or request.query.get("X-Amz-Content-Sha256") or UNSIGNED_PAYLOAD
-    return SignatureClaim(credential, date, seed, signed, payload, time - CLOCK_SKEW_MAX, expiry, is_presigned=True)
+    return UnverifiedSignature(
+        credential, date, seed, signed, payload, time - CLOCK_SKEW_MAX, expiry, is_presigned=True
+    )
 
 
-def _verify_signature(request: S3Request, signer: Signer, claim: SignatureClaim) -> None:
+def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSignature) -> None:
     """Raise S3Error unless the request's signature is correct and covers all required headers."""
     if unsigned := _unsigned_headers(tuple(request.headers), claim.signed_headers, in_url=claim.is_presigned):
         raise S3Error(

@@ -36,7 +36,7 @@ class Notifier:
             while True:
                 try:
                     async with self.store.lease(f"{STATE_DIRECTORY}/{self.name}") as lease:
-                        await run_while_held(lease, self._deliver_when_writable(lease))
+                        await run_while_held(lease, self._deliver_pausing_if_forbidden(lease))
                 except errors.Diverged as error:
                     log.error(
                         "webhook %s was notified of changes that the cluster has since lost: %s",
@@ -52,7 +52,7 @@ class Notifier:
                     await asyncio.sleep(limits.WEBHOOK_PAUSE_S_MAX)
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
 
-    async def _deliver_when_writable(self, lease: AsyncLease) -> None:
+    async def _deliver_pausing_if_forbidden(self, lease: AsyncLease) -> None:
         is_waiting = False
         while True:
             try:

@@ -65,7 +65,7 @@ class DeliveryPositionFile:
                 self._read_only_revision, now.revision
             )  # a rollback lowers the current revision
             if self._write_was_rejected or (stored is not None and stored.cluster != cluster):
-                now = await self._promotion_bookmark(now)
+                now = await self._bookmark_at_standby_promotion(now)
             position = DeliveryPosition(cluster, now.revision, timeline=now.timeline)
             with suppress(errors.AlreadyExists, errors.PreconditionFailed):  # another gateway won the race
                 await self._write(position, version=version)
@@ -83,7 +83,7 @@ class DeliveryPositionFile:
         """Store a position. Raise LeaseLost if the lease has ended, and Forbidden if writes are rejected."""
         await self._write(position, lease=lease)
 
-    async def _promotion_bookmark(self, now: Bookmark) -> Bookmark:
+    async def _bookmark_at_standby_promotion(self, now: Bookmark) -> Bookmark:
         """Return the point at which this cluster was promoted from standby, or ``now`` if it never was."""
         with suppress(errors.NoSuchRoute):
             status = await self._store._fetch_json(Request("GET", "/v1/follow"), FollowStatus)

@@ -180,7 +180,7 @@ def _new_object_fields(change: ObjectChange, settings: BucketSettings) -> dict[s
     """Return the record fields for a new object. Parsers require an ETag, so it is empty if the version is gone."""
     found: dict[str, str | int] = {"size": change.size, "eTag": ""}
     if (entry := change.entry) is not None:
-        found["eTag"] = attributes.stored_sums(entry).etag
+        found["eTag"] = attributes.stored_checksums(entry).etag
         if settings.versioning:
             found["versionId"] = settings.version_id_of(entry)
     return found

@@ -56,7 +56,7 @@ async def put_acl(call: S3Call) -> Response:
         raise not_implemented(f"{PUBLIC_READ} for an old version")
     if call.is_directory_key:
         raise not_implemented(f"{PUBLIC_READ} on a key that ends with / (set it on the bucket instead)")
-    await public_access.publish(call, entry.path, entry.contents_revision if call.key else None)
+    await public_access.make_public(call, entry.path, entry.contents_revision if call.key else None)
     return Response()
 
 

@@ -89,7 +89,7 @@ async def create_bucket(call: S3Call) -> Response:
         await public_access.remove_share(call, call.bucket_path)  # left by an earlier directory of this name
         call.bucket_cache.invalidate(call.bucket_path)
     if call.request.header("x-amz-acl") == PUBLIC_READ:
-        await public_access.publish(call, call.bucket_path)
+        await public_access.make_public(call, call.bucket_path)
     return Response(headers={"Location": f"/{call.bucket}"})
 
 
@@ -102,7 +102,7 @@ def _check_ownership(ownership: str) -> str:
 
 async def delete_bucket(call: S3Call) -> Response:
     try:
-        if (await call.settings_for(call.bucket_path)).versioning and await has_versions(call):
+        if (await call.bucket_settings_for(call.bucket_path)).versioning and await has_versions(call):
             raise S3Error(
                 "BucketNotEmpty", "The bucket you tried to delete is not empty. You must delete all versions in the "
                 "bucket.", BucketName=call.bucket,

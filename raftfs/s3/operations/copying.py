@@ -87,10 +87,10 @@ async def copy_object(call: S3Call) -> Response:
     content_type = attributes.requested_type(call.request) if new_metadata else attributes.stored_content_type(entry)
     if text := call.request.header("x-amz-checksum-algorithm"):
         algorithm = checksums.parse_algorithm(text)
-        if attributes.stored_sums(entry).algorithm != algorithm:
-            sums = await compute_sums(call, source.file_part(entry), algorithm)
-            metadata = without_checksums(metadata) | attributes.sums_metadata(sums, entry.size)
-    is_public = await public_access.prepare_acl(call)
+        if attributes.stored_checksums(entry).algorithm != algorithm:
+            sums = await compute_checksums(call, source.file_part(entry), algorithm)
+            metadata = without_checksums(metadata) | attributes.checksums_to_metadata(sums, entry.size)
+    is_public = await public_access.prepare_acl_before_write(call)
     if call.is_directory_key:
         if entry.size:
             raise writing.directory_content_error(call)
@@ -104,11 +104,11 @@ async def copy_object(call: S3Call) -> Response:
         )  # fmt: skip
         revision = await writing.compose(call, operation, condition)
         if is_public:
-            await public_access.publish(call, call.path, revision)
+            await public_access.make_public(call, call.path, revision)
     created = await call.stat()
     content: Value = {
-        "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_sums(created).etag}"',
-        **attributes.stored_sums(created).xml_elements,
+        "LastModified": time_from_ms(created.modified_ms), "ETag": f'"{attributes.stored_checksums(created).etag}"',
+        **attributes.stored_checksums(created).xml_elements,
     }  # fmt: skip
     headers = await call.new_version_header(revision) | await source.version_header(call, entry)
     return xml_response("CopyObjectResult", content, headers=headers)
@@ -122,18 +122,18 @@ def _is_replace_directive(call: S3Call, name: str) -> bool:
     return value == "REPLACE"
 
 
-async def compute_sums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
+async def compute_checksums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
     """Download a part of a file and return its ETag and checksum."""
     md5, hasher = hashlib.md5(usedforsecurity=False), checksums.new_hasher(algorithm)
     assert part.path is not None
     if part.length:
         byte_range = f"bytes={part.offset}-{part.offset + part.length - 1}"
         try:
-            _, download = await call.store.open_version(part.path, byte_range=byte_range, revision=part.revision)
+            _, download = await call.store.open_file_download(part.path, byte_range=byte_range, revision=part.revision)
             async with aclosing(download.chunks()) as pieces:
                 async for piece in pieces:
                     md5.update(piece)
                     hasher.update(piece)
         except RaftfsError as error:
             raise to_s3_error(error) from None
-    return attributes.build_sums(md5.digest(), (algorithm, hasher.digest()))
+    return attributes.build_checksums(md5.digest(), (algorithm, hasher.digest()))

@@ -29,7 +29,7 @@ _OBJECTS_MAX: Final = limits.S3_OBJECTS_DELETED_MAX
 
 async def delete_object(call: S3Call) -> Response:
     version = call.request.query.get("versionId")
-    if version is not None and (version != NULL_ID or (await call.settings_for(call.bucket_path)).versioning):
+    if version is not None and (version != NULL_ID or (await call.bucket_settings_for(call.bucket_path)).versioning):
         return await _delete_version(call, version)
     marker = await _delete_conditionally(call, call.key, _condition_from_headers(call))
     await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
@@ -121,7 +121,7 @@ async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> st
             raise
         await call.require_bucket()
         return None  # no object can have such a key
-    settings = await call.settings_for(call.bucket_path)
+    settings = await call.bucket_settings_for(call.bucket_path)
     with translate_errors(key):
         try:
             if key.endswith("/"):
@@ -217,12 +217,12 @@ async def _delete_items_of_key(
     """Delete the items of one key. Pair each with its error, the id of the delete marker created or deleted, or None.
     All versions are deleted together; otherwise older ones would briefly become current."""
     outcomes: dict[int, str | S3Error | None] = {}
-    has_versions = bool((await call.settings_for(call.bucket_path)).versioning)
+    has_versions = bool((await call.bucket_settings_for(call.bucket_path)).versioning)
     versions = dict[int, str]()
     for number, one in enumerate(objects):
         try:
             if one.version is not None and (has_versions or one.version != NULL_ID):
-                await _check_version(call, one)
+                await _check_version_preconditions(call, one)
                 versions[number] = one.version
             else:
                 outcomes[number] = await _delete_conditionally(call, one.key, one.condition)
@@ -237,7 +237,7 @@ async def _delete_items_of_key(
     return [(one, outcomes[number]) for number, one in enumerate(objects)]
 
 
-async def _check_version(call: S3Call, item: _DeleteItem) -> None:
+async def _check_version_preconditions(call: S3Call, item: _DeleteItem) -> None:
     """Raise S3Error if the version id is invalid or the version fails the item's preconditions."""
     assert item.version is not None
     try:

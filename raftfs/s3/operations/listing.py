@@ -122,7 +122,7 @@ class KeyEncoder:
 
 def object_element(key: str, entry: Entry, with_owner: bool) -> dict[str, Value]:
     """Return the XML elements that describe an object in a listing. ``key`` must already be encoded."""
-    sums = attributes.stored_sums(entry)
+    sums = attributes.stored_checksums(entry)
     content: dict[str, Value] = {
         "Key": key, "LastModified": time_from_ms(entry.modified_ms), "ETag": f'"{sums.etag}"',
         "ChecksumAlgorithm": sums.algorithm.upper() or None, "ChecksumType": sums.checksum_type or None,

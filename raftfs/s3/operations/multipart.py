@@ -30,7 +30,7 @@ from raftfs.net.tokens import make_upload_name
 from raftfs.s3.call import OWNER_ELEMENT, PARTS_MAX, S3Call, prefix_directory, translate_errors, xml_response
 from raftfs.s3.conditions import parse_date, write_condition
 from raftfs.s3.operations import public_access
-from raftfs.s3.operations.copying import CopySourceObject, compute_sums
+from raftfs.s3.operations.copying import CopySourceObject, compute_checksums
 from raftfs.s3.operations.listing import KeyEncoder
 from raftfs.s3.operations.writing import compose, directory_content_error
 from raftfs.s3.protocol import attributes, checksums
@@ -92,14 +92,14 @@ async def _get_upload(call: S3Call) -> MultipartUpload:
     """Return the upload that the request names, or raise NoSuchUpload."""
     name = call.request.query.get_text("uploadId")
     if _UPLOAD_ID_PATTERN.fullmatch(name) and not call.is_directory_key:
-        async for entry in _store_uploads(call, f"s3u-{name}"):
+        async for entry in _iter_unfinished_uploads(call, f"s3u-{name}"):
             if entry.path == call.path:  # the listing also includes uploads below the path
                 return _parse_upload(entry)
     await call.require_bucket()
     raise S3Error("NoSuchUpload", UploadId=name)
 
 
-async def _store_uploads(call: S3Call, prefix: str, path: str | None = None) -> AsyncIterator[UploadEntry]:
+async def _iter_unfinished_uploads(call: S3Call, prefix: str, path: str | None = None) -> AsyncIterator[UploadEntry]:
     """Yield the unfinished store uploads whose names start with ``prefix``, at or below ``path`` or the object."""
     after = ""
     while True:
@@ -117,7 +117,7 @@ async def _store_uploads(call: S3Call, prefix: str, path: str | None = None) -> 
 async def _load_parts(call: S3Call, upload: str) -> dict[int, UploadedPart]:
     """Return the newest part for each part number, sorted by number."""
     found: dict[int, UploadedPart] = {}
-    async for entry in _store_uploads(call, f"s3p-{upload}-"):
+    async for entry in _iter_unfinished_uploads(call, f"s3p-{upload}-"):
         part = _parse_part(entry)
         if part.number not in found or found[part.number].sequence <= part.sequence:
             found[part.number] = part
@@ -142,7 +142,7 @@ async def create_upload(call: S3Call) -> Response:
             for key, header in _CONDITION_KEYS.items()
             if header in call.request.headers
         },
-        **({_PUBLIC_KEY: "true"} if await public_access.prepare_acl(call) else {}),
+        **({_PUBLIC_KEY: "true"} if await public_access.prepare_acl_before_write(call) else {}),
     }
     headers = {}
     if call.request.header("x-amz-checksum-type") and not call.request.header("x-amz-checksum-algorithm"):
@@ -179,7 +179,7 @@ async def upload_part(call: S3Call) -> Response:
             f"checksum Type: {content.algorithm}",
         )  # fmt: skip
     name = await _store_part_data(call, upload.id, content.pieces(), content.size)
-    sums = attributes.build_sums(content.md5, content.checksum)
+    sums = attributes.build_checksums(content.md5, content.checksum)
     await _record_part(call, upload.id, number, content.size, sums, FilePart(upload=name))
     return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
 
@@ -221,7 +221,7 @@ async def copy_part(call: S3Call) -> Response:
     if stop - start > PART_BYTES_MAX:
         raise S3Error("InvalidRequest", "The specified copy source is larger than the maximum allowable size")
     part = source.file_part(entry, start, stop)
-    sums = await _copied_part_sums(call, part, upload.algorithm)
+    sums = await _copied_part_checksums(call, part, upload.algorithm)
     await _record_part(call, upload.id, number, stop - start, sums, part)
     content: Value = {
         "LastModified": time_from_ms(entry.modified_ms),
@@ -231,12 +231,12 @@ async def copy_part(call: S3Call) -> Response:
     return xml_response("CopyPartResult", content, headers=await source.version_header(call, entry))
 
 
-async def _copied_part_sums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
+async def _copied_part_checksums(call: S3Call, part: FilePart, algorithm: str) -> Checksums:
     """Return the ETag and checksum of a copied part. Without a checksum algorithm the data is not read, and the ETag
     has a form that clients do not mistake for an MD5."""
     if not algorithm:
         return Checksums(hashlib.md5(part.model_dump_json().encode(), usedforsecurity=False).hexdigest() + "-0")
-    return await compute_sums(call, part, algorithm)
+    return await compute_checksums(call, part, algorithm)
 
 
 async def list_parts(call: S3Call) -> Response:
@@ -269,7 +269,7 @@ async def list_uploads(call: S3Call) -> Response:
     if directory is not None:
         found = [
             (entry.path[key_start:], _parse_upload(entry), entry)
-            async for entry in _store_uploads(call, "s3u-", directory)
+            async for entry in _iter_unfinished_uploads(call, "s3u-", directory)
         ]
     found.sort(key=lambda each: (each[0], each[2].expires_ms, each[1].id))
     shown: list[Value] = []
@@ -331,7 +331,9 @@ async def _drop_parts(call: S3Call, upload: str) -> None:
         async with semaphore:
             await call.store.discard_upload(name)
 
-    names = [entry.name for kind in ("s3p", "s3b") async for entry in _store_uploads(call, f"{kind}-{upload}-")]
+    names = [
+        entry.name for kind in ("s3p", "s3b") async for entry in _iter_unfinished_uploads(call, f"{kind}-{upload}-")
+    ]
     await asyncio.gather(*map(drop, names))
 
 
@@ -346,21 +348,25 @@ async def complete_upload(call: S3Call) -> Response:
         call.request.headers = CIMultiDict([*call.request.headers.items(), *upload.conditions.items()])
     condition = await write_condition(call)
     parts = _select_parts(requested, await _load_parts(call, upload.id), upload)
-    sums, size = _combine_sums(call, upload, parts), sum(part.size for part in parts)
+    sums, size = _combine_part_checksums(call, upload, parts), sum(part.size for part in parts)
     if (declared := call.request.header("x-amz-mp-object-size")) and declared != str(size):
         raise S3Error("InvalidRequest", f"The object is {size} bytes long, but x-amz-mp-object-size is {declared}")
     metadata = {
-        **upload.metadata, **attributes.sums_metadata(sums, size),
-        **attributes.parts_metadata([(part.size, part.sums) for part in parts], upload.id),
+        **upload.metadata, **attributes.checksums_to_metadata(sums, size),
+        **attributes.parts_to_metadata([(part.size, part.sums) for part in parts], upload.id),
     }  # fmt: skip
-    stored = {key: value for key, value in attributes.fit_size_limit({}, metadata).items() if value is not None}
+    stored = {
+        key: value
+        for key, value in attributes.drop_part_checksums_if_too_big({}, metadata).items()
+        if value is not None
+    }
     operation = ComposeOperation(
         path=call.path, parts=[each.source for each in parts], content_type=upload.content_type, metadata=stored,
         parents=True,
     )  # fmt: skip
     revision = await compose(call, operation, condition)
     if upload.is_public:
-        await public_access.publish(call, call.path, revision)
+        await public_access.make_public(call, call.path, revision)
     await call.store.discard_upload(f"s3u-{upload.id}")
     call.defer(_drop_parts(call, upload.id))
     return _completion_response(call, sums, await call.new_version_header(revision))
@@ -381,7 +387,7 @@ async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
     if attributes.upload_id_of(entry) != call.request.query.get_text("uploadId"):
         raise error
     return _completion_response(
-        call, attributes.stored_sums(entry), await call.new_version_header(entry.contents_revision)
+        call, attributes.stored_checksums(entry), await call.new_version_header(entry.contents_revision)
     )
 
 
@@ -416,7 +422,7 @@ def _select_parts(
     return found
 
 
-def _combine_sums(call: S3Call, upload: MultipartUpload, parts: list[UploadedPart]) -> Checksums:
+def _combine_part_checksums(call: S3Call, upload: MultipartUpload, parts: list[UploadedPart]) -> Checksums:
     """Compute the object's ETag and checksum from its parts. Raise S3Error if the client's checksum differs."""
     md5 = hashlib.md5(
         b"".join(bytes.fromhex(part.sums.etag.partition("-")[0]) for part in parts), usedforsecurity=False

@@ -93,7 +93,7 @@ def assign_version_ids(
 
 async def iter_history(call: S3Call, path: str) -> AsyncIterator[HistoryEntry]:
     """Yield the whole history of the file at ``path``, newest first, including hidden entries."""
-    settings, before, had_null, seen = await call.settings_for(path), None, False, set[int]()
+    settings, before, had_null, seen = await call.bucket_settings_for(path), None, False, set[int]()
     while True:
         try:
             page = await call.store.history(path, limit=PAGE_ENTRIES_MAX, before=before)
@@ -142,7 +142,7 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     if path is None:
         path, version = call.path, call.request.query.get("versionId")
     bucket = path.split("/")[1]
-    if version is None or (version == NULL_ID and not (await call.settings_for(path)).versioning):
+    if version is None or (version == NULL_ID and not (await call.bucket_settings_for(path)).versioning):
         try:
             entry = await call.store.stat(path)
         except (errors.NotFound, errors.NotADirectory):
@@ -171,7 +171,7 @@ async def _missing_key_error(call: S3Call, path: str, bucket: str) -> S3Error:
     if (
         error.code == "NoSuchKey"
         and call.store is not call.anonymous_store
-        and (await call.settings_for(path)).versioning
+        and (await call.bucket_settings_for(path)).versioning
     ):
         async for one in iter_history(call, path):
             if one.entry is None and one.id:
@@ -191,7 +191,7 @@ async def open_version(call: S3Call, byte_range: str | None) -> tuple[Entry, Dow
         entry = await stat_version(call)
         revision = entry.at if isinstance(entry, Version) else None
     try:
-        return await call.store.open_version(
+        return await call.store.open_file_download(
             call.path, byte_range=byte_range, revision=revision, pending=call.request.pending_read
         )
     except (errors.NotFound, errors.NotADirectory, errors.IsADirectory):

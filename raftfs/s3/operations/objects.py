@@ -42,17 +42,17 @@ async def put_object(call: S3Call) -> Response:
 async def put_content(call: S3Call, content: VerifiedBody) -> Response:
     """Store ``content`` as the object, with the attributes given in the request headers."""
     metadata, content_type = attributes.requested_metadata(call.request), attributes.requested_type(call.request)
-    is_public = await public_access.prepare_acl(call)
+    is_public = await public_access.prepare_acl_before_write(call)
     if not call.is_directory_key:
         written = await writing.put_body(call, content, content_type, metadata, await write_condition(call))
         if is_public:
-            await public_access.publish(call, call.path, written.revision)
+            await public_access.make_public(call, call.path, written.revision)
         headers = {"ETag": f'"{written.sums.etag}"', **written.sums.headers}
         return Response(headers=headers | await call.new_version_header(written.revision))
     if content.size or await content.read():
         raise writing.directory_content_error(call)
     await writing.create_directory_key(call, content_type, metadata, await write_condition(call))
-    sums = attributes.build_sums(content.md5, content.checksum)
+    sums = attributes.build_checksums(content.md5, content.checksum)
     return Response(headers={"ETag": f'"{sums.etag}"', **sums.headers})
 
 
@@ -63,7 +63,7 @@ def wants_checksum(request: S3Request) -> bool:
 def object_headers(entry: Entry, *, with_sums: bool) -> CIMultiDict[str]:
     """Return the response headers that describe an object, except its version id. ``with_sums`` adds its checksum."""
     headers = attributes.stored_headers(entry)
-    sums = attributes.stored_sums(entry)
+    sums = attributes.stored_checksums(entry)
     headers["ETag"] = f'"{sums.etag}"'
     headers["Last-Modified"] = http_date(entry.modified_ms // 1000)
     headers["Accept-Ranges"] = "bytes"
@@ -166,7 +166,9 @@ async def _find_requested_part(call: S3Call) -> _RequestedPart:
         if match[1] is not None and match[2] is not None and int(match[2]) < int(match[1]):
             return _RequestedPart()
         if_range = call.request.headers.get("If-Range")  # a date is too imprecise, so it never matches
-        if if_range is not None and not etag_matches(if_range, attributes.stored_sums(await stat_object(call)).etag):
+        if if_range is not None and not etag_matches(
+            if_range, attributes.stored_checksums(await stat_object(call)).etag
+        ):
             return _RequestedPart()
         return _RequestedPart(match[0])
     if text is not None:
@@ -180,7 +182,7 @@ async def _find_requested_part(call: S3Call) -> _RequestedPart:
         return _RequestedPart(None if not entry.size else f"bytes=0-{entry.size - 1}", len(sizes))
     start = sum(sizes[: number - 1])
     part = f"bytes={start}-{start + sizes[number - 1] - 1}"
-    return _RequestedPart(part, len(sizes), attributes.part_sums(entry, number))
+    return _RequestedPart(part, len(sizes), attributes.part_checksums(entry, number))
 
 
 async def head_object(call: S3Call) -> Response:
@@ -210,7 +212,7 @@ async def get_attributes(call: S3Call) -> Response:
     if not requested or requested - known:
         raise S3Error("InvalidArgument", "Invalid attribute name specified.")
     entry = await stat_object(call)
-    sums, sizes = attributes.stored_sums(entry), attributes.part_sizes(entry)
+    sums, sizes = attributes.stored_checksums(entry), attributes.part_sizes(entry)
     content: dict[str, Value] = {}
     if "ETag" in requested:
         content["ETag"] = sums.etag
@@ -233,7 +235,7 @@ async def get_attributes(call: S3Call) -> Response:
             "MaxParts": int(limit), "IsTruncated": following < len(sizes),
             "Part": [
                 {"PartNumber": number, "Size": size,
-                    **(attributes.part_sums(entry, number) or Checksums("")).part_xml_elements}
+                    **(attributes.part_checksums(entry, number) or Checksums("")).part_xml_elements}
                 for number, size in enumerate(shown, int(marker) + 1)
             ],
         }  # fmt: skip
@@ -278,14 +280,14 @@ async def delete_tagging(call: S3Call) -> Response:
 
 
 async def _set_tags(call: S3Call, tags: dict[str, str], status: int) -> Response:
-    changes = {**attributes.tags_removal(), **attributes.tags_metadata(tags)}
+    changes = {**attributes.changes_to_remove_tags(), **attributes.tags_to_metadata(tags)}
     while True:
         entry = await stat_object(call)
         if isinstance(entry, Version) and entry.until is not None:
             raise not_implemented("changing tags of an old version")
         try:
             await call.store.set_metadata(
-                call.path, attributes.fit_size_limit(entry.metadata, changes), if_match=entry.revision
+                call.path, attributes.drop_part_checksums_if_too_big(entry.metadata, changes), if_match=entry.revision
             )
         except errors.PreconditionFailed:  # the object has changed, so this version may no longer be current
             continue

@@ -38,10 +38,10 @@ def requested_acl(call: S3Call) -> str:
     return acl if acl in ("", PUBLIC_READ) else PRIVATE
 
 
-async def prepare_acl(call: S3Call) -> bool:
+async def prepare_acl_before_write(call: S3Call) -> bool:
     """Validate a new object's ACL and apply it if private. Return True if it must be published after the write."""
     acl = requested_acl(call)
-    if acl == PRIVATE and await is_public_path(call, call.path) and not await _belongs_to_other_key(call):
+    if acl == PRIVATE and await is_public_path(call, call.path) and not await _has_file_directory_conflict(call):
         await make_private(call, call.path)
     if acl != PUBLIC_READ:
         return False
@@ -51,7 +51,7 @@ async def prepare_acl(call: S3Call) -> bool:
     return True
 
 
-async def _belongs_to_other_key(call: S3Call) -> bool:
+async def _has_file_directory_conflict(call: S3Call) -> bool:
     """Return True if the key is ``a`` but ``a/`` exists, or vice versa. The write will then fail, and must not change
     the other key's ACL."""
     try:
@@ -60,7 +60,7 @@ async def _belongs_to_other_key(call: S3Call) -> bool:
         return False
 
 
-async def publish(call: S3Call, path: str, revision: int | None = None) -> None:
+async def make_public(call: S3Call, path: str, revision: int | None = None) -> None:
     """Allow anonymous reads of a path. With ``revision``, allow them only while it has that revision's contents."""
     if revision is None and await is_public_path(call, path):
         return
@@ -99,5 +99,5 @@ async def remove_share(call: S3Call, path: str) -> None:
 
 async def require_acls_enabled(call: S3Call) -> None:
     """Raise S3Error if the bucket's object ownership setting disables ACLs."""
-    if (await call.settings_for(call.bucket_path)).ownership == OWNER_ENFORCED:
+    if (await call.bucket_settings_for(call.bucket_path)).ownership == OWNER_ENFORCED:
         raise S3Error("AccessControlListNotSupported")

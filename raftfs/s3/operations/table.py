@@ -50,12 +50,12 @@ _BUCKET_OPERATIONS: Final[dict[tuple[str, str], S3Operation]] = {
     ("PUT", "acl"): S3Operation("PutBucketAcl", acl.put_acl),
     ("PUT", "ownershipControls"): S3Operation("PutBucketOwnershipControls", buckets.put_ownership),
     ("PUT", "accelerate"): S3Operation(
-        "PutBucketAccelerateConfiguration", unsupported_settings.accept_default("accelerate")
+        "PutBucketAccelerateConfiguration", unsupported_settings.default_value_only_handler("accelerate")
     ),
-    ("PUT", "logging"): S3Operation("PutBucketLogging", unsupported_settings.accept_default("logging")),
+    ("PUT", "logging"): S3Operation("PutBucketLogging", unsupported_settings.default_value_only_handler("logging")),
     ("PUT", "notification"): S3Operation("PutBucketNotificationConfiguration", buckets.put_notification),
     ("PUT", "requestPayment"): S3Operation(
-        "PutBucketRequestPayment", unsupported_settings.accept_default("requestPayment")
+        "PutBucketRequestPayment", unsupported_settings.default_value_only_handler("requestPayment")
     ),
     ("PUT", "versioning"): S3Operation("PutBucketVersioning", buckets.put_versioning),
     ("PUT", "cors"): S3Operation("PutBucketCors", buckets.put_cors),

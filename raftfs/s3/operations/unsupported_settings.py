@@ -31,7 +31,7 @@ _DEFAULT_DOCUMENTS: Final[Mapping[str, tuple[str, Value]]] = {
 _DELETABLE_SETTINGS: Final = ("encryption", "lifecycle", "policy", "publicAccessBlock", "replication", "website")
 
 
-def _error_handler(code: str) -> Callable[[S3Call], Awaitable[Response]]:
+def _fixed_error_handler(code: str) -> Callable[[S3Call], Awaitable[Response]]:
     async def reject(call: S3Call) -> Response:
         await call.require_bucket()
         raise S3Error(code, BucketName=call.bucket)
@@ -39,7 +39,7 @@ def _error_handler(code: str) -> Callable[[S3Call], Awaitable[Response]]:
     return reject
 
 
-def _document_handler(root: str, content: Value) -> Callable[[S3Call], Awaitable[Response]]:
+def _fixed_xml_handler(root: str, content: Value) -> Callable[[S3Call], Awaitable[Response]]:
     async def respond(call: S3Call) -> Response:
         await call.require_bucket()
         return xml_response(root, content)
@@ -47,7 +47,7 @@ def _document_handler(root: str, content: Value) -> Callable[[S3Call], Awaitable
     return respond
 
 
-def accept_default(subresource: str) -> Callable[[S3Call], Awaitable[Response]]:
+def default_value_only_handler(subresource: str) -> Callable[[S3Call], Awaitable[Response]]:
     """Return a handler that accepts only a setting's default value, because programs copy settings between buckets."""
     root, content = _DEFAULT_DOCUMENTS[subresource]
 
@@ -67,8 +67,8 @@ async def _delete_setting(call: S3Call) -> Response:
 
 
 HANDLERS: Final = {
-    **{("GET", part): _error_handler(code) for part, code in _NOT_CONFIGURED_ERRORS.items()},
-    **{("GET", part): _document_handler(*document) for part, document in _DEFAULT_DOCUMENTS.items()},
+    **{("GET", part): _fixed_error_handler(code) for part, code in _NOT_CONFIGURED_ERRORS.items()},
+    **{("GET", part): _fixed_xml_handler(*document) for part, document in _DEFAULT_DOCUMENTS.items()},
     **{("DELETE", part): _delete_setting for part in _DELETABLE_SETTINGS},
 }
 """(method, subresource) → handler."""

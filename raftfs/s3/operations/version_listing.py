@@ -61,7 +61,7 @@ async def list_versions(call: S3Call) -> Response:
     limit = query.get_int("max-keys", KEYS_MAX, KEYS_MAX)
     if query.get_text("version-id-marker") and not marker:
         raise S3Error("InvalidArgument", "A version-id marker cannot be specified without a key marker.")
-    if (await call.settings_for(call.bucket_path)).versioning:
+    if (await call.bucket_settings_for(call.bucket_path)).versioning:
         page = await _list_page(call, prefix, delimiter, await _parse_cursor(call, marker), limit)
     else:
         found = await list_page(call, prefix, delimiter, marker, limit)
@@ -125,12 +125,16 @@ async def _parse_cursor(call: S3Call, key: str) -> _Cursor:
 
 async def _list_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, limit: int) -> _VersionPage:
     """Return up to ``limit`` versions and common prefixes after ``last``. A page can be short even if more follow."""
-    settings, pages = await call.settings_for(call.bucket_path), 0
+    settings, pages = await call.bucket_settings_for(call.bucket_path), 0
     versions, prefixes = list[_ListedVersion](), list[str]()
     if not limit:
         await call.require_bucket()
         return _VersionPage(versions, prefixes, None)
-    if prefix.endswith("/") and last.key < prefix and (own_key := await _directory_version(call, prefix)) is not None:
+    if (
+        prefix.endswith("/")
+        and last.key < prefix
+        and (own_key := await _directory_key_listing_entry(call, prefix)) is not None
+    ):
         versions.append(own_key)
         last = _Cursor(prefix)
     after, before = last.key, last.start_revision
@@ -169,7 +173,7 @@ async def _list_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, l
     return _VersionPage(versions, prefixes, _Cursor(after, before, last.key == after and last.had_null))
 
 
-async def _directory_version(call: S3Call, prefix: str) -> _ListedVersion | None:
+async def _directory_key_listing_entry(call: S3Call, prefix: str) -> _ListedVersion | None:
     """Return the listing entry for the directory ``prefix``, if the directory is itself a key."""
     found = (await list_page(call, prefix, "/", "", 1)).objects
     if not found or found[0][0] != prefix:

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from raftfs import errors, paths
 from raftfs.client.api.transactions import Transaction
 from raftfs.client.gateway_client import GatewayClient
-from raftfs.client.http.responses import map_already_exists
+from raftfs.client.http.responses import translate_if_absent_failure
 from raftfs.errors import RaftfsError
 from raftfs.limits import BUFFERED_BODY_BYTES_MAX
 from raftfs.models.transactions import (
@@ -43,12 +43,12 @@ async def put_body(
     if content.size is None or content.size > BUFFERED_BODY_BYTES_MAX:
         return await put_stream(
             call, content.pieces(), content.size,
-            lambda: (attributes.build_sums(content.md5, content.checksum), content.length), content_type, metadata,
+            lambda: (attributes.build_checksums(content.md5, content.checksum), content.length), content_type, metadata,
             condition,
         )  # fmt: skip
     data = await content.read()
-    sums = attributes.build_sums(content.md5, content.checksum)
-    metadata = {**metadata, **attributes.sums_metadata(sums, len(data))}
+    sums = attributes.build_checksums(content.md5, content.checksum)
+    metadata = {**metadata, **attributes.checksums_to_metadata(sums, len(data))}
 
     async def write(condition: WriteCondition) -> int:
         with translate_errors(call.key):
@@ -83,7 +83,7 @@ async def put_stream(
             await call.store.stage_upload(name, call.path, pieces, size)
         sums, size = get_totals()
         content = {"upload": name, "size": size} if size else {"data": b""}
-        metadata = {**metadata, **attributes.sums_metadata(sums, size)}
+        metadata = {**metadata, **attributes.checksums_to_metadata(sums, size)}
 
         async def write(condition: WriteCondition) -> int:
             operation = WriteOperation(
@@ -141,7 +141,7 @@ async def _commit_in_bucket(call: S3Call, changes: Transaction) -> TransactionRe
     others = list(changes.conditions)
     changes.conditions = [Precondition(path=call.bucket_path, type="directory"), *others]
     is_new = any(getattr(one, "if_absent", False) for one in changes.operations)
-    with translate_errors(call.key), map_already_exists(is_new):
+    with translate_errors(call.key), translate_if_absent_failure(is_new):
         try:
             return await call.store.commit(changes)
         except errors.Forbidden:  # a client with access to only a part of the bucket cannot check the bucket itself

@@ -86,7 +86,7 @@ class Checksums(NamedTuple):
 EMPTY_OBJECT_SUMS: Final = Checksums("d41d8cd98f00b204e9800998ecf8427e")
 
 
-def build_sums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums:
+def build_checksums(md5: bytes, checksum: tuple[str, bytes] | None) -> Checksums:
     """Return the ETag and checksum of data uploaded in a single request. ``checksum`` is (algorithm, digest)."""
     if checksum is None:
         return Checksums(md5.hex())
@@ -103,7 +103,7 @@ def requested_metadata(request: S3Request) -> dict[str, str]:
         if value:
             found[_KEY_PREFIX + name.lower()] = value
     if text := request.header("x-amz-tagging"):
-        found |= tags_metadata(dict(_parse_tagging_header(text)))
+        found |= tags_to_metadata(dict(_parse_tagging_header(text)))
     return found
 
 
@@ -129,15 +129,15 @@ def stored_content_type(entry: Entry) -> str | None:
     return entry.content_type or entry.metadata.get(CONTENT_TYPE_KEY)
 
 
-def sums_metadata(sums: Checksums, size: int) -> dict[str, str]:
+def checksums_to_metadata(sums: Checksums, size: int) -> dict[str, str]:
     return {CHECKSUMS_KEY: " ".join((str(size), *filter(None, sums)))}
 
 
-def tags_metadata(tags: Mapping[str, str]) -> dict[str, str]:
+def tags_to_metadata(tags: Mapping[str, str]) -> dict[str, str]:
     return {_TAGS_KEY: urlencode(tags)} if tags else {}
 
 
-def parts_metadata(parts: Sequence[tuple[int, Checksums]], upload: str) -> dict[str, str]:
+def parts_to_metadata(parts: Sequence[tuple[int, Checksums]], upload: str) -> dict[str, str]:
     """Return the metadata of a multipart object: its upload id, its part sizes as ``SIZExCOUNT`` runs, and its
     concatenated part checksums. Sizes or checksums that take too much space are omitted; without sizes, clients cannot
     request single parts."""
@@ -171,7 +171,7 @@ def metadata_for_copy(
     return found
 
 
-def tags_removal() -> dict[str, str | None]:
+def changes_to_remove_tags() -> dict[str, str | None]:
     """Return the metadata change that removes all tags."""
     return {_TAGS_KEY: None}
 
@@ -181,7 +181,7 @@ def upload_id_of(entry: Entry) -> str | None:
     return entry.metadata.get(UPLOAD_KEY)
 
 
-def stored_sums(entry: Entry) -> Checksums:
+def stored_checksums(entry: Entry) -> Checksums:
     """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
     so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
@@ -200,7 +200,9 @@ def part_sizes(entry: Entry) -> list[int]:
     return [int(size) for size, times in runs for _ in range(int(times))]
 
 
-def fit_size_limit(metadata: Mapping[str, str], changes: Mapping[str, str | None]) -> dict[str, str | None]:
+def drop_part_checksums_if_too_big(
+    metadata: Mapping[str, str], changes: Mapping[str, str | None]
+) -> dict[str, str | None]:
     """Return ``changes``, extended to remove the part checksums if the metadata would otherwise be too large."""
     after = {key: value for key, value in {**metadata, **changes}.items() if value is not None}
     size = sum(len(key.encode()) + len(value.encode()) for key, value in after.items())
@@ -211,7 +213,7 @@ def fit_size_limit(metadata: Mapping[str, str], changes: Mapping[str, str | None
     )
 
 
-def part_sums(entry: Entry, number: int) -> Checksums | None:
+def part_checksums(entry: Entry, number: int) -> Checksums | None:
     """Return the checksum of the part with this 1-based number, or None if it is unknown."""
     algorithm, _, text = entry.metadata.get(PART_CHECKSUMS_KEY, "").partition(" ")
     if not algorithm:
@@ -221,7 +223,7 @@ def part_sums(entry: Entry, number: int) -> Checksums | None:
         "",
         algorithm,
         checksums.encode(digests[(number - 1) * length : number * length]),
-        stored_sums(entry).checksum_type,
+        stored_checksums(entry).checksum_type,
     )
 
 

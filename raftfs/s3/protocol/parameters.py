@@ -128,14 +128,14 @@ _NON_SUBRESOURCES: Final = frozenset(
 
 
 @cache
-def _supported_by(operation: str) -> frozenset[str]:
+def _supported_headers_and_params(operation: str) -> frozenset[str]:
     return _COMMON_HEADERS.union(SUPPORTED_NAMES.get(operation, "").split())
 
 
 @lru_cache(4096)
 def classify_header(operation: str, header: str, is_read: bool) -> Verdict:
     """Return whether an operation accepts, ignores or rejects a header. ``is_read`` is True for GET and HEAD."""
-    supported, name = _supported_by(operation), header.lower()
+    supported, name = _supported_headers_and_params(operation), header.lower()
     if name in supported or (name.startswith("x-amz-meta-") and "x-amz-meta-" in supported):
         return "accept"
     if name.startswith(tuple(_REJECTED_PREFIXES.get(operation, "").split())):
@@ -152,18 +152,22 @@ def _classify_parameter(operation: str, name: str, subresource: str, is_read: bo
     lower = name.lower()
     if (
         name == subresource
-        or f"?{name}" in _supported_by(operation)
+        or f"?{name}" in _supported_headers_and_params(operation)
         or name in _SIGV2_PARAMETERS
         or lower in SIGV4_PARAMETERS
     ):
         return "accept"
-    if lower.startswith(("x-amz-", "content-")):  # ``S3Request.restore_headers`` has made the relevant ones headers
+    if lower.startswith(
+        ("x-amz-", "content-")
+    ):  # ``S3Request.copy_headers_from_query`` has made the relevant ones headers
         return "accept"
     if name in SUBRESOURCES:
         return "reject"
     if is_read:
         return "ignore"
-    if lower in CONDITION_HEADERS or (lower == "versionid" and "?versionId" in _supported_by(operation)):
+    if lower in CONDITION_HEADERS or (
+        lower == "versionid" and "?versionId" in _supported_headers_and_params(operation)
+    ):
         return "reject"
     # Without a subresource, the request replaces or deletes the object or bucket itself. Subresources have no value,
     # so an unknown name without one may be a subresource that is newer than this code.

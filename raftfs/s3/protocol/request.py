@@ -96,12 +96,12 @@ class S3Request:
         else:
             self.bucket, _, self.key = self.path[1:].partition("/")
 
-    def restore_headers(self) -> None:
+    def copy_headers_from_query(self) -> None:
         """Copy the headers that a presigned URL carries in its query back into the headers. Skip the checksum of an
         empty body, which SDKs add when they sign a URL before the body is known."""
         found = [
             (name, value) for name, value in self.query.pairs
-            if _is_hoisted_header(name) and not checksums.is_empty_body_checksum(name, value)
+            if _is_header_in_query(name) and not checksums.is_empty_body_checksum(name, value)
         ]  # fmt: skip
         if found:
             headers = CIMultiDict(self.headers)
@@ -126,7 +126,7 @@ class S3Request:
 
 
 @lru_cache(1024)
-def _is_hoisted_header(parameter: str) -> bool:
+def _is_header_in_query(parameter: str) -> bool:
     """Return True if a presigned URL's query parameter stands for a header that is not part of the signature itself."""
     lower = parameter.lower()
     if lower in SIGV4_PARAMETERS or lower.startswith("x-amz-sdk-"):

@@ -79,7 +79,7 @@ class NodeFastPath:
         if request.write and not self._service.cluster.is_leader:
             return None
         if auth is not None:
-            if (caller := auth.known_authorized_caller(request)) is None:
+            if (caller := auth.authorize_from_local_state(request)) is None:
                 return None
         elif not self._allows_anonymous(request.headers):
             return None
@@ -148,7 +148,7 @@ class NodeFastPath:
                 token, path = 0 if caller is None else caller.token, call.request.path
                 try:
                     if (info := infos.get(token)) is None:
-                        info = infos[token] = self._read_info_for(caller)
+                        info = infos[token] = self._read_revision_and_freshness(caller)
                     if path not in responses:
                         response = file_response(self._service.files.open_unchecked(path, info), call.request)
                         if not isinstance(response.body, bytes):
@@ -159,10 +159,10 @@ class NodeFastPath:
                 except Exception as error:
                     call.fall_back(partial(return_or_raise, error))
 
-    def _read_info_for(self, caller: Caller | None) -> ReadInfo:
+    def _read_revision_and_freshness(self, caller: Caller | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
-            return self._service.read_gate.read_info(self._service.reader, _READ_OPTIONS, None)
+            return self._service.read_gate.build_read_info(self._service.reader, _READ_OPTIONS, None)
 
 
 async def _await_put_response(proposal: asyncio.Future[Result]) -> Response:

@@ -24,13 +24,13 @@ def encode_entry_response(result: Result) -> tuple[int, bytes]:
     if stat is None or result.replayed or stat.revision != result.revision:
         response = entry_response(result)
         return response.status, encode_response(response)
-    status, head = _head_template(result.code, int(time.time()))
+    status, head = _response_head_template(result.code, int(time.time()))
     body = _encode_json(entry_json(stat))
     return status, head % {b"revision": result.revision, b"length": len(body)} + body
 
 
 @lru_cache(16)
-def _head_template(code: Code, _second: int) -> tuple[int, bytes]:
+def _response_head_template(code: Code, _second: int) -> tuple[int, bytes]:
     """Return the status and a %-template of the response head. ``_second`` expires the cached Date header."""
     response = entry_response(Result(code, _REVISION_PLACEHOLDER, Stat("/", False, 0, 0, _REVISION_PLACEHOLDER, 0, 0)))
     head = encode_response_head(response, length=_LENGTH_PLACEHOLDER).replace(b"%", b"%%")

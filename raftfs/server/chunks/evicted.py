@@ -16,7 +16,7 @@ from raftfs.disk import fsync
 from raftfs.disk.space import Space, is_out_of_space
 
 
-def move_into(path: Path, directory: Path) -> None:
+def move_file_into_directory(path: Path, directory: Path) -> None:
     """Move a file into a directory, even if a crash left it linked in both, which makes a rename a no-op."""
     os.replace(path, directory / path.name)
     path.unlink(missing_ok=True)
@@ -35,7 +35,7 @@ class EvictedReplicas:
         """Move a chunk file here, or delete it if the disk is too full for that. Not durable until ``sync``."""
         try:
             os.utime(path)
-            move_into(path, self.directory)
+            move_file_into_directory(path, self.directory)
         except OSError as error:
             if not is_out_of_space(error):
                 raise
@@ -58,7 +58,7 @@ class EvictedReplicas:
         # Even with that much free, a disk can be full: if it is small, has a quota, or is out of inodes.
         return max(shortfall_bytes, limits.TRIM_PAGE_BYTES) if self._space.full else shortfall_bytes
 
-    def expire(self) -> int:
+    def delete_expired(self) -> int:
         """Delete replicas older than a day, and more if space is low (oldest first, with headroom); return the
         count."""
         now_s, deleted = time.time(), 0

@@ -117,7 +117,7 @@ class ClusterClock:
             return TimeBounds(-math.inf, math.inf)
         return TimeBounds(clocks[-majority], clocks[majority - 1])
 
-    def ahead_ms(self) -> int:
+    def local_clock_ahead_ms(self) -> int:
         """Return how far this node's wall clock is ahead of the cluster time; negative if it is behind."""
         return self._wall_ms() - self.time_ms()
 
@@ -130,7 +130,7 @@ class ClusterClock:
         return abs(self._peer_offsets_ms.get(peer, math.inf) - time_ms) <= CLOCK_WRONG_MS
 
     @property
-    def is_trusted(self) -> bool:
+    def is_safe_for_expiry(self) -> bool:
         """Whether the cluster time may be used to delete data by age. False for a while after a clock step: clocks that
         are wrong after a power failure are usually corrected soon, but data deleted meanwhile would be lost."""
         return self._clock() >= self._trusted_from_s

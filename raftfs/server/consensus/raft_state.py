@@ -64,7 +64,7 @@ class RaftContext(NamedTuple):
     def contact_timeout_s(self) -> float:
         """Seconds of silence after which a leader has lost its quorum, or a follower its leader: the maximum election
         timeout, extended under load."""
-        return self.adaptive_timeout.adjusted_s(self.times.election_timeout_ms_max / 1000)
+        return self.adaptive_timeout.load_adjusted_timeout_s(self.times.election_timeout_ms_max / 1000)
 
     @property
     def retry_interval_s(self) -> float:

@@ -25,16 +25,16 @@ class StalenessTracker:
     def record_commit_index(self, at_s: float, term: int, commit_index: int, applied_index: int) -> None:
         """Record that the leader of ``term`` had ``commit_index`` at time ``at_s``. ``at_s`` is minus infinity if the
         leader has not heard from a majority yet, so that a newer leader may exist."""
-        self._resolve_pending(applied_index)
+        self._refresh_if_commit_applied(applied_index)
         if self._pending_commit is None:
             self._pending_commit = at_s, term, commit_index
 
     def age_s(self, applied_index: int) -> float | None:
         """Return the seconds since the state last provably had every acknowledged change; None if not since startup."""
-        self._resolve_pending(applied_index)
+        self._refresh_if_commit_applied(applied_index)
         return None if self._up_to_date_at_s == _NEVER else max(0.0, self._clock() - self._up_to_date_at_s)
 
-    def _resolve_pending(self, applied_index: int) -> None:
+    def _refresh_if_commit_applied(self, applied_index: int) -> None:
         """If the pending commit index is applied, the state was up to date at the time when the leader reported it."""
         if self._pending_commit is None or self._pending_commit[2] > applied_index:
             return

@@ -24,7 +24,7 @@ from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.tokens import make_key
 from raftfs.outgoing.multiplexing import resolve_future
 from raftfs.server.frontend.forward import Forwarder
-from raftfs.server.frontend.upstream import hop_headers
+from raftfs.server.frontend.upstream import next_hop_headers
 from raftfs.server.frontend.write_forwarding import PendingAttempt
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ _HEADER_CACHE_SIZE: Final = 1024
 def _encode_node_headers(sent: InternedHeaders, address: str, timeout_s: float, requires_auth: bool) -> msgspec.Raw:
     """Return the headers to send to a node for a request that came directly from the client at ``address``. No client
     header outside ``_FORWARDED_HEADERS`` affects a node's response to a fast-path request."""
-    hop = hop_headers(ClientInfo(address), 0, timeout_s=timeout_s, requires_auth=requires_auth)
+    hop = next_hop_headers(ClientInfo(address), 0, timeout_s=timeout_s, requires_auth=requires_auth)
     return encode_headers([*hop.items(), *((name, sent[name]) for name in _FORWARDED_HEADERS if name in sent)])
 
 
@@ -77,7 +77,7 @@ class FrontendFastPath:
     def on_attempt_done(self, attempt: _FastPathAttempt) -> None:
         """Release the timer and permit of an attempt that has completed, failed or been abandoned."""
         self.slow_call_timer.discard(attempt.call)
-        self.forwarder.upstream.release_fast_permit()
+        self.forwarder.upstream.release_fast_path_permit()
         if not attempt.call.request.write:
             self.forwarder.directory.add_reads_in_flight(attempt.connection.node, -1)
 

@@ -41,7 +41,7 @@ class Forwarder:
             if leader is None:
                 raise errors.Unavailable("no leader is known at the moment", outcome="not_applied")
             return _redirect_to_node(request, leader)
-        data = await request.body.try_buffer()
+        data = await request.body.try_buffer_whole_body()
         return await ForwardedWrite(
             self.directory, self.upstream, request, data, local, pending, requires_auth=self.requires_auth
         ).run()
@@ -65,7 +65,10 @@ class Forwarder:
         last: Response | None = None
         best: Response | None = None
         reason = "no node is known"
-        silence_s, backoff_s = self.directory.adaptive_timeout.adjusted_s(limits.READ_TRY_S), limits.RETRY_PAUSE_S_MIN
+        silence_s, backoff_s = (
+            self.directory.adaptive_timeout.load_adjusted_timeout_s(limits.READ_TRY_S),
+            limits.RETRY_PAUSE_S_MIN,
+        )
         while True:
             node = (
                 self.directory.pick_read_node(tried, prefer_leader=is_linearizable) if pending is None else pending.node
@@ -112,7 +115,7 @@ class Forwarder:
         Overloaded if too many requests are in flight."""
         needed = ProbeResult.READY if _is_linearizable(request) else ProbeResult.RUNNING
         framed = request.route in _FRAMED_ROUTES
-        async with self.upstream.permit(left_s) if framed and pending is None else contextlib.nullcontext():
+        async with self.upstream.request_permit(left_s) if framed and pending is None else contextlib.nullcontext():
             left_s = request.remaining_s()
             headers = forward_headers(request, timeout_s=left_s, requires_auth=self.requires_auth)
             upstream, future = self.upstream, None if pending is None else pending.response
@@ -120,7 +123,9 @@ class Forwarder:
                 extend = partial(extend_timeout, timeout, request.deadline)
                 with LivenessWatch(upstream.liveness, node, silence_s, needed, request.deadline, extend):
                     if framed:
-                        return await upstream.exchange(node, request.method, request.target, headers, pending=future)
+                        return await upstream.send_prefer_multiplexed(
+                            node, request.method, request.target, headers, pending=future
+                        )
                     return await upstream.send(node, request.method, request.target, headers, None)
 
     async def _relay_response(self, request: Request, response: NodeResponse) -> Response:

@@ -37,7 +37,7 @@ class _MemberRef(msgspec.Struct):
     url: str
 
 
-class LeaderResponse(msgspec.Struct):
+class LeaderQueryResponse(msgspec.Struct):
     """The body of ``/v1/cluster/leader``: the leader, term and members as ``node`` knows them."""
 
     leader: _MemberRef | None
@@ -46,7 +46,7 @@ class LeaderResponse(msgspec.Struct):
     members: list[_MemberRef] = []
 
 
-_decode_leader_response = msgspec.json.Decoder(LeaderResponse).decode
+_decode_leader_response = msgspec.json.Decoder(LeaderQueryResponse).decode
 
 
 class _NodeStats:
@@ -56,7 +56,9 @@ class _NodeStats:
         self.backoff = Backoff(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
         self.reads_in_flight = 0  # reads still waiting for response headers
         self.latency_s = 0.0  # of the last leader query
-        self.late_query: asyncio.Task[LeaderResponse | None] | None = None  # a leader query that outlived its round
+        self.late_query: asyncio.Task[LeaderQueryResponse | None] | None = (
+            None  # a leader query that outlived its round
+        )
 
 
 class NodeDirectory:
@@ -231,12 +233,14 @@ class NodeDirectory:
         self._leader, self._leader_term = self._add_node(url), term
         return self._leader
 
-    async def _query_leader(self, url: str) -> LeaderResponse | None:
+    async def _query_leader(self, url: str) -> LeaderQueryResponse | None:
         """Query one node for the leader. A slow query continues in the background: it establishes the connection to a
         distant node, and measures how long to wait for that node next time."""
         node, query = self._nodes[url], asyncio.create_task(self._fetch_leader_response(url))
         try:
-            await asyncio.wait([query], timeout=self.adaptive_timeout.adjusted_s(limits.PROBE_S_MAX) + node.latency_s)
+            await asyncio.wait(
+                [query], timeout=self.adaptive_timeout.load_adjusted_timeout_s(limits.PROBE_S_MAX) + node.latency_s
+            )
         except asyncio.CancelledError:
             query.cancel()
             raise
@@ -248,7 +252,7 @@ class NodeDirectory:
             query.cancel()
         return None
 
-    async def _fetch_leader_response(self, url: str) -> LeaderResponse | None:
+    async def _fetch_leader_response(self, url: str) -> LeaderQueryResponse | None:
         started_s = time.monotonic()
         try:
             response = _decode_leader_response(

@@ -42,7 +42,7 @@ class Upstream:
         self._in_flight_max, self._permits = in_flight_max, WeightedSemaphore(in_flight_max)
         self._load_shedder = LoadShedder()
         self._session: aiohttp.ClientSession | None = None
-        self._pool, self.liveness = MultiplexedPool(), LivenessProber(self._probe)
+        self._pool, self.liveness = MultiplexedPool(), LivenessProber(self._send_liveness_probe)
         self._tls = tls
         self._system_tls_context: ssl.SSLContext | None = None
         self._logged_tls_errors: dict[str, str] = {}  # node → the last logged reason for rejecting its certificate
@@ -78,7 +78,7 @@ class Upstream:
             await self._session.close()
 
     @asynccontextmanager
-    async def permit(self, timeout_s: float) -> AsyncIterator[None]:
+    async def request_permit(self, timeout_s: float) -> AsyncIterator[None]:
         """Hold a permit, which limits concurrency, for an ``exchange`` until the response starts. Raises Overloaded if
         none is, or would be, free in time. The wait for a permit must not count as silence of the node."""
         if not self._permits.try_acquire(1):
@@ -128,10 +128,10 @@ class Upstream:
         assert has_permit, "fast_path_connection has found a free permit"
         return number
 
-    def release_fast_permit(self) -> None:
+    def release_fast_path_permit(self) -> None:
         self._permits.release(1)
 
-    async def exchange(
+    async def send_prefer_multiplexed(
         self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",
         on_connected: Callable[[], None] | None = None, pending: asyncio.Future[FramedResponse] | None = None,
     ) -> NodeResponse:  # fmt: skip
@@ -149,14 +149,14 @@ class Upstream:
     ) -> aiohttp.ClientResponse:  # fmt: skip
         """Send a request and return as soon as the response headers arrive. ``on_connected`` is called before the first
         byte is sent. Raises ATTEMPT_ERRORS."""
-        with self._logging_tls_errors(node):
+        with self._log_tls_errors(node):
             return await self._ensure_session().request(
                 method, URL(node + target, encoded=True), headers=headers, data=body, expect100=expect,
                 allow_redirects=False, ssl=self._tls_context(node), trace_request_ctx=on_connected,
             )  # fmt: skip
 
     @contextmanager
-    def _logging_tls_errors(self, node: str) -> Iterator[None]:
+    def _log_tls_errors(self, node: str) -> Iterator[None]:
         """Log once that a node's certificate was rejected. Unreachable nodes are not logged."""
         try:
             yield
@@ -171,9 +171,9 @@ class Upstream:
             raise
         self._logged_tls_errors.pop(node, None)
 
-    async def _probe(self, node: str) -> NodeResponse:
+    async def _send_liveness_probe(self, node: str) -> NodeResponse:
         """Send a liveness probe, over the multiplexed connection if there is one, so that the probe tests it too."""
-        return await self.exchange(node, "GET", PROBE_TARGET, CIMultiDict())
+        return await self.send_prefer_multiplexed(node, "GET", PROBE_TARGET, CIMultiDict())
 
     async def get_small_body(self, node: str, target: str, *, timeout_s: float) -> bytes:
         """GET a small body without a ``permit``, because a silent node may hold all of them. Raises ATTEMPT_ERRORS,
@@ -213,11 +213,11 @@ def forward_headers(request: Request, *, timeout_s: float, requires_auth: bool) 
     out = CIMultiDict(
         (name, _replace_invalid_utf8(value)) for name, value in headers.items() if name.lower() not in dropped
     )
-    out.update(hop_headers(request.client, request.hop_count(), timeout_s=timeout_s, requires_auth=requires_auth))
+    out.update(next_hop_headers(request.client, request.hop_count(), timeout_s=timeout_s, requires_auth=requires_auth))
     return out
 
 
-def hop_headers(client: ClientInfo, hops: int, *, timeout_s: float, requires_auth: bool) -> dict[str, str]:
+def next_hop_headers(client: ClientInfo, hops: int, *, timeout_s: float, requires_auth: bool) -> dict[str, str]:
     """Return raftfs's headers for the next hop of a request that has passed through ``hops`` forwarders."""
     out = {header_names.FORWARDED: str(hops + 1), header_names.CLIENT: client.address}
     if client.folder:

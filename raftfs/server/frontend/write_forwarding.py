@@ -171,7 +171,7 @@ class ForwardedWrite:
 
     async def _try_locally(self, local: LocalWriter) -> Response | None:
         try:
-            return self._hide_own_retries(await local.run())
+            return self._strip_replayed_header(await local.run())
         except errors.RaftfsError as error:
             self._handle_local_error(error)
             return None
@@ -199,15 +199,17 @@ class ForwardedWrite:
         expired = False
         try:
             skip_permit = self._data is None or self._pending is not None
-            async with contextlib.nullcontext() if skip_permit else self._upstream.permit(self._wait_timeout_s()):
-                with self._replication_heartbeat(leader):
+            async with (
+                contextlib.nullcontext() if skip_permit else self._upstream.request_permit(self._wait_timeout_s())
+            ):
+                with self._replication_deadline_extender(leader):
                     raw_response = await self._wait_for_response(leader, self._send(leader))
             response = await buffer_response(self._request, raw_response)
         except errors.Overloaded as error:
             self._handle_local_error(error)
             return None
         except _NoResponse as error:
-            attempt, reason, expired = self._classify_lost_attempt(), str(error), error.expired
+            attempt, reason, expired = self._classify_missing_response(), str(error), error.expired
         except CONNECT_ERRORS as error:
             self._directory.note_failure(leader)
             attempt, reason = classify_no_response(connected=False, sent=False), f"{leader} cannot be reached: {error}"
@@ -215,7 +217,7 @@ class ForwardedWrite:
             if self._request.body.read_error is None:
                 self._directory.note_failure(leader)
             attempt, reason = (
-                self._classify_lost_attempt(),
+                self._classify_missing_response(),
                 f"the connection to {leader} was lost: {str(error) or type(error).__name__}",
             )
         else:
@@ -226,7 +228,7 @@ class ForwardedWrite:
         self._should_retry(attempt, reason, expired=expired)
         return None
 
-    def _replication_heartbeat(self, leader: str) -> contextlib.AbstractContextManager[None]:
+    def _replication_deadline_extender(self, leader: str) -> contextlib.AbstractContextManager[None]:
         """Return a context that extends the write's deadline while the leader is replicating chunks."""
         request = self._request
         if self._data is not None and len(self._data) <= limits.INLINE_BYTES_MAX and request.route != "compose":
@@ -242,7 +244,7 @@ class ForwardedWrite:
             lambda _: None, on_transfer=on_transfer, moved_s=lambda: self._last_sent_s + limits.SLOW_S,
         )  # fmt: skip
 
-    def _classify_lost_attempt(self) -> AttemptResult:
+    def _classify_missing_response(self) -> AttemptResult:
         # A leader detects an incomplete body and commits none of it.
         sent = self._data is not None or self._request.body.is_complete
         return classify_no_response(connected=self._data is None or self._was_connected, sent=sent)
@@ -266,9 +268,9 @@ class ForwardedWrite:
         if self._should_retry(attempt, reason or f"{leader} responded with {response.status}", expired=expired):
             return None
         self._request.relayed = True
-        return self._hide_own_retries(response)
+        return self._strip_replayed_header(response)
 
-    def _hide_own_retries(self, response: Response) -> Response:
+    def _strip_replayed_header(self, response: Response) -> Response:
         if not self._has_client_key:
             response.headers.popall(header_names.REPLAYED, None)  # the client sent the write only once
         return response
@@ -277,7 +279,11 @@ class ForwardedWrite:
         """Wait for the leader's response. Whenever the request stalls, query the other nodes for a leader change.
         Raises ATTEMPT_ERRORS and _NoResponse."""
         task = asyncio.ensure_future(sending)
-        loop, body, adapt = asyncio.get_running_loop(), self._request.body, self._directory.adaptive_timeout.adjusted_s
+        loop, body, adapt = (
+            asyncio.get_running_loop(),
+            self._request.body,
+            self._directory.adaptive_timeout.load_adjusted_timeout_s,
+        )
         given_bytes, moved_s, complete_s, delay_s = body.delivered_bytes, loop.time(), None, adapt(limits.SLOW_S)
         if self._pending is not None:
             delay_s = max(limits.RETRY_PAUSE_S_MIN, self._pending.sent_s + delay_s - moved_s)
@@ -341,7 +347,7 @@ class ForwardedWrite:
         if self._data is not None:
             pending, self._pending = self._pending, None
             self._was_connected = pending is not None
-            return await self._upstream.exchange(
+            return await self._upstream.send_prefer_multiplexed(
                 leader, request.method, request.target, headers, self._data, self._on_connected,
                 None if pending is None else pending.response,
             )  # fmt: skip

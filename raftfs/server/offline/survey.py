@@ -87,7 +87,7 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
     """The concatenated digest prefixes of all local chunks; empty unless there is a placement table."""
 
     @property
-    def log_rank(self) -> tuple[int, int]:
+    def last_term_and_index(self) -> tuple[int, int]:
         """The last term and index, the key by which voters compare logs."""
         return self.last_term, self.last_index
 
@@ -127,7 +127,7 @@ def take_survey(
     with closing(Journal(data_dir / "journal", commit_floor=applied)) as journal:
         index, configuration = newest_configuration(data_dir, journal)
         own_member, open_entries = configuration.get(identity.id), range(applied + 1, journal.last_index + 1)
-        with _state_after(data_dir, journal, open_entries) as (reader, changes):
+        with _preview_state_after_entries(data_dir, journal, open_entries) as (reader, changes):
             missing = missing_chunks(reader, data_dir / "chunks", read_chunks)
             for other in others:
                 held = _split_prefixes(other.held_chunks)
@@ -147,7 +147,7 @@ def take_survey(
             first_index=journal.first_index,
             last_index=journal.last_index,
             last_term=journal.last_term,
-            term_runs=journal.term_runs,
+            term_runs=journal.term_start_indexes,
             applied_index=applied,
             applied_term=applied_term,
             revision=revision,
@@ -158,9 +158,9 @@ def take_survey(
             chunks_read=read_chunks,
             missing_chunks=len(missing),
             missing_bytes=sum(missing.values()),
-            lost_files=_lost_of_kind(uses, "file"),
-            lost_versions=_lost_of_kind(uses, "version"),
-            lost_uploads=_lost_of_kind(uses, "upload"),
+            lost_files=_lost_files_of_kind(uses, "file"),
+            lost_versions=_lost_files_of_kind(uses, "version"),
+            lost_uploads=_lost_files_of_kind(uses, "upload"),
             held_chunks=_digest_prefixes(data_dir / "chunks") if is_placed else b"",
         )
 
@@ -178,7 +178,7 @@ def newest_configuration(data_dir: Path, journal: Journal) -> tuple[int, Configu
 
 
 @contextmanager
-def _state_after(
+def _preview_state_after_entries(
     data_dir: Path, journal: Journal, indices: Sequence[int]
 ) -> Iterator[tuple[Reader, list[UnappliedChange]]]:
     """Yield a reader of the state with these entries applied, and their changes. The node's state is not modified."""
@@ -289,7 +289,7 @@ def _uses_of_corrupt_contents(reader: Reader) -> list[ChunkUse]:
     return sorted(use._replace(chunks=0, chunk_bytes=lengths[content]) for content in uses for use in uses[content])
 
 
-def _lost_of_kind(uses: list[ChunkUse], kind: str) -> list[Lost]:
+def _lost_files_of_kind(uses: list[ChunkUse], kind: str) -> list[Lost]:
     return [Lost(h.path, h.size, h.revision, h.chunks, h.chunk_bytes) for h in uses if h.kind == kind]
 
 
@@ -317,7 +317,7 @@ def choose(surveys: Sequence[Survey]) -> Survey:
                 "each survey (the output of `raftfs recover --dry-run --json`) must come from a different node"
             )
     eligible = [survey for survey in surveys if all(map(survey.has_commits_of, surveys))]
-    best = max(eligible, key=lambda survey: (survey.log_rank, -survey.missing_bytes))
+    best = max(eligible, key=lambda survey: (survey.last_term_and_index, -survey.missing_bytes))
     voter_uuids = {member.uuid for member in best.members if member.voter}
     surviving_voters = [survey.id for survey in surveys if survey.uuid in voter_uuids]
     if len(surveys) > 1 and len(surviving_voters) > len(best.voters) // 2:

@@ -185,7 +185,7 @@ class AccessControl:
     async def authenticate(self, *, digest: bytes | None = None, name: str | None = None, timeout_s: float) -> Caller:
         """Return the caller for the SHA-256 digest of a token, or for the name of a certificate. Raise Unauthorized, or
         Unavailable if the token is unknown here and no quorum can confirm that it was not just created."""
-        found = await self._find_with_barrier(
+        found = await self._find_or_retry_after_barrier(
             lambda: self._find_valid_token(digest, name), timeout_s, "your token or certificate"
         )
         if found is None:
@@ -201,7 +201,7 @@ class AccessControl:
     async def find_share_link(self, digest: bytes, timeout_s: float) -> Share | None:
         """Return the valid share whose link secret has this SHA-256 digest, or None. Raise Unavailable if the share is
         unknown here and no quorum can confirm that it was not just created."""
-        return await self._find_with_barrier(
+        return await self._find_or_retry_after_barrier(
             lambda: self._share_if_valid(self._reader.share(digest=digest)), timeout_s, "this share link"
         )
 
@@ -249,7 +249,7 @@ class AccessControl:
         await self._consensus.barrier(timeout_s=timeout_s)
         self.check_credentials(self._reader)
 
-    async def _find_with_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
+    async def _find_or_retry_after_barrier(self, find: Callable[[], T | None], timeout_s: float, what: str) -> T | None:
         """Return the result of ``find``. If it is None, apply all committed entries and try once more. Raise
         Unavailable, with ``what`` in the message, if the read barrier fails."""
         if (found := find()) is not None:
@@ -358,7 +358,7 @@ class AccessControl:
                     yield "reader", condition.path
                 for operation in command.operations:
                     yield from self._required_permissions(operation)
-            case commands.SnapshotCreate() | commands.SnapshotDelete() if self._is_backup_hold(command):
+            case commands.SnapshotCreate() | commands.SnapshotDelete() if self._targets_backup_snapshot(command):
                 yield "reader", paths.ROOT
             case commands.ReportLag():
                 yield "reader", paths.ROOT
@@ -393,7 +393,7 @@ class AccessControl:
         for role, path in _permissions_to_grant([] if found is None else found.grants):
             yield role, path, "at every path that the token has access to"
 
-    def _is_backup_hold(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
+    def _targets_backup_snapshot(self, command: commands.SnapshotCreate | commands.SnapshotDelete) -> bool:
         """Return True if the command creates or deletes a backup's temporary snapshot, which any reader of the whole
         tree may do. Such a snapshot has a reserved name and lasts at most HOLD_S_MAX. A longer-lived snapshot with such
         a name was created by an administrator, and only an administrator may change it."""
@@ -433,7 +433,7 @@ class AccessControl:
 
     def _reject_if_standby(self, path: str, advice: str = "") -> None:
         """Raise Forbidden if the path is read-only because this cluster is a standby for it."""
-        if not self._reader.is_read_only():
+        if not self._reader.are_standby_paths_read_only():
             return
         if (stored := self._reader.standby_marker()) and (reason := read_only_reason(stored.marker, path)):
             raise Forbidden(reason + advice, outcome="not_applied")

@@ -1,7 +1,7 @@
 """Revision holds: protect the revisions that slow reads on this node still need from pruning.
 
 A hold exists only in memory, so a read writes nothing and works on any member. The leader collects the holds of all
-members before it prunes (``HoldPublisher``).
+members before it prunes (``RevisionHoldPublisher``).
 """
 
 from __future__ import annotations

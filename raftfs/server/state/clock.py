@@ -30,21 +30,21 @@ _TIMESTAMP_COLUMNS: Final = {  # by table
 _EXPIRING_TABLES: Final = ("snapshot", "token", "share")  # their rows expire a fixed time after their creation
 
 
-class NearestChanges(NamedTuple):
+class NearestChangeTimes(NamedTuple):
     """The times in ms of the last file change or deletion up to a given time, and of the first after it; 0 if none."""
 
     last: int
     next: int
 
 
-def find_nearest_changes(db: sqlite3.Connection, time_ms: int) -> NearestChanges:
+def find_nearest_change_times(db: sqlite3.Connection, time_ms: int) -> NearestChangeTimes:
     """Return the times of the file changes just before and after ``time_ms``. Scans all files."""
     found = db.execute(
         "SELECT max(CASE WHEN date <= :at THEN date END), min(CASE WHEN date > :at THEN date END) FROM"
         " (SELECT modified_ms AS date FROM version UNION ALL SELECT ended_ms FROM dirent_past)",
         {"at": time_ms},
     ).fetchone()
-    return NearestChanges(found[0] or 0, found[1] or 0)
+    return NearestChangeTimes(found[0] or 0, found[1] or 0)
 
 
 class ClockCorrection:

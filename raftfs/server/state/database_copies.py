@@ -9,7 +9,7 @@ from pathlib import Path
 
 from raftfs.errors import CorruptData
 from raftfs.server.state.reader import Reader
-from raftfs.server.state.storage.packs import PACKS_SINCE, CorruptContent, PackReader, missing_location
+from raftfs.server.state.storage.packs import PACKS_SINCE, CorruptContent, PackReader, missing_content_location
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, read_wal_state
 from raftfs.server.state.storage.schema import (
     SQLITE_ERRORS,
@@ -75,7 +75,7 @@ def _inline_packed_contents(copy: Path, packs: PackReader) -> bool:
                     yield content, packs.read(content, stored)
                 except CorruptContent:
                     is_complete = False
-                    yield content, missing_location(stored)
+                    yield content, missing_content_location(stored)
 
         db.executemany("INSERT INTO content VALUES (?, ?)", inlined_rows())
         db.execute("DROP TABLE placed")

@@ -175,7 +175,7 @@ def required_format(command: Command) -> int:
     """Return the oldest format that supports ``command`` and each of its fields that has a non-default value. An older
     release would ignore such a field and act as if it had the default."""
     needed = COMMANDS_SINCE.get(type(command), 1)
-    for name, default, version in _added_fields(type(command)):
+    for name, default, version in _fields_added_in_later_formats(type(command)):
         if getattr(command, name) != default:
             needed = max(needed, version)
     if isinstance(command, Transaction):
@@ -188,7 +188,7 @@ def required_format(command: Command) -> int:
 
 
 @cache
-def _added_fields(kind: type[Command]) -> list[tuple[str, Any, int]]:
+def _fields_added_in_later_formats(kind: type[Command]) -> list[tuple[str, Any, int]]:
     """Return (name, default, first format) for each field that was added to a command later."""
     added = FIELDS_SINCE.get(kind, {})
     return [

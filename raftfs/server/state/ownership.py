@@ -70,10 +70,12 @@ class OwnershipGuard:
     def wrap_handlers(self, handlers: Mapping[type, CommandHandler]) -> dict[type, CommandHandler]:
         """Return the command handlers, wrapped in ownership checks where needed."""
         guards: dict[type, Callable[[Any, CommandHandler], Result]] = {
-            LeaseAcquire: self._acquire_lease, LeaseRenew: self._change_lease, LeaseRelease: self._change_lease,
-            LockSet: self._set_lock, Delegate: self._delegate, ReturnDelegation: self._return_delegation,
-            ShareCreate: self._create_share, TokenCreate: self._create_token, TokenRevoke: self._revoke_token,
-            SetQuota: self._set_quota, SnapshotCreate: self._change_snapshot, SnapshotDelete: self._change_snapshot,
+            LeaseAcquire: self._guard_lease_acquire, LeaseRenew: self._guard_lease_change,
+            LeaseRelease: self._guard_lease_change, LockSet: self._guard_lock_set, Delegate: self._guard_delegate,
+            ReturnDelegation: self._guard_delegation_return, ShareCreate: self._guard_share_create,
+            TokenCreate: self._guard_token_create, TokenRevoke: self._guard_token_revoke,
+            SetQuota: self._guard_quota_set, SnapshotCreate: self._guard_snapshot_change,
+            SnapshotDelete: self._guard_snapshot_change,
         }  # fmt: skip
         return {
             **handlers,
@@ -87,7 +89,7 @@ class OwnershipGuard:
 
     # Leases and locks
 
-    def _acquire_lease(self, command: LeaseAcquire, handler: CommandHandler) -> Result:
+    def _guard_lease_acquire(self, command: LeaseAcquire, handler: CommandHandler) -> Result:
         if self._is_fair_share_enforced() and find_lease(self._db, command.name, self._meta.clock_ms) is None:
             self._check_fair_share("lease", self._meta.rules.leases_max)
         result = handler(command)
@@ -95,7 +97,7 @@ class OwnershipGuard:
         self._record_owner("lease", result.lease.token)
         return result
 
-    def _change_lease(self, command: LeaseRenew | LeaseRelease, handler: CommandHandler) -> Result:
+    def _guard_lease_change(self, command: LeaseRenew | LeaseRelease, handler: CommandHandler) -> Result:
         """Renew or release a lease if the caller may change its locks, which end with it. A renewal is checked too,
         because it can shorten the lease."""
         found = find_lease(self._db, command.name, self._meta.clock_ms)
@@ -103,7 +105,7 @@ class OwnershipGuard:
             self._check_lock_access(found.token)
         return handler(command)
 
-    def _set_lock(self, command: LockSet, handler: CommandHandler) -> Result:
+    def _guard_lock_set(self, command: LockSet, handler: CommandHandler) -> Result:
         self._check_file_lock_access(command)
         for number in (command.owner, command.start, command.stop):
             check_range("owner, start or stop of a lock", number, 0, INTEGER_MAX)
@@ -111,13 +113,13 @@ class OwnershipGuard:
             self._check_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
-    def _delegate(self, command: Delegate, handler: CommandHandler) -> Result:
+    def _guard_delegate(self, command: Delegate, handler: CommandHandler) -> Result:
         self._check_file_lock_access(command)
         if self._is_fair_share_enforced():
             self._check_fair_share("lock", self._meta.rules.leases_max, command.lease.token)
         return handler(command)
 
-    def _return_delegation(self, command: ReturnDelegation, handler: CommandHandler) -> Result:
+    def _guard_delegation_return(self, command: ReturnDelegation, handler: CommandHandler) -> Result:
         """Apply the command if the caller may change the file's locks. The client has already granted these locks, so
         they may exceed its fair share by a quarter of the limit."""
         self._check_file_lock_access(command)
@@ -166,7 +168,7 @@ class OwnershipGuard:
 
     # Shares, tokens, quotas and snapshots
 
-    def _create_share(self, command: ShareCreate, handler: CommandHandler) -> Result:
+    def _guard_share_create(self, command: ShareCreate, handler: CommandHandler) -> Result:
         """Create a share within the caller's fair share of the limit, and record its owner. The fair share also applies
         to administrators, but not if access control is off, in which case the command names no creator."""
         if (self._meta.token or command.creator) and find_share(self._db, name=command.name) is None:
@@ -176,7 +178,7 @@ class OwnershipGuard:
             self._record_owner("share", share.id)
         return result
 
-    def _create_token(self, command: TokenCreate, handler: CommandHandler) -> Result:
+    def _guard_token_create(self, command: TokenCreate, handler: CommandHandler) -> Result:
         is_limited = self._is_fair_share_enforced()
         if is_limited and find_token(self._db, name=command.name) is None:
             self._check_fair_share("token", self._meta.rules.tokens_max)
@@ -185,7 +187,7 @@ class OwnershipGuard:
             self._record_owner("token", token.id)
         return result
 
-    def _revoke_token(self, command: TokenRevoke, handler: CommandHandler) -> Result:
+    def _guard_token_revoke(self, command: TokenRevoke, handler: CommandHandler) -> Result:
         """Revoke a token, rechecking permissions: its name may have passed to another token since the leader's
         check."""
         if (found := find_token(self._db, name=command.name)) is not None:
@@ -194,7 +196,7 @@ class OwnershipGuard:
                 raise Rejected(Code.FORBIDDEN, "revoking a token requires the admin role for all of its paths")
         return handler(command)
 
-    def _set_quota(self, command: SetQuota, handler: CommandHandler) -> Result:
+    def _guard_quota_set(self, command: SetQuota, handler: CommandHandler) -> Result:
         found = namespace.find(self._db, command.path)
         if found is None or (command.files, command.bytes) == (None, None):
             return handler(command)
@@ -206,7 +208,7 @@ class OwnershipGuard:
             self._record_owner("quota", found.inode)
         return result
 
-    def _change_snapshot(self, command: SnapshotCreate | SnapshotDelete, handler: CommandHandler) -> Result:
+    def _guard_snapshot_change(self, command: SnapshotCreate | SnapshotDelete, handler: CommandHandler) -> Result:
         """Create or delete a snapshot, and record the owner of a new one. An administrator may change any snapshot. A
         reader of the whole tree, whose snapshots protect backups, may not change those of other tokens."""
         if self._is_fair_share_enforced():
@@ -231,12 +233,12 @@ class OwnershipGuard:
         row = self._db.execute("SELECT token FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
-    def _account_of(self, kind: str, key: int) -> int | None:
+    def _owning_account(self, kind: str, key: int) -> int | None:
         row = self._db.execute("SELECT account FROM owner WHERE kind = ? AND key = ?", (kind, key)).fetchone()
         return None if row is None else int(row[0])
 
     def _caller_account(self) -> int:
-        return self._account_of("token", self._meta.token) or self._meta.token
+        return self._owning_account("token", self._meta.token) or self._meta.token
 
     def _record_owner(self, kind: str, key: int | str) -> None:
         """Record that the caller owns a new object, and delete the stale owner rows of this kind."""
@@ -255,7 +257,7 @@ class OwnershipGuard:
         keys, owned, account = (
             (_LIVE_KEYS_SQL[kind], kind, self._caller_account())
             if lease is None
-            else (_LIVE_LOCKS_SQL, "lease", self._account_of("lease", lease))
+            else (_LIVE_LOCKS_SQL, "lease", self._owning_account("lease", lease))
         )
         total, held = self._db.execute(
             f"SELECT count(*), count(*) FILTER (WHERE account IS :account) FROM ({keys}) AS live"

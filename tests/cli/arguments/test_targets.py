@@ -47,7 +47,7 @@ def test_last_of_several_arguments_is_the_target(
 def test_trailing_slash_or_several_sources_imply_a_directory_target(
     sources: list[str], target: str, into: bool
 ) -> None:
-    assert targets.implies_directory(sources, target) is into
+    assert targets.target_must_be_directory(sources, target) is into
 
 
 def test_file_takes_the_target_name_or_is_placed_inside_the_target(here: Path) -> None:

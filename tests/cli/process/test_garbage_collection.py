@@ -4,7 +4,7 @@ import asyncio
 import gc
 import weakref
 
-from raftfs_cli.process.serving import collect_periodically
+from raftfs_cli.process.serving import collect_garbage_periodically
 
 
 class FailedRequest:
@@ -17,7 +17,7 @@ async def test_periodic_collection_frees_a_cycle_in_the_oldest_generation():
     gc.collect()
     weakref.finalize(request, asyncio.get_running_loop().call_soon_threadsafe, freed.set)
     del request
-    collecting = asyncio.create_task(collect_periodically(0.01))
+    collecting = asyncio.create_task(collect_garbage_periodically(0.01))
     try:
         await asyncio.wait_for(freed.wait(), 30)
     finally:

@@ -138,10 +138,10 @@ def test_queue_time_does_not_count_against_a_transfer_deadline() -> None:
     fixed = CallDeadline(total_s=5, idle_s=30, now_s=100)
     fixed.exclude_queue_time(4)
     assert fixed.left_s(104) == 1
-    assert fixed.queue_deadline_s(104) == 105
+    assert fixed.connection_wait_deadline_s(104) == 105
     transfer = CallDeadline(total_s=None, idle_s=30, now_s=100)
-    assert transfer.queue_deadline_s(90) == 130
-    assert transfer.queue_deadline_s(120) == 150
+    assert transfer.connection_wait_deadline_s(90) == 130
+    assert transfer.connection_wait_deadline_s(120) == 150
     transfer.exclude_queue_time(20)
     assert transfer.left_s(120) == 30
 

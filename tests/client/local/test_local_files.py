@@ -19,7 +19,7 @@ import pytest
 from raftfs import AsyncClient, Client, errors
 from raftfs.client.http.body import PathBody, make_body, open_local_body
 from raftfs.client.http.upload_records import find_or_create_upload
-from raftfs.client.local.files import TargetOpener
+from raftfs.client.local.files import DownloadTargetOpener
 from raftfs.client.progress import Progress
 from raftfs.limits import CLIENT_BLOCK_BYTES
 from tests.support.repository import ROOT
@@ -293,7 +293,7 @@ def test_download_overwrites_a_bind_mounted_file(
 def test_discarded_target_opener_leaves_no_temporary_file(tmp_path: Path) -> None:
     """The order must not matter: a worker thread may open the file just after the download is cancelled."""
     for before in (True, False):
-        opener = TargetOpener(tmp_path / "f")
+        opener = DownloadTargetOpener(tmp_path / "f")
         if before:
             opener.discard()
         opener.open_target()

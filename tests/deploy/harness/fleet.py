@@ -19,12 +19,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceScope, RunReservation, clean_up, run_cmd
+from raftfs.fault_injection.nemesis.machine import CannotRun, ResourceNaming, RunIdReservation, clean_up, run_cmd
 from raftfs.fault_injection.nemesis.network import HUB, NamespaceNetwork
 from tests.deploy.harness import interpreter
 from tests.deploy.harness.base_system import ADMINISTRATOR, CACHE, ensure_rootfs
 
-TOOL: Final = ResourceScope(CACHE / "runs", "rfd")
+TOOL: Final = ResourceNaming(CACHE / "runs", "rfd")
 PACKAGE_BY_PROGRAM: Final = {
     "debootstrap": "debootstrap",
     "ip": "iproute2",
@@ -116,14 +116,14 @@ class FleetMachine:
         if is_new:
             self._provision()
         # The namespace outlives the machine, but the machine's firewall rules must not.
-        run_cmd(*self._fleet.network.inside(self.name), "nft", "flush", "ruleset")
-        self._fleet.network.set_plugged_in(self.name, on=True)
+        run_cmd(*self._fleet.network.netns_exec_prefix(self.name), "nft", "flush", "ruleset")
+        self._fleet.network.set_link_up(self.name, on=True)
         self._nspawn = self._start()
 
     def cut_power(self) -> None:
         """Simulate a power failure, which also disconnects the network."""
         assert self._nspawn is not None
-        self._fleet.network.set_plugged_in(self.name, on=False)
+        self._fleet.network.set_link_up(self.name, on=False)
         for pid in (*_child_pids(self._nspawn.pid), self._nspawn.pid):
             with suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
@@ -214,7 +214,7 @@ class Fleet:
     def __init__(self, names: Sequence[str]) -> None:
         check_host()
         self.rootfs = ensure_rootfs()
-        self._claim = RunReservation(TOOL)
+        self._claim = RunIdReservation(TOOL)
         self.run, self.folder = self._claim.run_id, self._claim.directory
         try:
             self.network = NamespaceNetwork(self.run, names, TOOL)
@@ -241,7 +241,7 @@ class Fleet:
     @property
     def hub_prefix(self) -> list[str]:
         """The prefix that makes a command run in the hub's network namespace."""
-        return self.network.inside(HUB)
+        return self.network.netns_exec_prefix(HUB)
 
     def ssh(self, name: str) -> list[str]:
         return [*self.hub_prefix, "ssh", "-F", str(self.ssh_config), name]
@@ -277,7 +277,7 @@ class Fleet:
         interfaces = [(HUB, "bridge0", f"{_SUBNET}.1")]
         interfaces += [(name, "eth0", machine.address) for name, machine in self.machines.items()]
         for host, device, address in interfaces:
-            run_cmd(*self.network.inside(host), "ip", "address", "add", f"{address}/24", "dev", device)
+            run_cmd(*self.network.netns_exec_prefix(host), "ip", "address", "add", f"{address}/24", "dev", device)
 
     def _write_ssh_config(self) -> None:
         known = self.folder / "known_hosts"

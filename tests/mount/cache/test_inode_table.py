@@ -12,15 +12,15 @@ from raftfs.mount.cache.inodes import Inode
 from raftfs.mount.cache.replies import Owner, file_times
 from raftfs.mount.cache.validation import CacheValidator
 from raftfs.mount.cache.view import CachedView
-from raftfs.mount.store_client import MountClient, ObservedEntry
+from raftfs.mount.store_client import EntryAtRevision, MountClient
 
 
-def observed_entry(path: str, revision: int, inode: int) -> ObservedEntry:
+def observed_entry(path: str, revision: int, inode: int) -> EntryAtRevision:
     entry = Entry(
         path=path, name=path.rpartition("/")[2], type="file" if inode else "directory", size=0, revision=revision,
         created_ms=0, modified_ms=0, inode=inode,
     )  # fmt: skip
-    return ObservedEntry(entry, revision)
+    return EntryAtRevision(entry, revision)
 
 
 def test_root_directory_timestamps_are_not_the_epoch() -> None:
@@ -54,7 +54,7 @@ def test_least_recently_used_inodes_are_spilled_and_restored() -> None:
     tree, numbers = InodeTable("/", observed_entry("/", 1, 0)), []
     for inode in range(1, 12_001):
         node = tree.get_or_add(tree.root, f"{inode}", observed_entry(f"/{inode}", 1, inode))
-        tree.add_lookup(node)
+        tree.increment_lookup_count(node)
         node.ref_count = inode == 1
         numbers.append(node.node_id)
         while tree.over_limit.is_set():

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from raftfs.client import Held
-from raftfs.mount.content.dirty_extents import BufferedExtent, DirtyExtents, StoredExtent, ZeroExtent
+from raftfs.mount.content.dirty_extents import BufferedExtent, DirtyExtents, UnchangedExtent, ZeroExtent
 
 SIZE_MAX: Final = 40
 offsets = some.integers(0, SIZE_MAX)
@@ -27,7 +27,7 @@ steps = some.lists(
 
 def read_overlaid(dirty: DirtyExtents, version: bytes) -> bytes:
     """Return the file as programs would read it."""
-    data, extents = bytearray(), list(dirty.overlay(len(version)))
+    data, extents = bytearray(), list(dirty.extents_in_range(len(version)))
     for extent in extents:
         assert extent.start == len(data), extents
         if isinstance(extent, BufferedExtent):
@@ -49,7 +49,7 @@ def apply_to_extents(dirty: DirtyExtents, stored: int, steps: list[tuple]) -> No
         if how == "append":
             dirty.appended += arguments[0]
             continue
-        dirty.pin_appended(stored)
+        dirty.convert_appends_to_writes(stored)
         if how == "write":
             dirty.write(*arguments)
         elif how == "clear":
@@ -125,7 +125,7 @@ def test_extents_are_rebased_onto_a_remote_append(steps: list[tuple], expected: 
 def test_uploaded_extent_frees_its_memory_and_is_dropped_once_stored() -> None:
     dirty = DirtyExtents()
     dirty.write(0, b"12345678")
-    (extent,) = dirty.overlay(0)
+    (extent,) = dirty.extents_in_range(0)
     assert isinstance(extent, BufferedExtent)
     dirty.mark_uploaded(extent, Held("upload"))
     assert dirty.buffered_bytes == 0
@@ -133,7 +133,7 @@ def test_uploaded_extent_frees_its_memory_and_is_dropped_once_stored() -> None:
     assert not dirty.has_remote_data(8, 9)
     dirty.write(8, b"9")
     dirty.drop_remote_extents()  # the stored version now has their data
-    assert [(type(extent), extent.start, extent.stop) for extent in dirty.overlay(8)] == [
-        (StoredExtent, 0, 8),
+    assert [(type(extent), extent.start, extent.stop) for extent in dirty.extents_in_range(8)] == [
+        (UnchangedExtent, 0, 8),
         (BufferedExtent, 8, 9),
     ]

@@ -49,9 +49,9 @@ def test_unknown_checksum_algorithm_is_rejected() -> None:
 
 
 def test_part_checksums_are_dropped_when_metadata_would_be_too_large() -> None:
-    parts = [(1, attributes.build_sums(b"", ("crc32", bytes(4))))] * 300
-    stored = attributes.parts_metadata(parts, "upload")
-    tags = attributes.tags_metadata({str(number): "x" * 256 for number in range(10)})
-    assert attributes.fit_size_limit(stored, tags) == tags
-    changes = attributes.fit_size_limit(stored, {**tags, "a": "x" * 4000})
+    parts = [(1, attributes.build_checksums(b"", ("crc32", bytes(4))))] * 300
+    stored = attributes.parts_to_metadata(parts, "upload")
+    tags = attributes.tags_to_metadata({str(number): "x" * 256 for number in range(10)})
+    assert attributes.drop_part_checksums_if_too_big(stored, tags) == tags
+    changes = attributes.drop_part_checksums_if_too_big(stored, {**tags, "a": "x" * 4000})
     assert [key for key, value in changes.items() if value is None] == ["s3:partsums"]

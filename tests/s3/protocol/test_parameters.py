@@ -234,11 +234,11 @@ def test_headers_in_a_presigned_url_are_restored_and_checked() -> None:
     query: Any = "x-amz-checksum-crc32=AAAAAA%3D%3D&x-amz-sdk-checksum-algorithm=CRC32&x-amz-meta-a=b&X-Amz-Signature=c"
     sent = request("PutObject", query=query)
     del sent.headers["Authorization"]
-    sent.restore_headers()
+    sent.copy_headers_from_query()
     assert find_operation(sent).name == "PutObject"
     assert [name for name in sent.headers if name.startswith("x-amz")] == ["x-amz-meta-a"]
     sent = request("PutObject", query="x-amz-checksum-crc32=AAAAAQ%3D%3D&x-amz-server-side-encryption=AES256")
     del sent.headers["Authorization"]
-    sent.restore_headers()
+    sent.copy_headers_from_query()
     assert sent.headers["x-amz-checksum-crc32"] == "AAAAAQ=="
     assert "x-amz-server-side-encryption" in rejection_message(sent)

@@ -23,7 +23,7 @@ class _BufferingApp:
 
     async def respond(self, request: Request) -> Response:
         self.calls.append(request)
-        buffered = await request.body.try_buffer()
+        buffered = await request.body.try_buffer_whole_body()
         size = len(buffered) if buffered is not None else 0
         if buffered is None:
             async for piece in request.body:

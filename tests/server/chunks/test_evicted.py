@@ -114,11 +114,11 @@ def test_evicted_replica_is_restored_only_if_it_is_intact(store: ChunkStore, tmp
     store.evict([DIGEST], always)
     copy = evicted_path(tmp_path)
     copy.write_bytes(b"damaged")
-    assert not store.restore_set_aside(DIGEST)
+    assert not store.restore_evicted_or_quarantined(DIGEST)
     copy.write_bytes(DATA)
-    assert system_calls(lambda: store.restore_set_aside(DIGEST)) == ["rename", "fsync"]
+    assert system_calls(lambda: store.restore_evicted_or_quarantined(DIGEST)) == ["rename", "fsync"]
     assert store.get(DIGEST) == DATA
-    assert not store.restore_set_aside(DIGEST)
+    assert not store.restore_evicted_or_quarantined(DIGEST)
 
 
 def put_and_evict(store: ChunkStore, *contents: bytes) -> list[Path]:
@@ -137,7 +137,7 @@ def test_evicted_replicas_expire_after_a_day_by_their_mtime(store: ChunkStore, t
     os.utime(young, (now_s, now_s - limits.TRIMMED_S + 60))
     os.utime(future, (now_s, now_s + 10 * limits.TRIMMED_S))
     again = ChunkStore(tmp_path / "chunks")
-    assert again.evicted.expire() == 1
+    assert again.evicted.delete_expired() == 1
     assert set(again.evicted.directory.iterdir()) == {young, future}
     assert future.stat().st_mtime < now_s + 60, "its day begins when the clock is right again"
 
@@ -164,11 +164,11 @@ def test_oldest_evicted_replicas_are_deleted_when_space_is_low(tmp_path: Path) -
         os.utime(copy, (0, time.time() - age_s))
     store = ChunkStore(tmp_path / "chunks", space=space)
     assert not store.evicted.is_low_on_space
-    assert store.evicted.expire() == 0
+    assert store.evicted.delete_expired() == 0
     volume.free = 50
     space.measure()
     assert store.evicted.is_low_on_space
-    assert store.evicted.expire() == 2
+    assert store.evicted.delete_expired() == 2
     assert [copy.exists() for copy in copies] == [False, False, True]
 
 
@@ -181,5 +181,5 @@ def test_full_disk_accepts_chunks_once_expiry_frees_space_for_one(tmp_path: Path
         volume.free = free
         space.measure()
         assert store.full
-    assert store.evicted.expire() == 1
+    assert store.evicted.delete_expired() == 1
     assert store.put(DIGEST, DATA)

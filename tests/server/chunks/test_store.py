@@ -214,11 +214,11 @@ def test_quarantined_files_are_retained_while_they_may_be_the_only_replica(store
     collect(store, needed, repaired)
     left = {bytes.fromhex(file.name) for file in aside.iterdir()}
     assert left & set(digests) == {needed, last}
-    assert not store.restore_set_aside(needed)
+    assert not store.restore_evicted_or_quarantined(needed)
     (aside / needed.hex()).write_bytes(contents[0])  # as if the disk had recovered
-    assert system_calls(lambda: store.restore_set_aside(needed)) == ["rename", "fsync"]
+    assert system_calls(lambda: store.restore_evicted_or_quarantined(needed)) == ["rename", "fsync"]
     assert store.get(needed) == contents[0]
-    assert not store.restore_set_aside(forgotten)
+    assert not store.restore_evicted_or_quarantined(forgotten)
 
 
 @pytest.mark.parametrize("damage", ["flip", "truncate", "empty", "append"])

@@ -50,7 +50,7 @@ def test_wrong_leader_clock_does_not_move_the_cluster_time(others: str, wrong_ms
     leader = FakeMember(others, ahead_ms=wrong_ms, time_ms=NOW_MS - 1000)
     leader.receive_clocks(**dict.fromkeys(others, 0))
     assert leader.error_ms == 0
-    assert leader.clocks.ahead_ms() == wrong_ms
+    assert leader.clocks.local_clock_ahead_ms() == wrong_ms
     assert leader.clocks.peers_with_good_clock() == set(others)
 
 
@@ -144,12 +144,12 @@ def test_cached_time_advances_between_clock_comparisons() -> None:
 def test_cluster_time_is_not_trusted_right_after_a_clock_step() -> None:
     alone = FakeMember(time_ms=NOW_MS - 60 * DAY_MS)
     alone.clocks.time_ms()
-    assert not alone.clocks.is_trusted
+    assert not alone.clocks.is_safe_for_expiry
     alone.now_s += CLOCK_PROVED_S
-    assert alone.clocks.is_trusted
-    alone.ahead_ms = 20_000  # distrusted for as long as the step was
+    assert alone.clocks.is_safe_for_expiry
+    alone.local_clock_ahead_ms = 20_000  # distrusted for as long as the step was
     alone.clocks.time_ms()
-    assert not alone.clocks.is_trusted
+    assert not alone.clocks.is_safe_for_expiry
     alone.now_s += 20
     assert alone.clocks.is_trusted
 
@@ -171,7 +171,7 @@ def test_new_cluster_and_short_downtime_are_not_clock_steps() -> None:
     for time_ms in (0, NOW_MS - CLOCK_WRONG_MS):
         alone = FakeMember(time_ms=time_ms)
         assert alone.error_ms == 0
-        assert alone.clocks.is_trusted
+        assert alone.clocks.is_safe_for_expiry
 
 
 async def test_first_message_of_a_new_leader_carries_the_correct_time(tmp_path: Path) -> None:
@@ -179,5 +179,5 @@ async def test_first_message_of_a_new_leader_carries_the_correct_time(tmp_path: 
     async with running_members(tmp_path) as group:
         await group.propose(b"x")
         for node in group.nodes.values():
-            assert node.clocks.is_trusted
-            assert abs(node.clocks.ahead_ms()) < CLOCK_WRONG_MS
+            assert node.clocks.is_safe_for_expiry
+            assert abs(node.clocks.local_clock_ahead_ms()) < CLOCK_WRONG_MS

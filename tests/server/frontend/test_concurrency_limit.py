@@ -73,7 +73,7 @@ async def test_cancelled_request_releases_its_permit() -> None:
     upstream = Upstream(in_flight_max=1)
 
     async def hold() -> None:
-        async with upstream.permit(60):
+        async with upstream.request_permit(60):
             arrived.set()
             await asyncio.Event().wait()
 
@@ -82,11 +82,11 @@ async def test_cancelled_request_releases_its_permit() -> None:
         task = asyncio.create_task(hold())
         await asyncio.wait_for(arrived.wait(), 30)
         with pytest.raises(Overloaded):
-            async with upstream.permit(0):
+            async with upstream.request_permit(0):
                 pass
         task.cancel()
         await asyncio.gather(task, return_exceptions=True)
-        async with upstream.permit(0):  # raises Overloaded unless the permit is free
+        async with upstream.request_permit(0):  # raises Overloaded unless the permit is free
             pass
 
 

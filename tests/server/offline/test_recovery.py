@@ -150,7 +150,7 @@ def test_recovery_can_be_interrupted_at_every_step(tmp_path: Path, power: bool, 
         if not (data_dir / "recovery.json").exists() and not (data_dir / "recovered.json").exists():
             undone += 1
             with survivor(data_dir) as found:
-                assert found.survey().log_rank == (TERM, LAST), "nothing was decided, so nothing was changed"
+                assert found.survey().last_term_and_index == (TERM, LAST), "nothing was decided, so nothing was changed"
             recover(data_dir)
         RESUMERS[again](data_dir) if (data_dir / "recovery.json").exists() else None
         check_recovered(data_dir)

@@ -54,7 +54,7 @@ def test_survey_describes_an_intact_node(tmp_path: Path) -> None:
     assert [(m.id, m.peer, m.uuid, m.voter) for m in found.members] == [
         (m.id, m.peer, m.uuid, True) for m in MEMBERS.members
     ]
-    assert (found.term, found.log_rank, found.members_index) == (TERM, (TERM, 11), 2)
+    assert (found.term, found.last_term_and_index, found.members_index) == (TERM, (TERM, 11), 2)
     assert (found.applied_index, found.revision, found.revision_after) == (11, 2, 2)
     assert (found.open_entries, found.open_changes) == (0, [])
     assert found.last_entry_ms == 1_011
@@ -217,7 +217,7 @@ def test_entry_known_to_be_committed_outweighs_a_later_term(tmp_path: Path) -> N
     knows = altered(
         ours, id="n1", uuid="uuid-1", last_index=last + 1, applied_index=last + 1, term_runs=[(1, TERM)]
     )  # fmt: skip
-    assert later.log_rank > knows.log_rank
+    assert later.last_term_and_index > knows.last_term_and_index
     assert choose([later, knows]) is knows
     lagging = altered(knows, applied_index=last)
     assert choose([later, lagging]) is later

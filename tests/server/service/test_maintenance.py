@@ -53,13 +53,13 @@ async def test_chunk_lost_on_all_members_does_not_block_backfill_completion(thre
     back = three.services["n1"].backfill
     three.network.down.add("n3")
     await three.backfill("n1")
-    assert (three.missing_chunks("n1"), back.complete_index) == (1, 0), "n3 may have it"
+    assert (three.missing_chunks("n1"), back.backfilled_index) == (1, 0), "n3 may have it"
     three.chunk_file("n3", lost).unlink()
     await back.run_round()
-    assert (three.missing_chunks("n1"), back.complete_index) == (1, 0), "nobody asked n3"
+    assert (three.missing_chunks("n1"), back.backfilled_index) == (1, 0), "nobody asked n3"
     three.network.down.clear()
     await back.run_round()
-    assert (three.missing_chunks("n1"), back.complete_index) == (1, three.machines["n1"].applied_index)
+    assert (three.missing_chunks("n1"), back.backfilled_index) == (1, three.machines["n1"].applied_index)
     three.stores["n3"].put(lost, BIG[-1:])
     await back.run_round()
     assert three.missing_chunks("n1") == 0

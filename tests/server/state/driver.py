@@ -77,7 +77,7 @@ class Driver:
 
     def reclaim(self, pressure: DiskPressure = DiskPressure.NONE) -> ReclaimResult:
         """Reclaim space until nothing is left or a reader blocks progress."""
-        while (result := self.machine.reclaim(2**40, pressure)) is ReclaimResult.PART:
+        while (result := self.machine.reclaim_disk_space(2**40, pressure)) is ReclaimResult.PART:
             pass
         return result
 

@@ -72,7 +72,7 @@ def test_no_timestamp_stays_in_the_future(driver: Driver) -> None:
     set_time(driver, AHEAD_MS)
     driver.put("/changed", b"2")
     driver.put("/new", b"1")
-    assert driver.reader.nearest_changes(NOW_MS + 60_000) == (NOW_MS + 1, AHEAD_MS + 1)
+    assert driver.reader.nearest_change_times(NOW_MS + 60_000) == (NOW_MS + 1, AHEAD_MS + 1)
     correct_clock(driver)
     assert driver.stat("/before") == right
     assert (driver.stat("/changed").created_ms, driver.stat("/changed").modified_ms) == (NOW_MS + 2, NOW_MS + 60_000)

@@ -285,7 +285,7 @@ def test_forgetting_a_file_restored_elsewhere_keeps_the_original_history(driver:
     driver.put("/mine/f", b"new")
     assert driver.do(Forget("/mine/f", _version_revisions(driver, "/mine/f")), token=caller).code is Code.OK
     assert _version_revisions(driver, "/team/f") == [revision]
-    assert [one.stat.path for one in driver.reader.removed("/team", limit=9).entries] == ["/team/f"]
+    assert [one.stat.path for one in driver.reader.deleted_entries("/team", limit=9).entries] == ["/team/f"]
 
 
 def test_errors_name_quotas_and_snapshots_only_within_the_tokens_scope(driver: Driver) -> None:
@@ -309,5 +309,5 @@ def test_deleted_entries_cursor_does_not_leak_names_from_a_former_path(driver: D
     driver.do(Rename("/vault", "/team/moved"))
     driver.put("/team/moved/visible")
     driver.do(Remove("/team/moved/visible"))
-    page = driver.reader.removed("/team/moved", limit=9)
+    page = driver.reader.deleted_entries("/team/moved", limit=9)
     assert ([one.stat.path for one in page.entries], page.after) == (["/team/moved/visible"], None)

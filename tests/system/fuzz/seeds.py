@@ -24,7 +24,7 @@ from raftfs.server.consensus.transport.compatibility import local_versions
 from raftfs.server.consensus.transport.peer_port import PeerHello
 from raftfs.server.data_directory import Identity, write_identity
 from raftfs.server.offline.recovery import Recovery, SurveyMember, encode_recovery
-from raftfs.server.service.repair.state_transfer import write_ready_file
+from raftfs.server.service.repair.state_transfer import write_snapshot_ready_marker
 from raftfs.server.state import Claim, StateMachine, copy_database
 from raftfs.server.state.commands import (
     Append,
@@ -244,7 +244,7 @@ def _ready_file_bytes() -> bytes:
     index, term = SNAPSHOT_INDEX_TERM
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder) / "ready.json"
-        write_ready_file(path, index, term, blake3(STATE_SNAPSHOT).digest())
+        write_snapshot_ready_marker(path, index, term, blake3(STATE_SNAPSHOT).digest())
         return path.read_bytes()
 
 

@@ -60,7 +60,7 @@ def test_clock_step_changes_wall_time_but_not_monotonic_time(tmp_path: Path) -> 
             print(round(time.time() - time.monotonic() - zero_s))
     """
     file.write_text("+0\n")
-    inside = ["unshare", "--mount", *clock.faketime_prefix(find_libfaketime(), file)]
+    inside = ["unshare", "--mount", *clock.faketime_command_prefix(find_libfaketime(), file)]
     command = [*inside, sys.executable, "-c", program, str(file), str(tmp_path / "new")]
     left = set(os.listdir("/dev/shm"))
     output = subprocess.run(command, capture_output=True, text=True, check=True).stdout

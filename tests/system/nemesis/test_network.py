@@ -11,7 +11,7 @@ import time
 
 import pytest
 
-from raftfs.fault_injection.nemesis.machine import RunReservation, check_prerequisites, clean_up
+from raftfs.fault_injection.nemesis.machine import RunIdReservation, check_prerequisites, clean_up
 from raftfs.fault_injection.nemesis.network import NamespaceNetwork
 
 pytestmark = pytest.mark.deep
@@ -37,7 +37,7 @@ for line in sys.stdin.buffer:
 @pytest.fixture
 def network():
     check_prerequisites()
-    claim = RunReservation()
+    claim = RunIdReservation()
     network = NamespaceNetwork(claim.run_id, ["a", "b"])
     try:
         network.up()
@@ -51,8 +51,8 @@ def network():
 @pytest.fixture
 def fetch(network):
     """A function that makes host a fetch a number of bytes from host b, and returns the elapsed seconds."""
-    server = [*network.inside("b"), sys.executable, "-c", SERVER]
-    client = [*network.inside("a"), sys.executable, "-c", CLIENT, network.addresses["b"]]
+    server = [*network.netns_exec_prefix("b"), sys.executable, "-c", SERVER]
+    client = [*network.netns_exec_prefix("a"), sys.executable, "-c", CLIENT, network.addresses["b"]]
     with subprocess.Popen(server), subprocess.Popen(client, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
 
         def fetch(size):
@@ -68,10 +68,10 @@ def fetch(network):
 
 @pytest.mark.parametrize("host", ["a", "b"])
 def test_delay_applies_in_both_directions(network, fetch, host):
-    network.delay(host, 0.2, on=True)
+    network.set_latency(host, 0.2, on=True)
     assert fetch(1) >= 0.4
     fetch(1_000_000)
-    network.delay(host, 0.2, on=False)
+    network.set_latency(host, 0.2, on=False)
     network.close()
     fetch(1)  # no longer needs the delay line
 
@@ -83,5 +83,7 @@ def test_lowest_bandwidth_limit_applies(network, fetch, host):
     assert fetch(1_100_000) >= 1
     network.limit_rate(host, 8_000, on=False)
     network.limit_rate(host, 100_000, on=False)
-    queues = subprocess.run([*network.inside(host), "tc", "qdisc"], capture_output=True, text=True, check=True).stdout
+    queues = subprocess.run(
+        [*network.netns_exec_prefix(host), "tc", "qdisc"], capture_output=True, text=True, check=True
+    ).stdout
     assert "tbf" not in queues

@@ -18,7 +18,10 @@ SEEDS = range(200)
 def outcomes(image: DiskImage) -> list[dict[str, bytes | None]]:
     """Return, for each seed, the surviving content by path (None for a directory)."""
     return [
-        {path: None if file is None else bytes(file.data) for path, file in image.survivors(random.Random(seed))}
+        {
+            path: None if file is None else bytes(file.data)
+            for path, file in image.paths_surviving_power_cut(random.Random(seed))
+        }
         for seed in SEEDS
     ]
 

@@ -133,7 +133,7 @@ def file_fingerprint(path: Path) -> tuple[int, ...]:
     return found.st_ino, found.st_size, found.st_mode, found.st_mtime_ns, found.st_ctime_ns
 
 
-def fingerprint_if_stable(fingerprint: tuple[int, ...]) -> tuple[int, ...]:
+def fingerprint_unless_recent(fingerprint: tuple[int, ...]) -> tuple[int, ...]:
     """Return the fingerprint, or an empty tuple if the file is so recent that another change might not alter it."""
     return fingerprint if fingerprint and time.time_ns() - max(fingerprint[-2:]) > _TIMESTAMP_RESOLUTION_NS else ()
 

@@ -8,7 +8,12 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 from raftfs.client.local.names import parents_of
-from raftfs.client.synchronization.deletion_limit import OVERRIDE_HINT, are_all_hidden, describe_excess, without_clutter
+from raftfs.client.synchronization.deletion_limit import (
+    OVERRIDE_HINT,
+    are_all_dotfiles,
+    describe_excess_deletions,
+    without_junk_files,
+)
 from raftfs.client.synchronization.local_sync import RemoteEntries
 from raftfs.client.synchronization.two_way.folder import LocalSyncTree
 from raftfs.client.synchronization.two_way.plan import TwoWayPlan
@@ -26,10 +31,10 @@ def check_mounted(
 ) -> None:
     """Raise InvalidRequest if the sync root, or a disk mounted or linked in it, is not that of the last run."""
     below: dict[str, list[str]] = {name: [] for name in ("", *volumes)}
-    for name in filter(tree.is_readable, without_clutter(known.keys() & stored.keys())):
+    for name in filter(tree.is_readable, without_junk_files(known.keys() & stored.keys())):
         for above in below.keys() & {"", *parents_of(name)}:
             below[above].append(name)
-    if _looks_emptied(without_clutter(tree.sizes), below[""]):
+    if _looks_emptied(without_junk_files(tree.sizes), below[""]):
         raise _guard_error(f"{tree.path} is empty or has only stray files, as it is when a disk is not mounted")
     for root, before in volumes.items():
         now, names = tree.volumes.get(root), below[root]
@@ -49,8 +54,8 @@ def check_deletions(plan: TwoWayPlan, top: str, max_delete: float | None) -> Non
     """Raise InvalidRequest if a plan deletes too many files on one side. Renamed files do not count; they are
     recognized by a counterpart with the same digest, or with the same size if they consist of several chunks."""
     tree = plan.local
-    known = without_clutter(name for name in plan.record.files if name in tree.sizes or name in plan.remote_files)
-    if plan.remove_local & known and _looks_emptied(without_clutter(plan.remote_files), known):
+    known = without_junk_files(name for name in plan.record.files if name in tree.sizes or name in plan.remote_files)
+    if plan.remove_local & known and _looks_emptied(without_junk_files(plan.remote_files), known):
         raise _guard_error(f"raftfs:{top} is empty or has only stray files")
     remote = {name: whole_file_digest(entry) or entry.size for name, entry in plan.remote_files.items()}
     large = {mark for mark in remote.values() if isinstance(mark, int)}
@@ -63,12 +68,12 @@ def check_deletions(plan: TwoWayPlan, top: str, max_delete: float | None) -> Non
         (f"raftfs:{top}", plan.remove_remote & known & remote.keys(), remote, local),
     ):
         lost = Counter(marks[name] for name in removed) - Counter(others.values())
-        if reason := describe_excess(lost.total(), len(known), max_delete, location):
+        if reason := describe_excess_deletions(lost.total(), len(known), max_delete, location):
             raise _guard_error(reason)
 
 
 def _looks_emptied(present: set[str], known: Collection[str]) -> bool:
-    return bool(known) and present.isdisjoint(known) and are_all_hidden(present)
+    return bool(known) and present.isdisjoint(known) and are_all_dotfiles(present)
 
 
 def _guard_error(reason: str) -> InvalidRequest:

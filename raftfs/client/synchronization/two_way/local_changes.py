@@ -21,7 +21,7 @@ from raftfs.client.local.files import copy_permissions
 from raftfs.client.local.temporary_files import STAGED
 from raftfs.client.synchronization.two_way.folder import (
     file_fingerprint,
-    fingerprint_if_stable,
+    fingerprint_unless_recent,
     hash_content,
     identify_volume,
 )
@@ -157,7 +157,7 @@ class LocalApplier:
         if self._apply_if_unchanged(name, move):
             tree.sizes[name] = entry.size
             self._plan.record.set_synced(
-                name, SyncedFile(entry.revision, content, fingerprint_if_stable(file_fingerprint(target)))
+                name, SyncedFile(entry.revision, content, fingerprint_unless_recent(file_fingerprint(target)))
             )
         else:
             self._plan.downloads.remove(name)

@@ -14,7 +14,7 @@ from raftfs import paths
 from raftfs.client.api import transfer
 from raftfs.client.local.names import parents_of
 from raftfs.client.synchronization.local_sync import RemoteEntries, entry_mtime_ns, file_matches_chunks
-from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_if_stable
+from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_unless_recent
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord, whole_file_digest
 from raftfs.disk.file_attributes import is_executable
 
@@ -68,7 +68,7 @@ class TwoWayPlan:
             filter(local.is_readable, {*local.sizes, *self.remote_files}), self._compare_file, concurrency
         )
         self._plan_directory_removals()
-        self._spare_link_targets()
+        self._drop_actions_below_symlinks()
         self.resolve_conflicts(local.directories - self.remove_local, self.remote_dirs - self.remove_remote)
 
     async def _compare_file(self, name: str) -> None:
@@ -96,7 +96,7 @@ class TwoWayPlan:
             if is_same:
                 self.unchanged += 1
                 self.record.set_synced(
-                    name, SyncedFile(entry.revision, content, fingerprint_if_stable(local.fingerprints[name]))
+                    name, SyncedFile(entry.revision, content, fingerprint_unless_recent(local.fingerprints[name]))
                 )
                 return
         action = decide(
@@ -121,7 +121,7 @@ class TwoWayPlan:
         self.remove_local |= self.deleted_dirs & local
         self.remove_remote |= self.deleted_dirs & remote
 
-    def _spare_link_targets(self) -> None:
+    def _drop_actions_below_symlinks(self) -> None:
         """Drop the actions that would change files below a symbolic link to a directory. If the whole directory was
         deleted in the store, only the link is removed."""
         for name in [
@@ -144,7 +144,7 @@ class TwoWayPlan:
         version to the store's. After a rollback, the store's version is likely outdated, so the newer version wins."""
         for name in sorted({*self.uploads, *self.downloads} - self.rename_local.keys() - self.rename_remote.keys()):
             is_conflict = name in self.uploads and name in self.downloads
-            if name in self.downloads and (name in local_dirs or (is_conflict and self._local_wins_merge(name))):
+            if name in self.downloads and (name in local_dirs or (is_conflict and self._is_local_newer_in_merge(name))):
                 self.rename_remote[name] = self._conflict_name(name, "store")
             elif name in self.uploads and (is_conflict or name in remote_dirs):
                 if self.local.link_ancestor(name) is None:
@@ -153,7 +153,7 @@ class TwoWayPlan:
                     self.uploads.remove(name)
                     self.blocked_by_links.add(name)
 
-    def _local_wins_merge(self, name: str) -> bool:
+    def _is_local_newer_in_merge(self, name: str) -> bool:
         return self.record.is_merging and self.local.fingerprints[name][3] > entry_mtime_ns(self.remote_files[name])
 
     def _conflict_name(self, name: str, origin: str) -> str:

@@ -70,7 +70,7 @@ class SyncRecord(msgspec.Struct):
             return Bookmark(revision=self.revision, timeline=self.timeline)
         return Bookmark(revision=max([self.revision, *(known.revision for known in self.files.values())]))
 
-    def advance(self, bookmark: Bookmark) -> None:
+    def set_bookmark(self, bookmark: Bookmark) -> None:
         self.revision, self.timeline = bookmark.revision, bookmark.timeline
 
     def set_synced(self, name: str, known: SyncedFile) -> None:

@@ -42,19 +42,19 @@ class RecordValidator:
         stored, _ = await list_remote(self._client, self._top, missing_ok=True, revision=now.revision)
         confirmed = 0 if record.timeline is None else record.revision
         unconfirmed = {name: known for name, known in record.files.items() if known.revision > confirmed}
-        await self._drop_unconfirmed(record, unconfirmed, stored, now)
+        await self._forget_rolled_back_versions(record, unconfirmed, stored, now)
         await self._client.bookmark(now)  # proves that all responses came from the history that leads to ``now``
-        record.advance(now)
+        record.set_bookmark(now)
         return stored
 
-    async def confirm_run(self, record: SyncRecord, created: set[str]) -> None:
+    async def verify_and_record_run(self, record: SyncRecord, created: set[str]) -> None:
         """Advance the record past a run's changes, and add the remote directories that the run ``created``. Raises
         Diverged if the store has lost any of these changes or the state that the run was based on."""
         before = record.bookmark
         now = await self._client.bookmark(before)
         sent = [known.revision for known in record.files.values() if known.revision > before.revision]
         if now.timeline is not None and now.timeline == before.timeline and now.revision >= max(sent, default=0):
-            record.advance(now)
+            record.set_bookmark(now)
         elif sent or created or now.timeline is not None:
             was_merging, record.is_merging = record.is_merging, False
             created = created & (await self.list_and_validate(record)).keys()
@@ -63,7 +63,7 @@ class RecordValidator:
             record.is_merging = was_merging
         record.folders |= created
 
-    async def _drop_unconfirmed(
+    async def _forget_rolled_back_versions(
         self, record: SyncRecord, unconfirmed: dict[str, SyncedFile], stored: RemoteEntries, now: Bookmark
     ) -> None:
         """Remove the file versions that the store's history does not confirm from the record, or reset it after a

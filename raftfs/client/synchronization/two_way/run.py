@@ -18,10 +18,10 @@ from raftfs.client.local import names, temporary_files
 from raftfs.client.local.filters import ExcludeRules
 from raftfs.client.progress import ProgressCallback, Tally, progress_reporter
 from raftfs.client.synchronization import deletion_limit
-from raftfs.client.synchronization.local_sync import directory_flags, entry_mtime_ns, remove_remote_entries
+from raftfs.client.synchronization.local_sync import entry_mtime_ns, is_directory_by_path, remove_remote_entries
 from raftfs.client.synchronization.remote_sync import find_cluster_id
 from raftfs.client.synchronization.two_way import guards
-from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_if_stable
+from raftfs.client.synchronization.two_way.folder import LocalSyncTree, fingerprint_unless_recent
 from raftfs.client.synchronization.two_way.local_changes import DISK_FULL_ERRNOS, LocalApplier
 from raftfs.client.synchronization.two_way.plan import TwoWayPlan
 from raftfs.client.synchronization.two_way.record import SyncedFile, SyncRecord
@@ -108,7 +108,7 @@ class _TwoWayRun:
             record.reset(has_diverged=record.is_merging)
         stored = await self._validator.list_and_validate(record)
         self._has_diverged = record.is_merging
-        for name in excluded.find_excluded(directory_flags(stored)):
+        for name in excluded.find_excluded(is_directory_by_path(stored)):
             del stored[name]
         await tree.scan(self._top, excluded, before, self._concurrency, self._handle_error)
         is_guarded = not resync and max_delete != deletion_limit.NO_LIMIT_PERCENT
@@ -134,7 +134,7 @@ class _TwoWayRun:
             await self._download_files(local, report)
             await self._upload_files(report)
             self._forget_deleted_paths()
-            await self._validator.confirm_run(record, created)
+            await self._validator.verify_and_record_run(record, created)
             record.is_merging = False
         except Diverged:
             record.reset(has_diverged=True)
@@ -289,4 +289,4 @@ class _TwoWayRun:
         """Record an upload. If the file changed after the comparison, clear its content ID to compare it again."""
         tree = self._tree
         content = tree.content_ids[name] if tree.is_unchanged(name) else ""
-        self._record.set_synced(name, SyncedFile(revision, content, fingerprint_if_stable(tree.fingerprints[name])))
+        self._record.set_synced(name, SyncedFile(revision, content, fingerprint_unless_recent(tree.fingerprints[name])))

@@ -231,7 +231,7 @@ class Oracle:
             if isinstance(one, CommitFile):
                 value = one.metadata.get(COMPOSED_METADATA_KEY)
                 if value is not None:
-                    self._check_composed(one, value)
+                    self._check_composed_content(one, value)
                 self.applied_at[value or (one.data or b"").decode()].append(index)
                 self.timeline[one.path].append((result.revision, one.data))
                 self.versions[one.path][result.revision] = one.data
@@ -247,7 +247,7 @@ class Oracle:
                     remaining.pop(revision, None)
                 self.timeline[one.path].append((result.revision, remaining[max(remaining)] if remaining else None))
 
-    def _check_composed(self, composed: CommitFile, value: str) -> None:
+    def _check_composed_content(self, composed: CommitFile, value: str) -> None:
         """Check that a composed file contains the content that its source had at the same revision."""
         (source,) = composed.sources
         changes = self.timeline[source.path]

@@ -37,7 +37,7 @@ def large_file_path(number: int) -> str:
 
 
 @lru_cache(64)
-def block(name: str) -> bytes:
+def block_content(name: str) -> bytes:
     """Return the bytes of a block. A block's name starts with its size and a dot."""
     size = int(name.partition(".")[0])
     return (f"{name} ".encode() * (size // len(name) + 1))[:size]
@@ -48,7 +48,7 @@ def fingerprint(blocks: BlockNames) -> bytes:
     data = bytearray()
     for name in blocks:
         offset = OVERWRITE_OFFSET if name.endswith(OVERWRITE_SUFFIX) else len(data)
-        data[offset : offset + len(block(name))] = block(name)
+        data[offset : offset + len(block_content(name))] = block_content(name)
     return hash_chunk(bytes(data))
 
 
@@ -135,7 +135,7 @@ class ChunkDurabilityChecker:
         }
         destroyed = Counter(digest for digest, _ in self._destroyed)
         referenced = {ref.digest for ref in reader.chunks_by_digest(b"", _CHUNKS_MAX)}
-        for digest, (intact, required) in self.replica_counts.find_shortfalls(
+        for digest, (intact, required) in self.replica_counts.find_under_replicated(
             table, members, destroyed, referenced
         ).items():
             if uses := [use for use in reader.chunk_uses({digest}) if use.kind != "upload"]:

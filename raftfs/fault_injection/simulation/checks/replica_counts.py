@@ -40,7 +40,7 @@ class ReplicaCountChecker:
                 remaining = min(remaining, self._required_counts[digest] - 1)
             self._required_counts[digest] = min(self._required_counts[digest], remaining)
 
-    def find_shortfalls(
+    def find_under_replicated(
         self, table: Placement, members: frozenset[str], destroyed: Mapping[bytes, int], referenced: Set[bytes]
     ) -> dict[bytes, tuple[set[str], int]]:
         """Return the under-replicated chunks, each with the members that store it and its guaranteed replica count.

@@ -96,7 +96,7 @@ class SimChunkFiles:
             file.write(b"\0")
         self.corrupt_inodes.add(path.stat().st_ino)
 
-    def make_name_volatile(self, digest: bytes) -> None:
+    def make_dir_entry_non_durable(self, digest: bytes) -> None:
         """Make a chunk's name non-durable, as if the process had died between the rename and the fsync."""
         path = chunk_path(self.root, digest)
         self._durable_names[path.parent.name].pop(path.name)

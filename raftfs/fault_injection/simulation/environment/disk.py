@@ -116,11 +116,11 @@ class SimDisk:
         new = self._home / str(self._generation)
         shutil.copytree(old, new, ignore=shutil.ignore_patterns("*-shm", _OUTGOING_SNAPSHOT_DIR))
         self.root = new
-        self._names.switch_to_copy(new, self._generation)
+        self._names.switch_to_restart_copy(new, self._generation)
         self.syncs_until_crash = None
         if power:
-            self._names.lose_power(self._rng, self._tear_content)
-            self._tear_wal()
+            self._names.lose_power(self._rng, self._simulate_torn_write)
+            self._simulate_torn_wal()
             self.chunks.lose_power()
 
     def wipe(self) -> None:
@@ -130,16 +130,16 @@ class SimDisk:
         self._names.wipe(self.root, self._generation)
         self.chunks.wipe()
         self._wal_synced_bytes = 0
-        self.remove_old_generations()
+        self.remove_pre_restart_copies()
 
-    def take_image(self) -> Path:
+    def take_disk_image(self) -> Path:
         """Copy the current files, except chunks, like a volume snapshot. The image replaces any earlier one."""
         image = self._home.parent / "image"
         shutil.rmtree(image, ignore_errors=True)
         shutil.copytree(self.root, image, ignore=shutil.ignore_patterns("*-shm", _OUTGOING_SNAPSHOT_DIR))
         return image
 
-    def restore_image(self, image: Path) -> None:
+    def restore_disk_image(self, image: Path) -> None:
         """Replace the files with those of an image, and mark them all as durable."""
         self._generation += 1
         self.root = image.rename(self._home / str(self._generation))
@@ -147,14 +147,14 @@ class SimDisk:
         self._names.mark_all_durable()
         wal = self.root / f"{_DATABASE_FILE}-wal"
         self._wal_synced_bytes = wal.stat().st_size if wal.exists() else 0
-        self.remove_old_generations()
+        self.remove_pre_restart_copies()
 
-    def remove_old_generations(self) -> None:
+    def remove_pre_restart_copies(self) -> None:
         for directory in self._home.iterdir():
             if directory.name != "attic" and directory != self.root:
                 shutil.rmtree(directory)
 
-    def _tear_content(self, durable: bytes, written: bytes) -> bytes:
+    def _simulate_torn_write(self, durable: bytes, written: bytes) -> bytes:
         if durable == written:
             return written
         rng = self._rng
@@ -174,7 +174,7 @@ class SimDisk:
             torn[start : start + len(part)] = part
         return bytes(torn)
 
-    def _tear_wal(self) -> None:
+    def _simulate_torn_wal(self) -> None:
         wal = self.root / f"{_DATABASE_FILE}-wal"
         if wal.exists():
             size = wal.stat().st_size
@@ -225,7 +225,7 @@ class SimVolume(Volume):
         disk.reserved_bytes = size // DISK_SIZE_SCALE
 
 
-class UnscaledSpace:
+class RealSizeSpaceProxy:
     """Wraps a ``Space`` and undoes ``DISK_SIZE_SCALE``, for code that compares free space with real file sizes."""
 
     def __init__(self, space: Space, disk: SimDisk) -> None:

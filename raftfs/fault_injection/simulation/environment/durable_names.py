@@ -72,16 +72,16 @@ class DurabilityTracker:
             else:
                 self._ensure_hard_link(path / name)
         if removed := set(before.values()) - set(now.values()):
-            self._sync_new_names(removed)
+            self._make_rename_targets_durable(removed)
 
-    def _sync_new_names(self, removed: set[FileId]) -> None:
+    def _make_rename_targets_durable(self, removed: set[FileId]) -> None:
         """Make the new names of renamed files durable, because their old names are durably gone."""
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
                 if found in removed:
                     self._durable_names.setdefault(self._file_id(directory), {})[name] = found
 
-    def switch_to_copy(self, root: Path, generation: int) -> None:
+    def switch_to_restart_copy(self, root: Path, generation: int) -> None:
         """Switch to ``root``, a copy of the current files that is made for a restart."""
         new: dict[FileId, FileId] = {self._file_id(self._root): (generation, root.lstat().st_ino)}
         for directory in self._directories():

@@ -94,7 +94,7 @@ class SimProcess:
 
     def resume(self) -> None:
         self._paused = False
-        self.loop.make_ready(self._deferred_callbacks)
+        self.loop.enqueue_ready_callbacks(self._deferred_callbacks)
         self._deferred_callbacks = []
 
     def die_and_unwind(self) -> NoReturn:
@@ -229,7 +229,7 @@ class SimLoop(asyncio.BaseEventLoop):
         heapq.heappush(self._timers, (when_s, self._timer_number, timer))
         return timer
 
-    def make_ready(self, handles: list[asyncio.Handle]) -> None:
+    def enqueue_ready_callbacks(self, handles: list[asyncio.Handle]) -> None:
         self._ready.extend(handles)
 
     def run_in_executor(  # type: ignore[override]

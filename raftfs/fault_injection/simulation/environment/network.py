@@ -109,7 +109,7 @@ class SimNetwork:
             known = self._rngs[source, target] = random.Random(f"{self._seed} {source} {target}")
         return known
 
-    def cut_off(self, links: Iterable[tuple[str, str]]) -> None:
+    def partition_links(self, links: Iterable[tuple[str, str]]) -> None:
         links = set(links)
         one_way = any((target, source) not in links for source, target in links)
         self.loop.event_counts["network: cut one way" if one_way else "network: cut both ways"] += 1
@@ -147,7 +147,7 @@ class SimNetwork:
             for wire in member.outgoing.values():
                 if not wire.is_open or wire.target.incoming.get(member.name) is not wire:
                     wire.is_open = False
-                    self._notify_sender(wire, 0.0)
+                    self._notify_sender_of_close(wire, 0.0)
 
     def inject_message(self, source: str, target: str, raw: bytes) -> None:
         """Deliver forged bytes as if ``source`` had sent them. If the receiver rejects them, the connection breaks."""
@@ -174,13 +174,13 @@ class SimNetwork:
             if power:
                 self._drop_in_flight(wire)
             else:
-                self._notify_receiver(wire)
+                self._notify_receiver_of_close(wire)
         for member in self.members.values():
             to_dead = member.outgoing.get(dead.name)
             if to_dead is not None and to_dead.target is dead:
                 to_dead.is_open = False
                 wait_s = self.link_rng(member.name, dead.name).uniform(0.05, 3.0) if power else 0.0
-                self._notify_sender(to_dead, wait_s)
+                self._notify_sender_of_close(to_dead, wait_s)
 
     def dial(self, source: SimTransport, peer: str) -> bool:
         """Open a connection. Return False if the peer is unreachable or the handshake fails."""
@@ -193,7 +193,7 @@ class SimNetwork:
             return False
         if not self.handshake(source, target):
             return False
-        self._exchange_positions(source, target)
+        self._exchange_log_positions(source, target)
         self._connection_count += 1
         wire = SimConnection(source, target, self._connection_count)
         source.outgoing[peer] = wire
@@ -210,14 +210,14 @@ class SimNetwork:
         rejection = target.roster.admit(source.name, source.roster.uuid, source.roster.is_fresh())
         if rejection is None:
             rejection = source.roster.admit(target.name, target.roster.uuid, target.roster.is_fresh())
-            source.roster.learn_configuration(target.roster.index, target.roster.configuration)
+            source.roster.record_peer_configuration(target.roster.index, target.roster.configuration)
         source.rejections[target.name] = rejection
         if rejection is not None:
             self.loop.event_counts["members: refused"] += 1
             self._trace("refused", source.name, target.name, rejection)
         return rejection is None and target.name in source.peers and source.name in target.peers
 
-    def _exchange_positions(self, source: SimTransport, target: SimTransport) -> None:
+    def _exchange_log_positions(self, source: SimTransport, target: SimTransport) -> None:
         """Exchange the log positions that the handshake carries, each in the context of its receiver's process."""
         ours, theirs = source.roster.positions, target.roster.positions
         if (position := ours.get(theirs.own_key)) is not None:
@@ -233,13 +233,13 @@ class SimNetwork:
             self._drop_in_flight(wire)
             wire.is_open = False
             wire.source_closed.set()
-            self._notify_receiver(wire)
+            self._notify_receiver_of_close(wire)
             self.loop.call_soon(member.on.disconnected, peer)
         wire = member.incoming.pop(peer, None)
         if wire is not None:
             self._drop_in_flight(wire)
             wire.is_open = False
-            self._notify_sender(wire, 0.0)
+            self._notify_sender_of_close(wire, 0.0)
 
     def send(self, wire: SimConnection, raw: _Frame) -> None:
         if not wire.is_open:
@@ -313,9 +313,9 @@ class SimNetwork:
         rng = self.link_rng(wire.source.name, wire.target.name)
         half_open = rng.random() < 0.3 and not self.faults_ended
         self.loop.event_counts["connection: half open"] += half_open
-        self._notify_sender(wire, rng.uniform(0.5, 4.0) if half_open else 0.0)
+        self._notify_sender_of_close(wire, rng.uniform(0.5, 4.0) if half_open else 0.0)
         if rng.random() < 0.8 and self.can_reach(wire.source.name, wire.target.name):
-            self._notify_receiver(wire)
+            self._notify_receiver_of_close(wire)
 
     async def send_rpc(self, source: SimTransport, peer: str, kind: str, payload: bytes) -> bytes:
         """Send a non-Raft request and return the response. Both wait while their link is cut. Raise ``Unavailable`` if
@@ -352,14 +352,14 @@ class SimNetwork:
         when = self.loop.now_s + self.latency_s(target.name, source.name)
         self.loop.call_at_loop_time(when, _resolve_future, response, result, context=source.process.context)
 
-    def _notify_sender(self, wire: SimConnection, wait_s: float) -> None:
+    def _notify_sender_of_close(self, wire: SimConnection, wait_s: float) -> None:
         source = wire.source
         if not self.can_reach(wire.target.name, source.name):
             wait_s += self.link_rng(source.name, wire.target.name).uniform(0.5, 4.0)
         when = self.loop.now_s + wait_s + self.latency_s(wire.target.name, source.name)
         self.loop.call_at_loop_time(when, source.on_outgoing_closed, wire, context=source.process.context)
 
-    def _notify_receiver(self, wire: SimConnection) -> None:
+    def _notify_receiver_of_close(self, wire: SimConnection) -> None:
         target = wire.target
         if self.can_reach(wire.source.name, target.name):
             when = max(wire.arrival_s + _MIN_GAP_S, self.loop.now_s + self.latency_s(wire.source.name, target.name))

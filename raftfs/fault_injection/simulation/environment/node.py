@@ -28,10 +28,10 @@ from raftfs.fault_injection.overrides import override
 from raftfs.fault_injection.simulation.environment.chunk_files import SimChunkStore
 from raftfs.fault_injection.simulation.environment.disk import (
     DISK_SIZE_SCALE,
+    RealSizeSpaceProxy,
     SimDisk,
     SimJournal,
     SimVolume,
-    UnscaledSpace,
 )
 from raftfs.fault_injection.simulation.environment.event_loop import ProcessEnded, SimLoop, SimProcess, SimWorker
 from raftfs.fault_injection.simulation.environment.network import SimNetwork, SimTransport
@@ -41,7 +41,7 @@ from raftfs.server.chunks.store import Data
 from raftfs.server.consensus import Configuration, Consensus, RejoinFile, Roster, decode_configuration
 from raftfs.server.consensus.interfaces import LogSizes, MemberComponents, MemberEnvironment
 from raftfs.server.consensus.messages import LogPosition
-from raftfs.server.consensus.recovery.positions import KnownPositions
+from raftfs.server.consensus.recovery.positions import KnownLogPositions
 from raftfs.server.data_directory import check_identity
 from raftfs.server.node import StateApplier
 from raftfs.server.service.cluster.membership import initial_configuration
@@ -158,9 +158,9 @@ class CheckedStateMachine(StateMachine):
             if self._node.machine.disk.free_bytes() <= sum(map(len, self._packs._unwritten.values())):
                 raise StorageFull("no space left on the simulated disk")
 
-    def reclaim(self, free_bytes: int, pressure: DiskPressure) -> ReclaimResult:
+    def reclaim_disk_space(self, free_bytes: int, pressure: DiskPressure) -> ReclaimResult:
         scale = 1 if self._node.machine.disk.capacity_bytes is None else DISK_SIZE_SCALE
-        return super().reclaim(free_bytes // scale, pressure)
+        return super().reclaim_disk_space(free_bytes // scale, pressure)
 
     def close(self) -> None:
         """Close a dead process's database without a checkpoint, because its files are not used again."""
@@ -208,7 +208,7 @@ class SimNode:
         self.pack_sizes = _PACK_SIZES
         self._state: CheckedStateMachine
         self.uuid = ""
-        self.log_positions = KnownPositions(config.id)
+        self.log_positions = KnownLogPositions(config.id)
         """The known log positions of all members. They survive every crash: the strictest test for false alarms."""
         self.rollback_status: Literal["undetected", "rejoining"] | None = None
         self.name, self.machine, self.oracle = config.id, machine, oracle
@@ -235,13 +235,16 @@ class SimNode:
         self.oracle.record_disk_loss(self)
         self.machine.disk.wipe()
         self._wipe_count += 1
-        self.uuid, self.log_positions, self.rollback_status = "", KnownPositions(self.name), None
+        self.uuid, self.log_positions, self.rollback_status = "", KnownLogPositions(self.name), None
 
     def roll_back(self, image: Path, positions: list[LogPosition]) -> None:
         """Restore a disk image. ``positions`` are the log positions that the node knew when the image was taken."""
         self.crash(power=True)
-        self.machine.disk.restore_image(image)
-        self.log_positions, self.rollback_status = KnownPositions(self.log_positions.own_key, positions), "undetected"
+        self.machine.disk.restore_disk_image(image)
+        self.log_positions, self.rollback_status = (
+            KnownLogPositions(self.log_positions.own_key, positions),
+            "undetected",
+        )
         self.oracle.invariants.terms.pop(self.label, None)
 
     def set_configured_members(self, members: list[MemberConfig]) -> None:
@@ -298,7 +301,7 @@ class SimNode:
         self._cleanup.callback(state.close)
         self.oracle.record_restart(self.label, state)
         roster = self._read_roster(config, state)
-        roster.positions = self.log_positions = KnownPositions(roster.positions.own_key, self.log_positions.all())
+        roster.positions = self.log_positions = KnownLogPositions(roster.positions.own_key, self.log_positions.all())
         self.transport = transport = SimTransport(self._network, roster, process)
         space = Space(root, self.machine.disk.reserve_bytes * DISK_SIZE_SCALE or None, SimVolume(self.machine.disk))
         self.consensus = Consensus(
@@ -332,7 +335,7 @@ class SimNode:
             space=space, hashes=lambda: state.recent_hashes,
         )  # fmt: skip
         for user in (self.service.snapshot_fetcher, self.service.snapshot_fetcher._eviction):
-            override(user, _space=UnscaledSpace(space, self.machine.disk))
+            override(user, _space=RealSizeSpaceProxy(space, self.machine.disk))
         await transport.start()
         self._patch_service(self.service)
         await self.service.start()
@@ -358,9 +361,9 @@ class SimNode:
         await self.service.snapshot_fetcher.restart_needed.wait()
         self._trace("snapshot", self.name)
         self.machine.loop.event_counts["snapshot installed"] += 1
-        self.machine.loop.call_soon(self._restart_to_install, process, context=Context())
+        self.machine.loop.call_soon(self._restart_to_install_snapshot, process, context=Context())
 
-    def _restart_to_install(self, process: SimProcess) -> None:
+    def _restart_to_install_snapshot(self, process: SimProcess) -> None:
         if self.process is process:
             self.crash(power=False)
             if not self._network.faults_ended and self.machine.rng.random() < _INSTALL_CRASH_PROBABILITY:
@@ -430,7 +433,7 @@ class SimNode:
         if power:
             self.machine.reboot()
         self._close_files(process)
-        self.machine.disk.remove_old_generations()
+        self.machine.disk.remove_pre_restart_copies()
 
     def stop(self) -> None:
         """Shut the node down at the end of the simulation."""

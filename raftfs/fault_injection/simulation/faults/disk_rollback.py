@@ -58,7 +58,7 @@ class DiskRollbackInjector:
                 continue
             if (image := self._images.get(node.name)) is None:
                 self._take_image(node)
-            elif self._is_detectable(node, image) and (up_to_date := self._up_to_date_peers(node)):
+            elif self._is_rollback_detectable(node, image) and (up_to_date := self._up_to_date_peers(node)):
                 some_lag = any(other.up and _lacks_committed_entries(other, node) for other in self._other_nodes(node))
                 if some_lag or self._rng.random() < _SAFE_ROLLBACK_PROBABILITY:
                     self._restore_image(node, self._images.pop(node.name), up_to_date)
@@ -66,13 +66,13 @@ class DiskRollbackInjector:
     def _take_image(self, node: SimNode) -> None:
         state, disk = node.consensus._state, node.machine.disk
         self._images[node.name] = _DiskImage(
-            disk.take_image(), state.term, state.last_entry, node.log_positions.all(), disk.chunks.digests()
+            disk.take_disk_image(), state.term, state.last_entry, node.log_positions.all(), disk.chunks.digests()
         )
 
     def _other_nodes(self, node: SimNode) -> list[SimNode]:
         return [other for other in self._nodes.values() if other is not node]
 
-    def _is_detectable(self, node: SimNode, image: _DiskImage) -> bool:
+    def _is_rollback_detectable(self, node: SimNode, image: _DiskImage) -> bool:
         """Return True if all other nodes can tell that the image is stale, and no other rollback is still undetected.
         Detecting such a rollback may depend on the log positions that ``node`` would forget."""
         others = self._other_nodes(node)

@@ -15,7 +15,7 @@ from raftfs.errors import RaftfsError
 from raftfs.fault_injection.checkers.invariants import Violation
 from raftfs.fault_injection.overrides import OverridingProxy, override
 from raftfs.fault_injection.simulation.checks.guarantees import Oracle
-from raftfs.fault_injection.simulation.checks.large_files import block
+from raftfs.fault_injection.simulation.checks.large_files import block_content
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
@@ -39,7 +39,7 @@ from raftfs.server.state import (
 )
 
 _FILE_PATH: Final = "/scripted"
-_CHUNK_DATA: Final = block("36000.scripted")
+_CHUNK_DATA: Final = block_content("36000.scripted")
 _DIGEST: Final = hash_chunk(_CHUNK_DATA)
 _STEP_TIMEOUT_S: Final = 20.0
 _POLL_INTERVAL_S: Final = 0.01
@@ -132,7 +132,7 @@ class EvictionScenarios:
         self._pause_eviction(c, d, always=True)
         await self._assign_all_slots([a, b], applied_on=self._nodes.values())
         await self._wait_until("all have it", lambda: len(self._nodes_with_replica()) == len((a, b, c, d)))
-        a.machine.disk.chunks.make_name_volatile(_DIGEST)
+        a.machine.disk.chunks.make_dir_entry_non_durable(_DIGEST)
         a.crash(power=False)
         a.start()
         await self._wait_until("it is back", lambda: a.up)
@@ -144,7 +144,7 @@ class EvictionScenarios:
         await self._set_up_pending_eviction(a, b, c, d)
         leader = self._leader().name
         links = [link for node in (c, d) for link in ((leader, node.name), (node.name, leader))]
-        self._network.cut_off(links)
+        self._network.partition_links(links)
         await self._assign_all_slots([c, d], applied_on=[a, b])
         await asyncio.sleep(_SETTLE_S)
         self._resume_eviction()

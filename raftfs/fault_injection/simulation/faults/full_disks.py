@@ -49,7 +49,10 @@ class FullDiskScenario:
         self._files: dict[str, bytes] = {}
 
     async def run(self) -> None:
-        if any(node.service.cluster.time_ahead_ms or not node.consensus.clocks.is_trusted for node in self._nodes):
+        if any(
+            node.service.cluster.state_time_ahead_ms or not node.consensus.clocks.is_safe_for_expiry
+            for node in self._nodes
+        ):
             return  # after clock errors, history is deliberately retained for a while
         self._network.notify_broken_connections()
         self._network.in_flight_bytes_max = 2**30
@@ -67,7 +70,9 @@ class FullDiskScenario:
             if number % 3:
                 await self._remove(path)
         settings = SetSettings({"history_age_s": 0})
-        await self._on_leader("changing the settings", lambda s: s.proposer.write(settings, self._options("settings")))
+        await self._retry_on_leader(
+            "changing the settings", lambda s: s.proposer.write(settings, self._write_options("settings"))
+        )
         if self._rng.random() < 0.5:
             await self._cut_power(self._rng.choice(small))
         await self._wait_for_space(small)
@@ -96,10 +101,10 @@ class FullDiskScenario:
                 raise Violation(
                     _GUARANTEE_NAME, f"the disks of {full} are still full after two thirds of the files were deleted"
                 )
-            await self._on_leader("a read", lambda service: _read_file(service, next(iter(self._files))))
+            await self._retry_on_leader("a read", lambda service: _read_file(service, next(iter(self._files))))
             await asyncio.sleep(0.5)
 
-    def _options(self, key: str) -> WriteOptions:
+    def _write_options(self, key: str) -> WriteOptions:
         return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_TIMEOUT_S)
 
     async def _write(self, path: str, *, accepts_full: bool) -> bool:
@@ -109,7 +114,7 @@ class FullDiskScenario:
         async def put(service: Service) -> bool:
             try:
                 await service.uploads.put(
-                    CommitFile(path, 0), UploadBody(data, len(data)), self._options(f"put {path}")
+                    CommitFile(path, 0), UploadBody(data, len(data)), self._write_options(f"put {path}")
                 )
             except StorageFull:
                 if not accepts_full:
@@ -117,13 +122,13 @@ class FullDiskScenario:
                 return False
             return True
 
-        if is_written := await self._on_leader("a write", put):
+        if is_written := await self._retry_on_leader("a write", put):
             self._files[path] = data
         return is_written
 
     async def _remove(self, path: str) -> None:
-        write = self._options(f"remove {path}")
-        await self._on_leader(
+        write = self._write_options(f"remove {path}")
+        await self._retry_on_leader(
             "a deletion", lambda s: s.files.remove(path, kind="file", recursive=False, if_match=None, write=write)
         )
         del self._files[path]
@@ -136,11 +141,11 @@ class FullDiskScenario:
                 pick = lambda node=node: node  # noqa: E731
                 found = await self._retry(f"a read on {node.name}", pick, lambda s: _read_file(s, path))
             else:
-                found = await self._on_leader("a read", lambda service: _read_file(service, path))
+                found = await self._retry_on_leader("a read", lambda service: _read_file(service, path))
             if found != self._files[path]:
                 raise Violation("durability", f"{path} has other bytes after the disks were full")
 
-    async def _on_leader(self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
+    async def _retry_on_leader(self, what: str, work: Callable[[Service], Awaitable[T]]) -> T:
         return await self._retry(
             what, lambda: next((node for node in self._nodes if node.up and node.consensus.is_leader), None), work
         )
@@ -168,7 +173,7 @@ async def _read_file(service: Service, path: str) -> bytes:
     return b"".join([piece async for piece in file.read(0, file.stat.size)])
 
 
-def copy_before_freeing(machine: StateMachine) -> None:
+def skip_truncation_during_repack(machine: StateMachine) -> None:
     """Planted bug: repacking frees no space until all live bytes of a pack have been copied."""
     override(machine._packs, truncate=lambda _number, _size: None)
 

@@ -16,7 +16,7 @@ from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
 from raftfs.fault_injection.simulation.environment.network import SimNetwork
 from raftfs.fault_injection.simulation.environment.node import SimNode
 from raftfs.fault_injection.simulation.faults.non_members import NonMemberInjector
-from raftfs.fault_injection.simulation.workloads.client import ClientNet
+from raftfs.fault_injection.simulation.workloads.client import SimClientNetwork
 from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.log.entries import NO_OP
 
@@ -29,8 +29,8 @@ class FaultScheduler:
     """Injects random faults until ``run`` is cancelled. ``only`` restricts the kinds of faults."""
 
     def __init__(
-        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, client_net: ClientNet, rng: random.Random,
-        trace: Callable[..., None], only: Sequence[str] = (), slowdowns: Sequence[float] = (),
+        self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, client_net: SimClientNetwork,
+        rng: random.Random, trace: Callable[..., None], only: Sequence[str] = (), slowdowns: Sequence[float] = (),
     ) -> None:  # fmt: skip
         self._loop, self._nodes, self._network, self._client_net = loop, nodes, network, client_net
         self._rng, self._trace = rng, trace
@@ -107,7 +107,7 @@ class FaultScheduler:
 
     def _cut_temporarily(self, links: list[tuple[str, str]], at_least_s: float = 0.0) -> None:
         self._trace("cut", links)
-        self._network.cut_off(links)
+        self._network.partition_links(links)
         self._schedule_recovery(3.0, lambda: self._network.heal_links(links), at_least_s)
 
     def _cut_link(self) -> None:

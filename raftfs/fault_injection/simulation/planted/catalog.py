@@ -39,7 +39,7 @@ from raftfs.server.state.commands import LockSet, ReturnDelegation
 class AcksBeforeDurable(Raft):
     """Planted bug (rule 1): entries count as stored, locally and in acknowledgements, before they are durable."""
 
-    def _cap_at_durable(self, index: int) -> int:
+    def _cap_at_durable_index(self, index: int) -> int:
         return index
 
 
@@ -81,7 +81,9 @@ class CountsStaleAcks(Raft):
     def step(self, peer: str, message: m.Message) -> None:
         if isinstance(message, m.AppendAck) and message.term < self.state.term and not message.reset:
             next_index = message.match_index + 1
-            self._engine.deliver(peer, type="next_node_idx", next_node_idx=next_index, reset=False, success=True)
+            self._engine.deliver_message(
+                peer, type="next_node_idx", next_node_idx=next_index, reset=False, success=True
+            )
         else:
             super().step(peer, message)
 
@@ -89,7 +91,7 @@ class CountsStaleAcks(Raft):
 class CommitsUnverifiedEntries(Raft):
     """Planted bug (rule 4): PySyncObj adopts the leader's commit index without checking that the entries match."""
 
-    def _verified_commit(self, append: m.Append, verified: int) -> int:
+    def _capped_leader_commit_index(self, append: m.Append, verified: int) -> int:
         return append.commit_index
 
 
@@ -111,7 +113,9 @@ class SkipsMessageValidation(Raft):
     def _receive_ack(self, peer: str, message: m.AppendAck) -> None:
         if message.match_index > self.journal.last_index and message.term == self.state.term:
             next_index = message.match_index + 1
-            self._engine.deliver(peer, type="next_node_idx", next_node_idx=next_index, reset=False, success=True)
+            self._engine.deliver_message(
+                peer, type="next_node_idx", next_node_idx=next_index, reset=False, success=True
+            )
         else:
             super()._receive_ack(peer, message)
 
@@ -317,7 +321,7 @@ def _is_top_level_name(path: Path) -> bool:
 
 
 @dataclass(frozen=True)
-class BugCase:
+class PlantedBugCase:
     """A planted bug that one of the seeds in ``range(max_seeds)`` must find. ``intact_components`` replace the buggy
     components in the control run."""
 
@@ -372,88 +376,90 @@ def _scripted_bug(script: str, **options: Any) -> BugSpec:
 
 _SLOW_DISKS: Final = (1.0, 100.0)
 
-PLANTED_BUGS: Final[dict[str, BugCase]] = {
-    "plain PySyncObj": BugCase(
+PLANTED_BUGS: Final[dict[str, PlantedBugCase]] = {
+    "plain PySyncObj": PlantedBugCase(
         BugSpec(MemberComponents(raft=StockPySyncObjRaft), harm=("depose", "restart_all"), slow=_SLOW_DISKS), 100
     ),
-    "rule 1: acknowledgements before durability": BugCase(
+    "rule 1: acknowledgements before durability": PlantedBugCase(
         BugSpec(MemberComponents(raft=AcksBeforeDurable), harm=("depose", "restart_all"), slow=_SLOW_DISKS), 200
     ),
-    "rule 2: removal of what matches": BugCase(
+    "rule 2: removal of what matches": PlantedBugCase(
         _raft_bug(TruncatesMatchingEntries, "break_wire", "kill"), 200, MemberComponents(raft=ResendsOldEntries)
     ),
-    "rule 3: every acknowledgement counts": BugCase(
+    "rule 3: every acknowledgement counts": PlantedBugCase(
         BugSpec(MemberComponents(raft=CountsStaleAcks), single_fault="deliver_an_old_answer", nodes=5), 20
     ),
-    "rule 4: unverified entries are committed": BugCase(
+    "rule 4: unverified entries are committed": PlantedBugCase(
         BugSpec(MemberComponents(raft=CommitsUnverifiedEntries), harm=("strand",), append_bytes=100), 100
     ),
-    "rule 5: no loyalty to a live leader": BugCase(_election_bug(VotesDespiteLiveLeader, "break_a_link"), 20),
-    "rule 5: no pre-vote": BugCase(_election_bug(SkipsPreVote, "break_a_link"), 20),
-    "rule 5: no check-quorum": BugCase(
+    "rule 5: no loyalty to a live leader": PlantedBugCase(_election_bug(VotesDespiteLiveLeader, "break_a_link"), 20),
+    "rule 5: no pre-vote": PlantedBugCase(_election_bug(SkipsPreVote, "break_a_link"), 20),
+    "rule 5: no check-quorum": PlantedBugCase(
         BugSpec(MemberComponents(raft=LeadsWithoutQuorum), single_fault="silence_the_leader"), 20
     ),
-    "rule 6: no quick failover": BugCase(_election_bug(SkipsFastFailover, "kill_the_leader"), 20),
-    "rule 7: proposals without an end": BugCase(
+    "rule 6: no quick failover": PlantedBugCase(_election_bug(SkipsFastFailover, "kill_the_leader"), 20),
+    "rule 7: proposals without an end": PlantedBugCase(
         BugSpec(MemberComponents(proposals=NeverExpiresProposals), harm=("depose",)), 100
     ),
-    "rule 8: no bound of what is in flight": BugCase(_raft_bug(IgnoresFlowControl, "starve"), 100),
-    "rule 9: members are believed": BugCase(_raft_bug(SkipsMessageValidation, "talk_nonsense", "kill"), 20),
-    "rule 9: strangers are let in": BugCase(BugSpec(roster=AdmitsNonMembers, harm=("come_as_a_stranger",)), 20),
-    "application before durability": BugCase(
+    "rule 8: no bound of what is in flight": PlantedBugCase(_raft_bug(IgnoresFlowControl, "starve"), 100),
+    "rule 9: members are believed": PlantedBugCase(_raft_bug(SkipsMessageValidation, "talk_nonsense", "kill"), 20),
+    "rule 9: strangers are let in": PlantedBugCase(BugSpec(roster=AdmitsNonMembers, harm=("come_as_a_stranger",)), 20),
+    "application before durability": PlantedBugCase(
         BugSpec(MemberComponents(raft=AppliesBeforeDurable), harm=("restart_all",), slow=_SLOW_DISKS), 200
     ),
-    "reads without confirmation": BugCase(_read_bug(SkipsReadConfirmation), 300),
-    "reads at once in a new term": BugCase(_read_bug(ReadsBeforeFirstCommit), 300),
-    "answers of another entry": BugCase(
+    "reads without confirmation": PlantedBugCase(_read_bug(SkipsReadConfirmation), 300),
+    "reads at once in a new term": PlantedBugCase(_read_bug(ReadsBeforeFirstCommit), 300),
+    "answers of another entry": PlantedBugCase(
         BugSpec(MemberComponents(proposals=IgnoresProposalTerm), harm=("depose",)), 300
     ),
-    "unknown called not applied": BugCase(
+    "unknown called not applied": PlantedBugCase(
         BugSpec(MemberComponents(proposals=ReportsUnknownAsNotApplied), harm=("depose",)), 200
     ),
-    "votes are forgotten": BugCase(BugSpec(forgets="term"), 150),
-    "journal is not synced": BugCase(BugSpec(forgets=".segment"), 50),
-    "contents are not synced": BugCase(BugSpec(forgets=".pack", harm=("restart_all",)), 50),
-    "names are not synced": BugCase(BugSpec(forgets_names=_is_top_level_name), 50),
-    "members: names are trusted": BugCase(
+    "votes are forgotten": PlantedBugCase(BugSpec(forgets="term"), 150),
+    "journal is not synced": PlantedBugCase(BugSpec(forgets=".segment"), 50),
+    "contents are not synced": PlantedBugCase(BugSpec(forgets=".pack", harm=("restart_all",)), 50),
+    "names are not synced": PlantedBugCase(BugSpec(forgets_names=_is_top_level_name), 50),
+    "members: names are trusted": PlantedBugCase(
         BugSpec(roster=IgnoresDirectoryUuid, changes=("empty",), harm=("come_as_a_stranger", "isolate", "depose")), 50
     ),
-    "members: an older copy is trusted": BugCase(
+    "members: an older copy is trusted": PlantedBugCase(
         BugSpec(
             MemberComponents(raft=partial(Raft, rollback=IgnoresRollbacks)), rollbacks=True, harm=("starve",), nodes=3
         ),
         100,
     ),
-    "members: listeners count": BugCase(_membership_bug(CountsLearnersInQuorum), 100),
-    "members: two changes at once": BugCase(_membership_bug(OverlapsMembershipChanges), 100),
-    "members: a removed member is refused at once": BugCase(
+    "members: listeners count": PlantedBugCase(_membership_bug(CountsLearnersInQuorum), 100),
+    "members: two changes at once": PlantedBugCase(_membership_bug(OverlapsMembershipChanges), 100),
+    "members: a removed member is refused at once": PlantedBugCase(
         BugSpec(roster=RejectsRemovedMemberEarly, changes=("remove",), harm=("depose", "isolate")), 200
     ),
-    "time: the leader's clock decides": BugCase(
+    "time: the leader's clock decides": PlantedBugCase(
         BugSpec(MemberComponents(clocks=TrustsLeaderClock), harm=("jump_wall",)), 20
     ),
-    "retries without a key": BugCase(BugSpec(idempotency_keys=False), 50),
-    "half of a transaction stays": BugCase(BugSpec(machine=skip_transaction_rollback), 20),
-    "files are made of what was": BugCase(BugSpec(machine=compose_from_stale_source, composes=True), 20),
-    "what was forgotten stays": BugCase(BugSpec(machine=keep_forgotten_current_version, forgets_versions=True), 20),
-    "locks: a delegation is ignored": BugCase(
+    "retries without a key": PlantedBugCase(BugSpec(idempotency_keys=False), 50),
+    "half of a transaction stays": PlantedBugCase(BugSpec(machine=skip_transaction_rollback), 20),
+    "files are made of what was": PlantedBugCase(BugSpec(machine=compose_from_stale_source, composes=True), 20),
+    "what was forgotten stays": PlantedBugCase(
+        BugSpec(machine=keep_forgotten_current_version, forgets_versions=True), 20
+    ),
+    "locks: a delegation is ignored": PlantedBugCase(
         BugSpec(machine=ignore_delegations, service=skip_delegation_recall, locks=True), 20
     ),
-    "locks: they end with their delegation": BugCase(BugSpec(machine=drop_delegated_locks, locks=True), 20),
-    "locks: a mount writes after its lease": BugCase(BugSpec(machine=ignore_leases, locks=True), 100),
-    "states that are one are said to differ": BugCase(BugSpec(machine=report_divergent_hashes), 5),
-    "full disks: a pack is copied before it is freed": BugCase(
-        BugSpec(machine=full_disks.copy_before_freeing, fills_disks=True, harm=("pause",)), 8
+    "locks: they end with their delegation": PlantedBugCase(BugSpec(machine=drop_delegated_locks, locks=True), 20),
+    "locks: a mount writes after its lease": PlantedBugCase(BugSpec(machine=ignore_leases, locks=True), 100),
+    "states that are one are said to differ": PlantedBugCase(BugSpec(machine=report_divergent_hashes), 5),
+    "full disks: a pack is copied before it is freed": PlantedBugCase(
+        BugSpec(machine=full_disks.skip_truncation_during_repack, fills_disks=True, harm=("pause",)), 8
     ),
-    "full disks: only the leader reclaims space": BugCase(
+    "full disks: only the leader reclaims space": PlantedBugCase(
         BugSpec(service=full_disks.reclaim_only_as_leader, fills_disks=True, harm=("pause",)), 8
     ),
-    "chunks: bytes are not synced": BugCase(_chunk_bug(forgets=CHUNK_PSEUDO_SUFFIX), 20),
-    "chunks: names are not synced": BugCase(_chunk_bug(forgets_names=chunk_faults.is_chunk_path), 20),
-    "chunks: a put is forgotten": BugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),
-    "chunks: no grace period": BugCase(_chunk_bug(store=chunk_faults.SkipsGracePeriod), 100),
-    "chunks: collection by an old state": BugCase(_gc_bug(service=chunk_faults.collect_from_stale_state), 100),
-    "chunks: members change while chunks are missing": BugCase(
+    "chunks: bytes are not synced": PlantedBugCase(_chunk_bug(forgets=CHUNK_PSEUDO_SUFFIX), 20),
+    "chunks: names are not synced": PlantedBugCase(_chunk_bug(forgets_names=chunk_faults.is_chunk_path), 20),
+    "chunks: a put is forgotten": PlantedBugCase(_gc_bug(store=chunk_faults.KeepsGarbageMarkOnPut), 100),
+    "chunks: no grace period": PlantedBugCase(_chunk_bug(store=chunk_faults.SkipsGracePeriod), 100),
+    "chunks: collection by an old state": PlantedBugCase(_gc_bug(service=chunk_faults.collect_from_stale_state), 100),
+    "chunks: members change while chunks are missing": PlantedBugCase(
         _chunk_bug(
             service=chunk_faults.assume_members_have_all_chunks,
             changes=("add", "remove"),
@@ -462,11 +468,11 @@ PLANTED_BUGS: Final[dict[str, BugCase]] = {
         ),
         100,
     ),
-    "chunks: old copies count": BugCase(_gc_bug(service=chunk_faults.skip_resending_old_chunks), 150),
-    "trimming: one yes is enough": BugCase(
+    "chunks: old copies count": PlantedBugCase(_gc_bug(service=chunk_faults.skip_resending_old_chunks), 150),
+    "trimming: one yes is enough": PlantedBugCase(
         _placement_bug(service=eviction_faults.evict_after_one_confirmation, harm=("slow_down", "fill_disk")), 20
     ),
-    "trimming: a table without holders": BugCase(
+    "trimming: a table without holders": PlantedBugCase(
         _placement_bug(
             service=eviction_faults.evict_without_replica_minimum,
             machine=eviction_faults.accept_ownerless_slots,
@@ -474,23 +480,25 @@ PLANTED_BUGS: Final[dict[str, BugCase]] = {
         ),
         5,
     ),
-    "trimming: a yes without reading": BugCase(
+    "trimming: a yes without reading": PlantedBugCase(
         _placement_bug(service=eviction_faults.confirm_without_reading, loses_chunks=True, harm=("slow_down",)), 50
     ),
-    "trimming: a yes before the name is durable": BugCase(
+    "trimming: a yes before the name is durable": PlantedBugCase(
         _scripted_bug("lose_a_name", service=eviction_faults.confirm_before_durable), 3
     ),
-    "trimming: a yes is no put": BugCase(
+    "trimming: a yes is no put": PlantedBugCase(
         _scripted_bug("vouch_for_what_is_old", service=eviction_faults.confirm_without_renewing, grace_s=6.0), 3
     ),
-    "trimming: a yes by an old table": BugCase(
+    "trimming: a yes by an old table": PlantedBugCase(
         _scripted_bug("vouch_by_an_old_table", service=eviction_faults.confirm_without_owning_slot), 3
     ),
-    "trimming: a newer table is ignored": BugCase(
+    "trimming: a newer table is ignored": PlantedBugCase(
         _scripted_bug("hold_again", service=eviction_faults.evict_with_stale_table, changes=("end_removed",)), 3
     ),
-    "trimming: a put is ignored": BugCase(_scripted_bug("put_again", store=eviction_faults.EvictsDespiteNewPut), 3),
-    "trimming: old answers count": BugCase(
+    "trimming: a put is ignored": PlantedBugCase(
+        _scripted_bug("put_again", store=eviction_faults.EvictsDespiteNewPut), 3
+    ),
+    "trimming: old answers count": PlantedBugCase(
         _scripted_bug("sleep_too_long", service=eviction_faults.evict_with_stale_confirmations), 3
     ),
 }

@@ -14,7 +14,7 @@ from raftfs.server.state import Code, Placement, Result, SetPlacement, StateMach
 from raftfs.server.state.chunks.placement import load_placement
 
 
-def _all_except(*omitted: Condition) -> tuple[Condition, ...]:
+def _eviction_conditions_except(*omitted: Condition) -> tuple[Condition, ...]:
     return tuple(condition for condition in CONDITIONS if condition not in omitted)
 
 
@@ -31,7 +31,7 @@ def evict_after_one_confirmation(service: Service) -> None:
 
     override(evictor, _replicas=OverridingProxy(evictor._replicas, locate_replicas=locate_replicas))
     evictor.conditions = (
-        *_all_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed),
+        *_eviction_conditions_except(eviction_rule.all_owners_confirmed, eviction_rule.enough_owners_confirmed),
         lambda case: bool(case.agreed)
     )  # fmt: skip
 
@@ -57,7 +57,7 @@ def confirm_without_reading(service: Service) -> None:
     store = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
-        store._note_needed(digest)
+        store._cancel_pending_deletion(digest)
         return store.has(digest)
 
     _override_confirm(service, confirm)
@@ -68,7 +68,7 @@ def confirm_before_durable(service: Service) -> None:
     store = service.replicas.store
 
     def confirm(digest: bytes) -> bool:
-        store._note_needed(digest)
+        store._cancel_pending_deletion(digest)
         return store.has(digest) and store._verify_or_quarantine(digest, store._path(digest))
 
     _override_confirm(service, confirm)
@@ -82,11 +82,11 @@ def confirm_without_owning_slot(service: Service) -> None:
 
 def evict_with_stale_table(service: Service) -> None:
     """Planted bug: a newer placement table does not cancel a pending eviction."""
-    service.evictor.conditions = _all_except(eviction_rule.table_is_unchanged)
+    service.evictor.conditions = _eviction_conditions_except(eviction_rule.table_is_unchanged)
 
 
 def evict_with_stale_confirmations(service: Service) -> None:
-    service.evictor.conditions = _all_except(eviction_rule.confirmations_are_fresh)
+    service.evictor.conditions = _eviction_conditions_except(eviction_rule.confirmations_are_fresh)
 
 
 def accept_ownerless_slots(machine: StateMachine) -> None:
@@ -107,7 +107,7 @@ def accept_ownerless_slots(machine: StateMachine) -> None:
 
 def evict_without_replica_minimum(service: Service) -> None:
     """Planted bug: if the placement table names no owner, a replica is evicted without any confirmation."""
-    service.evictor.conditions = _all_except(eviction_rule.enough_owners_confirmed)
+    service.evictor.conditions = _eviction_conditions_except(eviction_rule.enough_owners_confirmed)
 
 
 class EvictsDespiteNewPut(SimChunkStore):

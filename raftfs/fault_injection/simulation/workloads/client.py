@@ -38,7 +38,7 @@ ServiceCall = Callable[[Service], Coroutine[Any, Any, Any]]
 
 
 @dataclass
-class ClientNet:
+class SimClientNetwork:
     """The network between clients and nodes. ``can_reach(a, b)`` is True if node a can forward requests to node b."""
 
     can_reach: Callable[[str, str], bool]
@@ -50,8 +50,8 @@ class SimClient:
     """A client whose ``run`` method performs random operations until ``stopped`` is set."""
 
     def __init__(
-        self, name: str, loop: SimLoop, nodes: dict[str, SimNode], oracle: Oracle, net: ClientNet, rng: random.Random,
-        trace: Callable[..., None], paths: list[str], *, idempotency_keys: bool = True,
+        self, name: str, loop: SimLoop, nodes: dict[str, SimNode], oracle: Oracle, net: SimClientNetwork,
+        rng: random.Random, trace: Callable[..., None], paths: list[str], *, idempotency_keys: bool = True,
     ) -> None:  # fmt: skip
         self.name, self._loop, self._nodes, self._oracle = name, loop, nodes, oracle
         self._net, self._rng, self._trace, self._paths = net, rng, trace, paths
@@ -156,7 +156,9 @@ class SimClient:
         begin = self._loop.time()
         self._node_index = self._home_index if self._is_sticky_reader else self._rng.randrange(len(self._nodes))
         try:
-            found = await self._call_with_retry(self._read_call(path, "linearizable"), mutation=False, timeout_s=None)
+            found = await self._call_with_retry(
+                self._build_read_call(path, "linearizable"), mutation=False, timeout_s=None
+            )
         except RaftfsError:
             return
         value, revision, stat = found
@@ -168,7 +170,7 @@ class SimClient:
     async def read_stale(self, path: str) -> None:
         """Perform a stale read. The node may return old data, but it must match the revision in the response."""
         try:
-            value, revision, _ = await self._call_once(self._read_call(path, "stale"), _ATTEMPT_TIMEOUT_S_MAX)
+            value, revision, _ = await self._call_once(self._build_read_call(path, "stale"), _ATTEMPT_TIMEOUT_S_MAX)
         except (RaftfsError, OSError):
             return
         self._oracle.reads.append(ObservedRead(path, revision, value, f"{self.name}, stale"))
@@ -185,7 +187,7 @@ class SimClient:
                 await self._call_with_retry(work, mutation=True, timeout_s=None)
                 return
 
-    async def seal_erasures_repeatedly(self) -> None:
+    async def erase_pruned_data_repeatedly(self) -> None:
         """Repeatedly make the members wipe pruned data and truncate their logs, as after versions are forgotten."""
 
         async def work(service: Service) -> Result:
@@ -204,7 +206,7 @@ class SimClient:
         self._value_counter += 1
         return f"{self.name}.{self._value_counter}"
 
-    def _read_call(self, path: str, consistency: Any) -> ServiceCall:
+    def _build_read_call(self, path: str, consistency: Any) -> ServiceCall:
         options = ReadOptions(consistency=consistency, timeout_s=_ATTEMPT_TIMEOUT_S_MAX)
 
         async def work(service: Service) -> tuple[bytes | None, int, Stat | None]:

@@ -25,7 +25,7 @@ class ForgettingClient(SimClient):
         while not self.stopped:
             if not revisions or self._rng.random() < 0.6:
                 value = self._next_unique_value()
-                result = await self._send_and_record(value, f"write {value}", self._write_call(value))
+                result = await self._send_and_record(value, f"write {value}", self._build_write_call(value))
                 revisions += [] if result is None else [result.revision]
             else:
                 position = self._rng.choice((-1, -1, self._rng.randrange(len(revisions))))
@@ -33,7 +33,7 @@ class ForgettingClient(SimClient):
             await self.read_stale(_PATH)
             await asyncio.sleep(self._rng.random() * 0.02)
 
-    def _write_call(self, value: str) -> ServiceCall:
+    def _build_write_call(self, value: str) -> ServiceCall:
         data, options = value.encode(), WriteOptions(key=value, timeout_s=self._random_timeout_s())
 
         async def work(service: Service) -> Result:

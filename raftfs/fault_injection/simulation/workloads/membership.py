@@ -59,10 +59,10 @@ class MembershipOperator:
 
     async def await_formation(self) -> None:
         """Wait until every founding member has data: once one of them has, a founder without data never votes."""
-        if not await self._await_founder_data(_SETTLE_TIMEOUT_S):
+        if not await self._await_initial_members_data(_SETTLE_TIMEOUT_S):
             raise Violation("liveness", f"no cluster was formed within {_SETTLE_TIMEOUT_S:g} s")
 
-    async def _await_founder_data(self, timeout_s: float) -> bool:
+    async def _await_initial_members_data(self, timeout_s: float) -> bool:
         """Wait until all founders have data. Return False on timeout."""
         deadline_s = self._loop.now_s + timeout_s
         while not all(
@@ -81,7 +81,7 @@ class MembershipOperator:
         """
         if (
             self.stable_configuration() is not None
-            or await self._await_founder_data(_FORMATION_TIMEOUT_S)
+            or await self._await_initial_members_data(_FORMATION_TIMEOUT_S)
             or oracle.invariants.applied_entries
         ):
             return
@@ -94,7 +94,7 @@ class MembershipOperator:
         await self.await_formation()
 
     async def run(self) -> None:
-        await self._await_founder_data(_SETTLE_TIMEOUT_S)
+        await self._await_initial_members_data(_SETTLE_TIMEOUT_S)
         while True:
             await asyncio.sleep(self._rng.expovariate(1 / self._period_s))
             if self.wiped_member is not None:

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from raftfs.errors import RaftfsError
 from raftfs.fault_injection.simulation.checks.guarantees import ObservedRead, ObservedWrite
-from raftfs.fault_injection.simulation.checks.large_files import OVERWRITE_OFFSET, OVERWRITE_SUFFIX, block
+from raftfs.fault_injection.simulation.checks.large_files import OVERWRITE_OFFSET, OVERWRITE_SUFFIX, block_content
 from raftfs.fault_injection.simulation.workloads.client import ServiceCall, SimClient
 from raftfs.server.chunks import hash_chunk
 from raftfs.server.service.files.body import UploadBody
@@ -57,7 +57,7 @@ class UploadingClient(SimClient):
         self._node_index = self._rng.randrange(len(self._nodes))
         try:
             value, revision, _ = await self._call_with_retry(
-                self._read_call(path, consistency), mutation=False, timeout_s=None
+                self._build_read_call(path, consistency), mutation=False, timeout_s=None
             )
         except RaftfsError:
             return
@@ -67,7 +67,7 @@ class UploadingClient(SimClient):
         )
 
     async def _put(self, command: CommitFile | Append, name: str) -> None:
-        data = block(name)
+        data = block_content(name)
         await self._send_and_record(
             f"{type(command).__name__} {command.path} {name}", name,
             lambda service, write: service.uploads.put(command, UploadBody(data, len(data)), write),
@@ -76,14 +76,15 @@ class UploadingClient(SimClient):
     async def _compose(self, path: str, source: str, name: str) -> None:
         await self._send_and_record(
             f"compose {path} of {source} and {name}", name,
-            lambda service, write: service.composer.compose(CommitFile(path, 0), [Slice(source), block(name)], write),
+            lambda service,
+            write: service.composer.compose(CommitFile(path, 0), [Slice(source), block_content(name)], write),
         )  # fmt: skip
 
     async def _overwrite(self, path: str, name: str) -> None:
         parts: list[ComposePart] = [
             Slice(path, 0, OVERWRITE_OFFSET),
-            block(name),
-            Slice(path, OVERWRITE_OFFSET + len(block(name))),
+            block_content(name),
+            Slice(path, OVERWRITE_OFFSET + len(block_content(name))),
         ]
         await self._send_and_record(
             f"overwrite {path} with {name}", name,
@@ -105,7 +106,7 @@ class UploadingClient(SimClient):
 
     async def _upload_with_bad_checksum(self, path: str, name: str) -> None:
         """Upload bytes that do not match their checksum, which leaves an orphaned chunk."""
-        data = block(name)
+        data = block_content(name)
         await self._send_and_record(
             f"break off {path}", name,
             lambda service, write: service.uploads.put(

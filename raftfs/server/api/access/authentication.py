@@ -42,7 +42,7 @@ class Authenticator:
         """Run a handler as the request's caller. Raises Unauthorized, Forbidden, TooManyRequests, Unavailable."""
         need = request.required_access
         if need is RequiredAccess.LINK:
-            self._inspect_forwarder(request)
+            self._identify_client_and_proxy(request)
         if need in (RequiredAccess.NOTHING, RequiredAccess.LINK):
             return await handler(request)
         caller = await self._authenticate(request)
@@ -62,7 +62,7 @@ class Authenticator:
             raise RaftfsError(f"internal server error: {request.method} {request.route} did not check permissions")
         return response
 
-    def known_authorized_caller(self, request: Request) -> Caller | None:
+    def authorize_from_local_state(self, request: Request) -> Caller | None:
         """Return the caller if this node knows its token and the token permits this file request. Otherwise return
         None: ``run_authenticated`` must decide."""
         header = request.headers.get("Authorization")
@@ -70,8 +70,8 @@ class Authenticator:
         return caller if caller is not None and caller.has_role(_REQUIRED_ROLES[request.write], request.path) else None
 
     def admit_known_caller(self, request: Request, caller: Caller) -> None:
-        """Rate-limit and record a request of a caller from ``known_authorized_caller``. Raises TooManyRequests."""
-        self._inspect_forwarder(request)
+        """Rate-limit and record a request of a caller from ``authorize_from_local_state``. Raises TooManyRequests."""
+        self._identify_client_and_proxy(request)
         request.client.name, request.client.touched = caller.name, caller.touched
         caller.record_path(request.path)
 
@@ -93,7 +93,7 @@ class Authenticator:
             raise rejection
         return caller
 
-    def _inspect_forwarder(self, request: Request) -> tuple[Set[str], bool]:
+    def _identify_client_and_proxy(self, request: Request) -> tuple[Set[str], bool]:
         """Set the client's address on the request, and apply that address's rate limit. Return the members that the
         peer's certificate names, and whether its headers about the client are trusted. Raises TooManyRequests."""
         client, peer_names = request.client, dns_names(request.peer.certificate)
@@ -108,10 +108,10 @@ class Authenticator:
 
     async def _identify_caller(self, request: Request) -> Caller | None:
         """Return the caller that the token or certificate identifies, or None if the request has neither."""
-        members, trusted = self._inspect_forwarder(request)
+        members, trusted = self._identify_client_and_proxy(request)
         header = request.headers.get("Authorization")
         if header is None:
-            header = _download_cookie_auth(request)
+            header = _auth_from_download_cookie(request)
         if header is not None:
             return await self._identify_by_token(header, request)
         member = self._identify_member(request, members, trusted=trusted)
@@ -167,7 +167,7 @@ def _bearer_token_digest(header: str) -> bytes | None:
     )
 
 
-def _download_cookie_auth(request: Request) -> str | None:
+def _auth_from_download_cookie(request: Request) -> str | None:
     """Return the dashboard's download cookie as an Authorization value. Only downloads accept the cookie: browsers send
     cookies with every request, so another site could otherwise forge writes (CSRF)."""
     if request.route not in _DOWNLOAD_ROUTES or request.write:

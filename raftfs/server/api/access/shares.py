@@ -12,7 +12,7 @@ from raftfs.models import ShareEntry, ShareList, ShareRequest
 from raftfs.net.tokens import public_share_name, share_name
 from raftfs.paths import normalize
 from raftfs.server.api.access.passwords import hash_password
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import current_caller, require_role
@@ -40,7 +40,7 @@ class ShareRoutes(RouteGroup):
             {"shares": list(map(_share_json, self.service.access.revocable_shares(request.query.get("token"))))}
         )
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/shares",
         "Create a share link for a file or directory, or make it publicly readable.",
         text="Requires the `writer` role on the path. The link is `/s/SECRET`, where the secret is 32 random bytes "
@@ -75,7 +75,7 @@ class ShareRoutes(RouteGroup):
             raise NotFound(f"the share of {path} was revoked while the request was in progress", outcome="applied")
         return json_response(_share_json(found), status=201 if result.code is Code.CREATED else 200)
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/shares/{name}",
         "Revoke a share.",
         responses={204: ResponseSpec("The share was revoked.")},

@@ -9,7 +9,7 @@ from raftfs.errors import AlreadyExists, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.models import S3Secret, TokenEntry, TokenList, TokenRequest, Whoami
 from raftfs.paths import ROOT, normalize
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA
 from raftfs.server.service import WriteOptions
@@ -59,7 +59,7 @@ class TokenRoutes(RouteGroup):
         name, grants = (None, ALL_PERMISSIONS) if caller is None else (caller.name, caller.grants)
         return json_response({"name": name, "grants": _grants_json(grants)})
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/tokens",
         "Create an access token, or grant permissions to a client certificate.",
         text="To create or revoke a token, you need the `admin` role on every path on which the token has permissions.",
@@ -97,7 +97,7 @@ class TokenRoutes(RouteGroup):
             raise NotFound(f"there is no S3 key {request.path!r}")
         return json_response({"secret": secret})
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/tokens/{name}",
         "Revoke an access token.",
         responses={204: ResponseSpec("The token was revoked.")},

@@ -5,14 +5,14 @@ from __future__ import annotations
 from raftfs.errors import Conflict, InvalidRequest, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.models import Member, MemberRequest, MoveMemberRequest, NewLeader, TransferRequest
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup
 from raftfs.server.api.protocol.parameters import FORCE
 from raftfs.server.service import WriteOptions
 
 
 class MemberRoutes(RouteGroup):
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/cluster/members", "Add a member, which becomes a voter once it has caught up.", headers=(),
         body=MemberRequest, raises=(Conflict,),
         responses={201: ResponseSpec("The member was added.", Member),
@@ -23,7 +23,7 @@ class MemberRoutes(RouteGroup):
         new = await self.service.members.add(body.id, body.peer, body.url, timeout_s=request.remaining_s())
         return await self._member_response(body.id, status=201 if new else 200)
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/cluster/members/{id}", "Remove a member.", headers=(),
         query=(FORCE, Parameter("uuid", "Remove the member only if its data directory has this UUID.")),
         responses={204: ResponseSpec("The member was removed.")}, raises=(NotFound, Conflict),
@@ -33,7 +33,7 @@ class MemberRoutes(RouteGroup):
         await self.service.members.remove(request.path, uuid=uuid, force=force, timeout_s=request.remaining_s())
         return Response(status=204)
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/cluster/members/{id}/replace",
         "Replace a failed member with a node that has an empty data directory.",
         headers=(),
@@ -49,7 +49,7 @@ class MemberRoutes(RouteGroup):
         )  # fmt: skip
         return await self._member_response(request.path, status=200)
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/cluster/members/{id}/move",
         "Change a member's addresses, keeping its data.",
         headers=(),
@@ -63,7 +63,7 @@ class MemberRoutes(RouteGroup):
         )
         return await self._member_response(request.path, status=200)
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/cluster/leader", "Transfer leadership to another member.", headers=(), body=TransferRequest,
         responses={200: ResponseSpec("The new leader.", NewLeader)}, raises=(NotFound, Conflict),
     )  # fmt: skip

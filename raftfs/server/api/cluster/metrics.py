@@ -160,7 +160,7 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 def _standby_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:
     """Yield the latest lag reports of replicators, with one series per source and target."""
     text = "1 if this cluster is a read-only standby of another cluster"
-    yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.is_read_only())
+    yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.are_standby_paths_read_only())
     reports, now_ms = service.reader.lag_reports() if shows_standbys else [], service.access.lease_time_ms()
     for name, text, values in (
         (

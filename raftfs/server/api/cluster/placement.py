@@ -8,7 +8,7 @@ from raftfs import limits
 from raftfs.errors import Conflict, PreconditionFailed
 from raftfs.http import Request, Response, json_response
 from raftfs.models import PlacementReport, PlacementRequest
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import FLAG_SCHEMA, int_schema
 from raftfs.server.service import WriteOptions
@@ -44,7 +44,7 @@ class PlacementRoutes(RouteGroup):
         members = None if without is None else _split_member_ids(without)
         return json_response(await self.service.placement_control.report(PlacementChange(copies, members, undrain)))
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/cluster/placement",
         "Change the replication factor, drain members, or rebalance large files.",
         headers=(),

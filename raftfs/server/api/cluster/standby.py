@@ -7,7 +7,7 @@ import msgspec
 from raftfs.http import Request, Response, json_response
 from raftfs.models import replication as shapes
 from raftfs.paths import ROOT, is_inside, normalize
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup, operation
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.authorization import has_role, readable_roots
@@ -49,7 +49,7 @@ class StandbyRoutes(RouteGroup):
                 for one in (reader.lag_reports() if has_role("reader", ROOT) else ())
             ]  # fmt: skip
             copied = reader.replicated_objects() if has_role("admin", ROOT) else ReplicatedObjects()
-            failures = reader.failed_paths()
+            failures = reader.failed_replication_paths()
             return json_response({
                 "cluster_id": self.service.cluster.cluster_id,
                 "identity": reader.cluster_identity(),
@@ -57,15 +57,15 @@ class StandbyRoutes(RouteGroup):
                 "version": 0 if stored is None else stored.version,
                 "shown": reader.revision() if stored is None else stored.local_revision,
                 "newest": reader.newest_revision(),
-                "is_hidden": reader.hides_new_changes(),
-                "is_read_only": stored is not None and reader.is_read_only(),
+                "is_hidden": reader.is_visible_revision_pinned(),
+                "is_read_only": stored is not None and reader.are_standby_paths_read_only(),
                 "copied": msgspec.structs.asdict(copied),
                 "lags": lags,
                 "failures": failures and [msgspec.structs.asdict(one) for one in failures if has_role("reader",
                     one.path)],
             })  # fmt: skip
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/follow/lag", "Report a target's replication lag, for metrics and the dashboard.",
         text="Requires `reader:/`, which a replicator has on the source cluster.",
         body=shapes.LagRequest, responses={204: ResponseSpec("The report was recorded.")},

@@ -82,7 +82,7 @@ class ClusterRoutes(RouteGroup):
         },
     )
     async def scrub(self, request: Request) -> Response:
-        found = await self.service.scrub.report_all(start=request.write)
+        found = await self.service.scrub.collect_member_reports(start=request.write)
         return json_response({"members": found})
 
     @operation(

@@ -22,7 +22,7 @@ from raftfs.limits import PAGE_ENTRIES_DEFAULT
 from raftfs.paths import normalize
 from raftfs.server.api.files.reading import json_read_response
 from raftfs.server.api.protocol.entry_fields import entry_json
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
 from raftfs.server.api.protocol.parameters import (
@@ -102,7 +102,7 @@ class HistoryRoutes(RouteGroup):
 
         def read_by_key(reader: Reader) -> tuple[list[PastVersion], list[Removal], int | None, str | None]:
             page = (
-                reader.removed(path, limit=limit, after=after)
+                reader.deleted_entries(path, limit=limit, after=after)
                 if removed
                 else reader.key_history(path, limit=limit, prefix=prefix, after=after, before=before)
             )
@@ -119,7 +119,7 @@ class HistoryRoutes(RouteGroup):
 
         return await asyncio.to_thread(render) if len(found) > PAGE_ENTRIES_DEFAULT else render()
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/forget",
         "Permanently delete specific versions of a file, regardless of the retention settings.",
         text="If you delete the current version, the newest remaining version becomes current. If you delete the "
@@ -146,7 +146,7 @@ class HistoryRoutes(RouteGroup):
         found, _ = await self.service.files.query(None, ReadOptions(timeout_s=request.remaining_s()), visible_snapshots)
         return json_response({"snapshots": [_snapshot_json(one) for one in found]})
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/snapshots", "Create a snapshot of the whole file tree, at the current or an earlier revision.",
         body=models.SnapshotRequest, raises=(AlreadyExists, Pruned),
         responses={
@@ -161,7 +161,7 @@ class HistoryRoutes(RouteGroup):
         assert result.snapshot is not None, "the state machine answers this command with the snapshot"
         return json_response(_snapshot_json(result.snapshot), status=201 if result.code is Code.CREATED else 200)
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/snapshots/{name}", "Delete a snapshot.",
         responses={204: ResponseSpec("The snapshot was deleted.")}, raises=(SnapshotNotFound,),
     )  # fmt: skip
@@ -177,7 +177,7 @@ class HistoryRoutes(RouteGroup):
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response(self.service.reader.settings())
 
-    @write_operation(
+    @json_write_endpoint(
         "PATCH /v1/cluster/settings",
         "Update the cluster settings with a JSON merge patch; `null` resets a setting to its default.",
         body=models.SettingsPatch,

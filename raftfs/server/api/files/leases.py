@@ -8,7 +8,7 @@ from raftfs.errors import LeaseHeld, LeaseLost, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.models import LeaseEntry, LeaseList, LeaseRenewal, LeaseRequest
 from raftfs.paths import normalize
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import int_schema
 from raftfs.server.service import WriteOptions
@@ -27,7 +27,7 @@ class LeaseRoutes(RouteGroup):
         await self.service.access.require_valid_caller(request.remaining_s())
         return json_response({"leases": [_lease_json(one) for one in self.service.access.visible_leases()]})
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/leases", "Acquire a lease, if no one else holds it.",
         body=LeaseRequest, responses={201: ResponseSpec("The lease was acquired.", LeaseEntry)}, raises=(LeaseHeld,),
     )  # fmt: skip
@@ -35,7 +35,7 @@ class LeaseRoutes(RouteGroup):
         command = LeaseAcquire(normalize(body.name), body.holder, round(body.ttl_s * 1000))
         return json_response(_lease_json((await self.service.proposer.write(command, write)).lease), status=201)
 
-    @write_operation(
+    @json_write_endpoint(
         "PATCH /v1/leases/{name}", "Renew a lease.",
         body=LeaseRenewal, responses={200: ResponseSpec("The lease was renewed.", LeaseEntry)}, raises=(LeaseLost,),
     )  # fmt: skip
@@ -43,7 +43,7 @@ class LeaseRoutes(RouteGroup):
         command = LeaseRenew(normalize(request.path), body.token, round(body.ttl_s * 1000))
         return json_response(_lease_json((await self.service.proposer.write(command, write)).lease))
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/leases/{name}",
         "Release your own lease, or break another client's lease.",
         query=(

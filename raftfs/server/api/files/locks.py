@@ -9,7 +9,7 @@ from raftfs.http import Request, Response, json_response
 from raftfs.models import DelegationList, DelegationRequest, DelegationReturn, LockList, LockRequest
 from raftfs.paths import normalize
 from raftfs.server.api.files.writing import revision_headers
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.parameters import REVISION, int_schema
 from raftfs.server.service import WriteOptions
@@ -38,7 +38,7 @@ class LockRoutes(RouteGroup):
         )
         return json_response({"locks": list(map(_lock_json, locks))})
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/locks",
         "Lock or unlock a byte range of a file.",
         text="Requires the `writer` role on the lease's name. On the file, a read lock under your own lease requires "
@@ -55,7 +55,7 @@ class LockRoutes(RouteGroup):
         done = await self.service.locking.set_lock(command, write, body.revision)
         return Response(status=204, headers=revision_headers(done))
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/delegations",
         "Acquire a delegation, which lets a client grant all locks on a file locally.",
         text="Other clients' lock requests for the file wait until the delegation is returned or its lease expires. "
@@ -93,7 +93,7 @@ class LockRoutes(RouteGroup):
             for one, is_recalled in found
         ]})  # fmt: skip
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/delegations/return", "Return a delegation, together with the locks that were granted under it.",
         body=DelegationReturn, responses={204: ResponseSpec("The lease no longer holds the delegation.")},
         raises=(LeaseLost,),

@@ -9,7 +9,7 @@ from raftfs import models
 from raftfs.errors import NotADirectory, NotFound
 from raftfs.http import Request, Response, json_response
 from raftfs.paths import normalize
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import read_options
 from raftfs.server.api.protocol.parameters import FRESHNESS_QUERY, LIMIT
@@ -45,7 +45,7 @@ class QuotaRoutes(RouteGroup):
         path = normalize(request.path)
         return (await self.service.files.query(path, read_options(request), partial(_quota_response, path)))[0]
 
-    @write_operation(
+    @json_write_endpoint(
         "PUT /v1/quotas/{path}", "Set the quota of a directory.",
         body=models.QuotaRequest, responses={200: _QUOTA_RESPONSE}, raises=(NotFound, NotADirectory),
     )  # fmt: skip

@@ -21,7 +21,7 @@ from raftfs.server.api.files.writing import (
     revision_headers,
 )
 from raftfs.server.api.protocol.entry_fields import check_content_type, check_metadata
-from raftfs.server.api.protocol.json_writes import write_operation
+from raftfs.server.api.protocol.json_writes import json_write_endpoint
 from raftfs.server.api.protocol.operations import ResponseSpec, RouteGroup
 from raftfs.server.api.protocol.parameters import ACK, REPLAYED, REVISION
 from raftfs.server.service import WriteOptions
@@ -35,7 +35,7 @@ _TRANSACTION_ERRORS: Final = (*_WRITE_ERRORS, errors.UploadNotFound)
 
 
 class TransactionRoutes(RouteGroup):
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/rename",
         "Atomically rename or move a file, or a directory of any size.",
         query=(ACK,),
@@ -46,7 +46,7 @@ class TransactionRoutes(RouteGroup):
     async def rename(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(state.Rename, body), write), status=200)
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/copy",
         "Copy a file or directory on the server, without duplicating its data.",
         query=(ACK,),
@@ -57,7 +57,7 @@ class TransactionRoutes(RouteGroup):
     async def copy(self, request: Request, write: WriteOptions, body: MoveRequest) -> Response:
         return entry_response(await self.service.proposer.write(_move_command(state.Copy, body), write), status=200)
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/undelete",
         "Restore a deleted file or directory, or an older version.",
         query=(ACK,),
@@ -70,7 +70,7 @@ class TransactionRoutes(RouteGroup):
         command = state.Undelete(normalize(body.source), body.revision, target, body.replace, body.parents)
         return entry_response(await self.service.proposer.write(command, write))
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/transactions",
         "Apply several operations atomically, subject to preconditions.",
         text="Each operation sees the results of the preceding ones. If a precondition or operation fails, nothing is "
@@ -91,7 +91,7 @@ class TransactionRoutes(RouteGroup):
         ]
         return json_response({"revision": result.revision, "results": results}, headers=revision_headers(result))
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/compose",
         "Compose a file from ranges of other files, uploads and new data.",
         text="Data that the cluster already stores is not transferred or copied again, except for small fragments. "

@@ -25,7 +25,7 @@ from raftfs.server.api.protocol.entry_fields import (
     decode_base64_header,
     parse_metadata,
 )
-from raftfs.server.api.protocol.json_writes import PreparedWrite, write_operation
+from raftfs.server.api.protocol.json_writes import PreparedWrite, json_write_endpoint
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import parse_lease_claim, upload_options, write_options
 from raftfs.server.api.protocol.parameters import (
@@ -114,7 +114,7 @@ class UploadRoutes(RouteGroup):
         }
         return Response(status=204, headers=headers)
 
-    @write_operation(
+    @json_write_endpoint(
         "POST /v1/uploads",
         "Start a resumable upload (tus 1.0).",
         text="The destination is `path` in the query or in `Upload-Metadata`. If neither is set, `filename` in "
@@ -203,7 +203,7 @@ class UploadRoutes(RouteGroup):
 
         return run
 
-    @write_operation(
+    @json_write_endpoint(
         "HEAD /v1/uploads/{upload}",
         "Get the offset at which an upload can be resumed.",
         query=(
@@ -220,7 +220,11 @@ class UploadRoutes(RouteGroup):
     )
     async def head(self, request: Request, write: WriteOptions) -> Response:
         uploads, name = self.service.uploads, request.path
-        progress = uploads.peek_progress(name) if request.query.get("peek") else await uploads.progress(name, write)
+        progress = (
+            uploads.peek_progress(name)
+            if request.query.get("peek")
+            else await uploads.interrupt_and_get_progress(name, write)
+        )
         headers = {"Cache-Control": "no-store", **_progress_headers(progress)}
         headers |= {"Upload-Defer-Length": "1"} if progress.size is None else {"Upload-Length": str(progress.size)}
         if progress.note:
@@ -262,7 +266,7 @@ class UploadRoutes(RouteGroup):
 
         return run
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/uploads/{upload}", "Abort an upload.",
         text="If the upload has already completed, the file is kept.", query=(ACK,), headers=(_TUS_VERSION,),
         responses={204: ResponseSpec("The upload was aborted, or had already completed.")},

@@ -56,12 +56,12 @@ class WatchRoute(RouteGroup):
         with reader.transaction():
             self.service.access.check_credentials(reader)
             if since is not None:
-                reader.check_bookmark(since, timeline)
+                reader.require_revision_on_timeline(since, timeline)
             if (revision := request.query.get("at")) is None:
                 revision = reader.revision()
             else:
-                reader.check_bookmark(revision, None)
-            return json_response({"revision": revision, "timeline": reader.timeline(revision)})
+                reader.require_revision_on_timeline(revision, None)
+            return json_response({"revision": revision, "timeline": reader.timeline_id_at(revision)})
 
     @operation(
         "GET /v1/watch",
@@ -115,7 +115,7 @@ def _parse_timeline(request: Request) -> str | None:
 async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) -> AsyncGenerator[bytes, None]:
     """Yield the server-sent events. Closing the generator closes ``stack``, which ends the watch."""
     async with stack, aclosing(watch.events()) as found:
-        timeline = reader.timeline(watch.revision)
+        timeline = reader.timeline_id_at(watch.revision)
         begin = _encode_json({"revision": watch.revision})
         yield b"retry: %d\nevent: begin\n%sdata: %s\n\n" % (
             _RECONNECT_DELAY_MS,
@@ -123,9 +123,9 @@ async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) ->
             begin,
         )
         async for events in found:
-            before, timeline = timeline, reader.timeline(watch.revision)
+            before, timeline = timeline, reader.timeline_id_at(watch.revision)
             blocks = [
-                _encode_event(event, timeline if timeline == before else reader.timeline(event.revision))
+                _encode_event(event, timeline if timeline == before else reader.timeline_id_at(event.revision))
                 for event in events
             ]
             if not events or events[-1].revision != watch.revision:

@@ -26,7 +26,7 @@ from raftfs.server.api.protocol.entry_fields import (
     parse_digest,
     parse_metadata,
 )
-from raftfs.server.api.protocol.json_writes import PreparedWrite, check_json_headers, read_json, write_operation
+from raftfs.server.api.protocol.json_writes import PreparedWrite, check_json_headers, json_write_endpoint, read_json
 from raftfs.server.api.protocol.operations import Parameter, ResponseSpec, RouteGroup, operation
 from raftfs.server.api.protocol.options import upload_options, write_options
 from raftfs.server.api.protocol.parameters import (
@@ -113,7 +113,7 @@ class WriteRoutes(RouteGroup):
 
         return run
 
-    @write_operation(
+    @json_write_endpoint(
         "PUT /v1/dirs/{path}", "Create a directory.", query=(ACK, PARENTS), headers=(IDEMPOTENCY_KEY, IF_ABSENT),
         responses={201: ENTRY_CREATED, 200: ResponseSpec("The directory already exists.", models.Entry, WRITE_HEADERS)},
         raises=(*_WRITE_ERRORS, errors.AlreadyExists),
@@ -131,14 +131,14 @@ class WriteRoutes(RouteGroup):
                 raise
             return problem_response(error, write=True, status=412)
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS,
         responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         return await self._remove(request, "file", write)
 
-    @write_operation(
+    @json_write_endpoint(
         "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
         responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
     )  # fmt: skip
@@ -147,7 +147,7 @@ class WriteRoutes(RouteGroup):
 
     async def _remove(self, request: Request, kind: str, write: WriteOptions) -> Response:
         must_exist, if_match = _parse_if_match_only(request)
-        with _translate_not_found(must_exist):
+        with _not_found_as_412(must_exist):
             result = await self.service.files.remove(
                 request.path, kind=kind, recursive=bool(request.query.get("recursive")), if_match=if_match, write=write
             )
@@ -189,7 +189,7 @@ class WriteRoutes(RouteGroup):
 
         async def run() -> Response:
             command = metadata_command(request.path, await read_json(request, models.MetadataPatch), if_match)
-            with _translate_not_found(must_exist):
+            with _not_found_as_412(must_exist):
                 return entry_response(await self.service.proposer.write(command, write_options(request)))
 
         return run
@@ -209,7 +209,7 @@ class WriteRoutes(RouteGroup):
                 content_type=content_type,
             )  # fmt: skip
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, size_max=limits.APPEND_BYTES_MAX)
-            with _translate_not_found(must_exist):
+            with _not_found_as_412(must_exist):
                 return entry_response(
                     await self.service.uploads.put(command, body, write_options(request), sha256=sha256)
                 )
@@ -249,7 +249,7 @@ def revision_headers(result: Result) -> dict[str, str]:
 
 
 @contextmanager
-def _translate_not_found(must_exist: bool) -> Iterator[None]:
+def _not_found_as_412(must_exist: bool) -> Iterator[None]:
     """Turn NotFound into PreconditionFailed if If-Match requires the entry to exist."""
     try:
         yield

@@ -100,7 +100,7 @@ def parse_if_absent(headers: Headers) -> bool:
     return True
 
 
-def reject_conditions(headers: Headers) -> None:
+def reject_conditional_headers(headers: Headers) -> None:
     """Raise InvalidRequest if there is a conditional header. For writes that support none."""
     for name in ("If-Match", "If-None-Match"):
         if name in headers:

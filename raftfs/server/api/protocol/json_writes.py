@@ -20,7 +20,7 @@ PreparedWrite: TypeAlias = Callable[[], Awaitable[Response]]
 """A validated write for the leader to execute. It is retried with the same body if leadership has changed."""
 
 
-def write_operation(
+def json_write_endpoint(
     target: str, summary: str, *, body: type[BaseModel] | None = None, bytes_max: int = JSON_BODY_BYTES_MAX,
     query: tuple[Parameter, ...] = (), headers: tuple[Parameter, ...] = (IDEMPOTENCY_KEY,), **declared: Any,
 ) -> Callable[[Callable[..., Awaitable[Response]]], Callable[[Any, Request], PreparedWrite]]:  # fmt: skip

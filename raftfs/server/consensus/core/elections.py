@@ -58,7 +58,7 @@ class Elections:
         self._disconnected.discard(peer)
         self.last_heard_s[peer] = self._clock()
 
-    def majority_contact_s(self) -> float:
+    def last_majority_contact_s(self) -> float:
         """Return the latest time T such that a majority of voters (counting this node) was heard from at or after T."""
         needed = self._state.majority - 1
         times = sorted((self.last_heard_s.get(peer, float("-inf")) for peer in self._state.peers), reverse=True)
@@ -87,7 +87,7 @@ class Elections:
         if self._has_live_leader():
             self._pre_vote_term = 0
         elif self._postponed_pre_votes:
-            self._grant_postponed(now_s)
+            self._grant_postponed_pre_vote(now_s)
         if self._state.is_leader or not self.may_campaign:
             self._timer_reset_s, self._next_pre_vote_s, self._pre_vote_term = now_s, None, 0
             return
@@ -96,9 +96,9 @@ class Elections:
             if not self._has_live_leader():
                 self._request_pre_votes(now_s)
                 self._delay_next_pre_vote(now_s)
-        elif now_s - max(self._timer_reset_s, self._state.leader_heard_s) > self._adaptive_timeout.adjusted_s(
-            self._timeout_s
-        ):
+        elif now_s - max(
+            self._timer_reset_s, self._state.leader_heard_s
+        ) > self._adaptive_timeout.load_adjusted_timeout_s(self._timeout_s):
             self._request_pre_votes(now_s)
 
     def _delay_next_pre_vote(self, now_s: float) -> None:
@@ -113,7 +113,10 @@ class Elections:
         if self._postponed_pre_votes:
             due_s = heard_s + self._times.election_timeout_ms_min / 1000
         if self.may_campaign:
-            due_s = min(due_s, max(self._timer_reset_s, heard_s) + self._adaptive_timeout.adjusted_s(self._timeout_s))
+            due_s = min(
+                due_s,
+                max(self._timer_reset_s, heard_s) + self._adaptive_timeout.load_adjusted_timeout_s(self._timeout_s),
+            )
             if self._next_pre_vote_s is not None:
                 due_s = min(due_s, self._next_pre_vote_s)
         return due_s
@@ -125,14 +128,14 @@ class Elections:
         last_term, last_index = self._state.last_entry
         for peer in self._state.peers:
             self._emit(peer, m.PreVote(self._pre_vote_term, last_index, last_term))
-        self._start_if_granted()
+        self._campaign_if_pre_vote_won()
 
-    def receive_grant(self, peer: str, message: m.PreVoteGrant) -> None:
+    def receive_pre_vote_grant(self, peer: str, message: m.PreVoteGrant) -> None:
         if peer in self._state.peers and message.term == self._pre_vote_term == self._state.term + 1:
             self._granted_by.add(peer)
-            self._start_if_granted()
+            self._campaign_if_pre_vote_won()
 
-    def _start_if_granted(self) -> None:
+    def _campaign_if_pre_vote_won(self) -> None:
         if not self._has_live_leader() and len(self._granted_by & self._state.peers) + 1 >= self._state.majority:
             self._pre_vote_term = 0
             self._start_election()
@@ -149,7 +152,7 @@ class Elections:
         if self._has_live_leader():
             self._postponed_pre_votes[peer] = message, self._clock()
         elif self._deserves_pre_vote(peer, message):
-            self._grant(peer, message)
+            self._grant_pre_vote(peer, message)
 
     def _deserves_pre_vote(self, peer: str, message: m.PreVote) -> bool:
         """Return True if the log of ``peer`` is newer than this member's, or equally new and ``peer`` wins the tie."""
@@ -157,12 +160,12 @@ class Elections:
         # If both campaign at the same time with equal logs, the lower id must yield, or the votes split.
         return theirs > ours or (theirs == ours and not (self._pre_vote_term and peer < self._state.me))
 
-    def _grant(self, peer: str, message: m.PreVote) -> None:
+    def _grant_pre_vote(self, peer: str, message: m.PreVote) -> None:
         self._pre_vote_term = 0
         self.record_vote_granted()
         self._emit(peer, m.PreVoteGrant(message.term))
 
-    def _grant_postponed(self, now_s: float) -> None:
+    def _grant_postponed_pre_vote(self, now_s: float) -> None:
         """After losing the leader, grant a pre-vote to the recent requester with the newest log."""
         recent_s = now_s - self._times.election_timeout_ms_min / 1000
         requests = [
@@ -173,7 +176,7 @@ class Elections:
         self._postponed_pre_votes.clear()
         if requests:
             (_, _, peer), message = max(requests, key=lambda one: one[0])
-            self._grant(peer, message)
+            self._grant_pre_vote(peer, message)
 
     def ignores_vote_request(self, message: m.VoteRequest) -> bool:
         """Return True if this member may not vote, or follows a live leader that did not request the election."""

@@ -83,7 +83,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         self._send(node.id, message)
         return True
 
-    def deliver(self, peer: str, **message: Any) -> None:
+    def deliver_message(self, peer: str, **message: Any) -> None:
         """Deliver a message from ``peer``, given in PySyncObj's own fields."""
         self._onMessageReceived(Node(peer), message)
         self._refresh_state()
@@ -95,7 +95,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         self._raft.doTick(0.0)
         self._refresh_state()
 
-    def discount_stall(self, seconds: float) -> None:
+    def extend_timeouts_after_stall(self, seconds: float) -> None:
         """Exclude ``seconds``, during which this process was stalled, from the time that followers have been silent."""
         responded_s, now_s = self._raft._SyncObj__lastResponseTime, self._context.clock()
         for node in responded_s:

@@ -55,13 +55,13 @@ class ProposalQueue:
         return f"<ProposalQueue, {len(self._waiting)} waiting, {self._in_log_count} in the log>"
 
     @property
-    def has_waiting(self) -> bool:
+    def has_queued_proposals(self) -> bool:
         """Whether any proposal has not been appended to the log yet."""
         return bool(self._waiting)
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
-        """Queue a command, call ``wake`` (which must trigger ``append_waiting``), and return the result once applied.
-        Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome."""
+        """Queue a command, call ``wake`` (which must trigger ``append_queued_to_log``), and return the result once
+        applied. Raises Overloaded, NotLeader or Unavailable if the command was not applied, or UnknownOutcome."""
         return await self.begin(command, wake, timeout_s=timeout_s)
 
     def begin(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> asyncio.Future[Any]:
@@ -106,7 +106,7 @@ class ProposalQueue:
         wake()
         await proposal.future
 
-    def append_waiting(self, in_flight: int) -> None:
+    def append_queued_to_log(self, in_flight: int) -> None:
         """Append waiting commands to the log, unless a larger batch is worth waiting for. ``in_flight`` is the number
         of log entries that this node has not applied yet."""
         while self._waiting and self._should_propose(in_flight):
@@ -118,7 +118,7 @@ class ProposalQueue:
                 _fail_batch(
                     batch, NotLeader, "this node lost the leadership before the write was proposed", "not_applied"
                 )
-                self.reject_waiting()
+                self.reject_queued_proposals()
                 return
             self._mark_proposed(batch, entry_id)
             in_flight += 1
@@ -167,7 +167,7 @@ class ProposalQueue:
                 if not proposal.future.done():
                     proposal.future.set_result(result)
 
-    def reject_waiting(self) -> None:
+    def reject_queued_proposals(self) -> None:
         """Fail the proposals that are not in the log with NotLeader, so that callers can forward them to the leader."""
         batch = list(self._waiting)
         self._waiting.clear()
@@ -175,7 +175,7 @@ class ProposalQueue:
         _fail_batch(batch, NotLeader, "this node is not the leader", "not_applied")
 
     def close(self) -> None:
-        self.reject_waiting()
+        self.reject_queued_proposals()
         self.abandon_in_flight("the node stopped")
         if self._timer is not None:
             self._timer.cancel()

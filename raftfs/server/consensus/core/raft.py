@@ -3,10 +3,11 @@
 PySyncObj (``engine``) counts votes, matches logs and commits entries. It violates several rules of Raft, so this module
 checks and corrects every message to and from it. The rules enforced here, numbered as in docs/design/consensus.md:
 
-1. no entry is acknowledged or counted before it is durable here: ``_acknowledge``, ``_count_ack``, ``release_acks``
+1. no entry is acknowledged or counted before it is durable here: ``_acknowledge``, ``_report_ack_to_engine``,
+   ``flush_deferred_acks``
 2. entries are removed only where they conflict, never at or below the commit index: ``_skip_known_entries``
 3. acknowledgements carry term, sequence number and verified index: ``_acknowledge``, ``_receive_ack``
-4. the commit index advances only over entries verified against this leader: ``_verified_commit``
+4. the commit index advances only over entries verified against this leader: ``_capped_leader_commit_index``
 5. a live leader is not deposed, and a member with a stale term is notified immediately: ``step``, ``elections``
 8. bytes in flight are bounded, and no entry is sent twice on one connection: ``_replicate``, ``progress``
 9. entries that no leader can have written are rejected: ``entries.check_entries``
@@ -39,8 +40,8 @@ from raftfs.server.consensus.log.membership import (
     encode_configuration,
 )
 from raftfs.server.consensus.raft_state import RaftContext, RaftState
-from raftfs.server.consensus.recovery.positions import KnownPositions
-from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
+from raftfs.server.consensus.recovery.positions import KnownLogPositions
+from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinState
 from raftfs.server.consensus.recovery.rollback_detection import RollbackDetector
 
 log = logging.getLogger(__name__)
@@ -88,10 +89,10 @@ class Raft:
         emit: Callable[[str, m.Message], None],
         clock: Callable[[], float],
         rng: Random,
-        mark: RejoinMark,
+        mark: RejoinState,
         hooks: RaftHooks = RaftHooks(),
         require_uuids: bool = False,
-        positions: KnownPositions | None = None,
+        positions: KnownLogPositions | None = None,
         elections: type[Elections] = Elections,
         rejoin: type[Rejoin] = Rejoin,
         reads: type[ReadIndex] = ReadIndex,
@@ -121,11 +122,11 @@ class Raft:
         self._engine = RaftEngine(context, journal, self._send_engine_message)
         self.elections = elections(context, self.start_election)
         self.rejoin = rejoin(
-            context, mark, verified_index=lambda: self.verified_index, adopt=self.adopt_term,
+            context, mark, verified_index=lambda: self.leader_matched_index, adopt=self.adopt_term,
             known_voters=hooks.known_voters, voters=lambda: (self.configuration_index, self.configuration.voters),
         )  # fmt: skip
         self.rollback = rollback(
-            context, journal, positions or KnownPositions(me), self.rejoin,
+            context, journal, positions or KnownLogPositions(me), self.rejoin,
             lambda: self._step_down(me, self.state.term + 1),
         )  # fmt: skip
         self.reads = reads(context._replace(emit=self._emit_read_message))
@@ -165,7 +166,7 @@ class Raft:
             case m.PreVote():  # its term has not started yet, so the cases below do not apply
                 self.elections.receive_pre_vote(peer, message)
             case m.PreVoteGrant():
-                self.elections.receive_grant(peer, message)
+                self.elections.receive_pre_vote_grant(peer, message)
             case m.VoteRequest() if self.elections.ignores_vote_request(message):
                 pass
             case m.Append() | m.VoteRequest() if message.term < state.term:
@@ -183,7 +184,7 @@ class Raft:
                 self.hooks.snapshot_required(peer)
             case m.VoteRequest():
                 last = {"last_log_index": message.last_log_index, "last_log_term": message.last_log_term}
-                self._engine.deliver(peer, type="request_vote", term=message.term, **last)
+                self._engine.deliver_message(peer, type="request_vote", term=message.term, **last)
             case m.VoteGrant():
                 self._receive_vote(peer, message)
             case m.TimeoutNow() if (peer, message.term) == (state.leader_id, state.term) and self.is_voter:
@@ -199,7 +200,7 @@ class Raft:
         self._engine.tick()
         self._is_transferring = False
         for peer in self._progress:
-            self._record_position(peer)
+            self._record_peer_log_position(peer)
         # Followers learn the commit index with the next entries, or in a message of its own if none follow soon.
         self._replicate_all(_COMMIT_PIGGYBACK_WAIT_S if applied_index == self.state.last_index else float("inf"))
         self.rejoin.tick(applied_index)
@@ -214,11 +215,11 @@ class Raft:
         elif peer == self.state.leader_id:
             self.elections.record_leader_contact(peer, self.state.term)
 
-    def discount_stall(self, seconds: float) -> None:
+    def extend_timeouts_after_stall(self, seconds: float) -> None:
         """Exclude ``seconds``, during which this process got no CPU time, from the time that peers have been silent."""
         if seconds >= LATE_S_MIN:
             self.state.leader_heard_s = min(self.state.leader_heard_s + seconds, self._clock())
-            self._engine.discount_stall(seconds)
+            self._engine.extend_timeouts_after_stall(seconds)
 
     @property
     def next_deadline_s(self) -> float:
@@ -249,7 +250,7 @@ class Raft:
         return min(self.state.commit_index, self.journal.durable_index)
 
     @property
-    def verified_index(self) -> int:
+    def leader_matched_index(self) -> int:
         """The index up to which this log is durable and matches the current leader's; 0 if unknown."""
         term, index = self._verified_prefix
         return min(index, self.journal.durable_index) if term == self.state.term else 0
@@ -259,7 +260,7 @@ class Raft:
         progress = self._progress.get(peer)
         return None if progress is None or progress.term != self.state.term else progress.match_index
 
-    def quorum_match_index(self, peer: str) -> int:
+    def match_index_for_quorum(self, peer: str) -> int:
         """Like ``match_index``, but return 0 if ``peer`` is disconnected or excluded from majorities by a rejoin."""
         progress = self._progress.get(peer)
         return self.match_index(peer) or 0 if progress is not None and progress.counts_in_quorum else 0
@@ -340,13 +341,13 @@ class Raft:
             self._progress[peer] = FollowerProgress(self.state.term, self.state.last_index, self.in_flight_bytes_max)
 
     def _stop_replication(self, peer: str) -> None:
-        self._record_position(peer)
+        self._record_peer_log_position(peer)
         self.rollback.on_disconnected(peer)
         self._progress.pop(peer, None)
         if self._pending_ack is not None and self._pending_ack[0] == peer:
             self._pending_ack = None
 
-    def _record_position(self, peer: str) -> None:
+    def _record_peer_log_position(self, peer: str) -> None:
         if self.state.is_leader:
             self.rollback.record_match(peer, self.match_index(peer) or 0)
 
@@ -360,14 +361,14 @@ class Raft:
     def _step_down(self, peer: str, term: int) -> None:
         """Adopt a newer term reported by ``peer``. PySyncObj is sent a vote request that it cannot grant, because no
         other message changes only its term."""
-        self._engine.deliver(peer, type="request_vote", term=term, last_log_index=-1, last_log_term=-1)
+        self._engine.deliver_message(peer, type="request_vote", term=term, last_log_index=-1, last_log_term=-1)
 
     def adopt_term(self, term: int) -> None:
         """Enter ``term`` and vote for this node, so that no other member can get the vote. PySyncObj is sent a vote
         request from this node with the longest possible log, which it grants unless it has voted in that term."""
         self._is_adopting_term = True
         me, longest = self.state.me, 2**63
-        self._engine.deliver(me, type="request_vote", term=term, last_log_index=longest, last_log_term=longest)
+        self._engine.deliver_message(me, type="request_vote", term=term, last_log_index=longest, last_log_term=longest)
         self._is_adopting_term = False
 
     def _receive_vote(self, peer: str, message: m.VoteGrant) -> None:
@@ -376,16 +377,16 @@ class Raft:
         if message.term == term and peer in self.state.peers and peer not in voters:
             voters.add(peer)
             self.rollback.record_vote(peer)
-            self._engine.deliver(peer, type="response_vote", term=term)
+            self._engine.deliver_message(peer, type="response_vote", term=term)
             self._replicate_all()  # in case this vote won the election
 
     def successors(self, index: int) -> list[str]:
         """As leader, return the voters whose logs are durable up to ``index``, longest log first. Ties go to the member
         that was heard from most recently, because the others may be frozen."""
-        candidates = [peer for peer in sorted(self.state.peers) if self.quorum_match_index(peer) >= index]
+        candidates = [peer for peer in sorted(self.state.peers) if self.match_index_for_quorum(peer) >= index]
         heard_s = self.elections.last_heard_s
         return sorted(
-            candidates, key=lambda peer: (self.quorum_match_index(peer), heard_s.get(peer, 0.0)), reverse=True
+            candidates, key=lambda peer: (self.match_index_for_quorum(peer), heard_s.get(peer, 0.0)), reverse=True
         )
 
     def send_timeout_now(self, to: str) -> None:
@@ -395,7 +396,7 @@ class Raft:
     def _check_disk(self) -> None:
         """While this node's disk is full or stalled, do not campaign, and as leader transfer the leadership."""
         state = self.state
-        self.disk.tick(self._others_durable_index() if state.is_leader else 0)
+        self.disk.tick(self._peer_majority_durable_index() if state.is_leader else 0)
         self.elections.may_campaign = (
             self.elections.may_vote and self.is_voter and self.disk.may_lead and self.rejoin.may_campaign
         )
@@ -411,9 +412,9 @@ class Raft:
                 )
                 self.send_timeout_now(candidates[0])
 
-    def _others_durable_index(self) -> int:
+    def _peer_majority_durable_index(self) -> int:
         """Return the index up to which the log is durable on a majority that excludes this node; 0 if there is none."""
-        matches = sorted(map(self.quorum_match_index, self.state.peers), reverse=True)
+        matches = sorted(map(self.match_index_for_quorum, self.state.peers), reverse=True)
         return matches[self.state.majority - 1] if self.state.majority <= len(matches) else 0
 
     # --- PySyncObj's messages ------------------------------------------------------------------------------------
@@ -447,7 +448,7 @@ class Raft:
         if progress.sent_index < first:
             progress.become_probe(first)  # the log was compacted while the follower was silent
         # PySyncObj commits a sole voter's entries before they are durable. Learners must not apply them yet (rule 1).
-        commit = self._cap_at_durable(state.commit_index)
+        commit = self._cap_at_durable_index(state.commit_index)
         while progress.can_send_entry and progress.sent_index < state.last_index:
             prev, size_max = progress.sent_index, min(self.append_bytes_max, self.hooks.entry_budget_bytes(peer))
             if size_max <= 0:
@@ -503,7 +504,7 @@ class Raft:
             return
         prev, entries = self._skip_known_entries(prev, entries)
         verified = prev + len(entries)
-        self._deliver_append(peer, message, verified, entries)
+        self._deliver_append_to_engine(peer, message, verified, entries)
         self._acknowledge(peer, message, verified)
 
     def _check_entries(self, message: m.Append) -> None:
@@ -532,7 +533,7 @@ class Raft:
         else:
             # All entries of that term may differ: skip them together instead of one per round trip.
             hint = max(self.journal.first_index_of_term(message.prev_index) - 1, self.state.commit_index)
-        self._deliver_append(peer, message, 0, [])
+        self._deliver_append_to_engine(peer, message, 0, [])
         self._emit_ack(peer, message.term, message.seq, max(1, hint), reset=True)
 
     def _skip_known_entries(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
@@ -544,21 +545,21 @@ class Raft:
             known += 1
         return prev + known, entries[known:]
 
-    def _deliver_append(self, peer: str, append: m.Append, verified: int, entries: list[m.WireEntry]) -> None:
+    def _deliver_append_to_engine(self, peer: str, append: m.Append, verified: int, entries: list[m.WireEntry]) -> None:
         """Let PySyncObj adopt the leader and its commit index and write ``entries``, which end at index ``verified``.
         An empty append must name the end of this log, because PySyncObj deletes every entry after the one named."""
         prev = verified - len(entries) if entries else self.journal.last_index
-        self._engine.deliver(
+        self._engine.deliver_message(
             peer,
             type="append_entries",
             term=append.term,
-            commit_index=self._verified_commit(append, verified),
+            commit_index=self._capped_leader_commit_index(append, verified),
             prevLogIdx=prev,
             prevLogTerm=self.journal.term(prev),
             entries=[(entry.data, prev + 1 + at, entry.term) for at, entry in enumerate(entries)],
         )
 
-    def _verified_commit(self, append: m.Append, verified: int) -> int:
+    def _capped_leader_commit_index(self, append: m.Append, verified: int) -> int:
         """Rule 4: return the leader's commit index, capped at ``verified``, the last index known to match its log."""
         return min(append.commit_index, verified)
 
@@ -568,17 +569,17 @@ class Raft:
             raise SafetyViolation(f"PySyncObj did not accept the entries up to index {verified}")
         known_in, known = self._verified_prefix
         self._verified_prefix = (append.term, max(known, verified) if known_in == append.term else verified)
-        durable = self._cap_at_durable(verified)
+        durable = self._cap_at_durable_index(verified)
         if durable < verified:
             self._pending_ack = peer, append.term, append.seq, verified
             if append.entries:
-                return  # they are being written, and ``release_acks`` will acknowledge them all
+                return  # they are being written, and ``flush_deferred_acks`` will acknowledge them all
         self._emit_ack(peer, append.term, append.seq, durable)
 
     def _emit_ack(self, peer: str, term: int, seq: int, index: int, *, reset: bool = False) -> None:
         self._emit(peer, m.AppendAck(term, seq, index, reset, self.state.is_participating))
 
-    def _cap_at_durable(self, index: int) -> int:
+    def _cap_at_durable_index(self, index: int) -> int:
         return min(index, self.journal.durable_index)
 
     # --- the leader's side: acknowledgements ---------------------------------------------------------------------
@@ -592,16 +593,16 @@ class Raft:
             raise m.ProtocolViolation(f"{peer} acknowledged index {message.match_index}, which was never sent")
         progress.counts_in_quorum = message.counts
         if message.reset:
-            self._receive_reset(peer, progress, message)
+            self._on_append_rejected(peer, progress, message)
         else:
             progress.record_ack(message.match_index)
         if message.counts:
             # A rejoining member's acknowledgements are hidden from PySyncObj: they count for neither commit nor quorum.
-            self._count_ack(peer, progress)
+            self._report_ack_to_engine(peer, progress)
         if self.state.is_leader:
             self._replicate(peer, progress)
 
-    def _receive_reset(self, peer: str, progress: FollowerProgress, message: m.AppendAck) -> None:
+    def _on_append_rejected(self, peer: str, progress: FollowerProgress, message: m.AppendAck) -> None:
         """Handle a rejected append: back up to where the logs may match, or tell the peer to fetch a state snapshot."""
         if message.seq < progress.reset_floor:
             return
@@ -622,28 +623,30 @@ class Raft:
             return
         progress.reset_floor = self._seq + 1
 
-    def _count_ack(self, peer: str, progress: FollowerProgress) -> None:
+    def _report_ack_to_engine(self, peer: str, progress: FollowerProgress) -> None:
         """Rule 1: report a follower's progress to PySyncObj only up to this node's durable index, because PySyncObj
         counts the leader's own entries immediately."""
         if peer in self.state.peers:
-            durable = self._cap_at_durable(progress.match_index)
+            durable = self._cap_at_durable_index(progress.match_index)
             progress.waits_for_leader = durable < progress.match_index
-            self._engine.deliver(peer, type="next_node_idx", next_node_idx=durable + 1, reset=False, success=True)
+            self._engine.deliver_message(
+                peer, type="next_node_idx", next_node_idx=durable + 1, reset=False, success=True
+            )
             if durable > self.state.commit_index:
                 self._engine.tick()  # the commit index may advance
 
-    def release_acks(self) -> None:
+    def flush_deferred_acks(self) -> None:
         """Send and count the acknowledgements that waited for the disk. Call when ``durable_index`` advances."""
         state = self.state
         if self._pending_ack is not None:
             leader, term, seq, verified = self._pending_ack
-            index = self._cap_at_durable(verified)
+            index = self._cap_at_durable_index(verified)
             if index == verified or term != state.term:
                 self._pending_ack = None
             if term == state.term:
                 self._emit_ack(leader, term, seq, index)
         for peer, progress in self._progress.items():
             if progress.waits_for_leader and progress.term == state.term and state.is_leader:
-                self._count_ack(peer, progress)
+                self._report_ack_to_engine(peer, progress)
         if state.is_leader and not state.peers:
             self._engine.tick()

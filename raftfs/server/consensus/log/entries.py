@@ -74,10 +74,10 @@ def check_entries(message: m.Append) -> None:
                 f"an entry of term {entry.term} follows one of term {term}, sent by the leader of term {message.term}"
             )
         term = entry.term
-        _check_data(entry.data)
+        _check_entry_data(entry.data)
 
 
-def _check_data(data: bytes) -> None:
+def _check_entry_data(data: bytes) -> None:
     if len(data) > ENTRY_DATA_BYTES_MAX:
         raise m.ProtocolViolation(
             f"an entry of {len(data)} bytes has an invalid size and could not be read back from the Raft log"

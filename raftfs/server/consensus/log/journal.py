@@ -163,7 +163,7 @@ class Journal:
         return max(self._first_index, self._term_starts[bisect_right(self._term_starts, index) - 1])
 
     @property
-    def term_runs(self) -> list[tuple[int, int]]:
+    def term_start_indexes(self) -> list[tuple[int, int]]:
         """(index of its first entry, term) for each term in the log, in order."""
         return list(zip(self._term_starts, self._terms, strict=True))
 
@@ -225,7 +225,7 @@ class Journal:
             fsync.sync_data(fd, path)
             if offset == 0:
                 fsync.sync_directory(self._directory)
-        self._create_begun_file()
+        self._create_log_started_marker()
 
     def _write_padding(self, fd: int, end: int, *, is_small: bool) -> None:
         """After a small write, preallocate zeros from ``end`` on for the next records. An fsync after an overwrite
@@ -251,7 +251,7 @@ class Journal:
             os.ftruncate(self._segment_fd(number), end)
         return padded > end
 
-    def _create_begun_file(self) -> None:
+    def _create_log_started_marker(self) -> None:
         if not self._has_begun_file:
             fsync.write_durably(self._directory / BEGUN_FILE_NAME, b"")
             self._has_begun_file = True
@@ -263,7 +263,7 @@ class Journal:
         self.durable_index = max(self.durable_index, flush.last_index)
         if self._written_end[0] == self._active_segment:
             self._synced_offset = self._written_end[1]
-        self._shrink_tail()
+        self._shrink_entry_cache()
 
     def flush(self) -> None:
         """Make all entries durable (blocking)."""
@@ -298,7 +298,7 @@ class Journal:
         del self._term_starts[:run]
         del self._terms[:run]
         while self._tail_first < self._first_index:
-            self._evict_oldest()
+            self._evict_oldest_cached_entry()
         return [segments.segment_path(self._directory, number) for number in range(oldest, self._segments[0])]
 
     def can_compact(self, *, keep_segments: int, below: int) -> bool:
@@ -315,7 +315,7 @@ class Journal:
         if self._append_offset >= min_bytes:
             self._append_offset = max(self._append_offset, self._segment_bytes)
 
-    def seal_segment_of(self, index: int) -> int | None:
+    def seal_segment_containing(self, index: int) -> int | None:
         """Stop appending to the segment with the entry ``index``. Return the first index of a later one, if any."""
         at = bisect_right(self._segment_starts, index)
         if self._segments[at - 1] == self._active_segment:
@@ -381,7 +381,7 @@ class Journal:
         self._pending.last_index = idx
         self._tail.append(command)
         self._tail_bytes += len(command) + _TAIL_OVERHEAD_BYTES
-        self._shrink_tail()
+        self._shrink_entry_cache()
 
     def deleteEntriesFrom(self, entryFrom: int) -> None:
         self._truncate(self._first_index + entryFrom)
@@ -478,14 +478,14 @@ class Journal:
         if self._writing is not None:
             self._writing.last_index = min(self._writing.last_index, index - 1)
 
-    def _evict_oldest(self) -> None:
+    def _evict_oldest_cached_entry(self) -> None:
         self._tail_bytes -= len(self._tail.popleft()) + _TAIL_OVERHEAD_BYTES
         self._tail_first += 1
 
-    def _shrink_tail(self) -> None:
+    def _shrink_entry_cache(self) -> None:
         limit = max(self._tail_bytes_max // 4, self._tail_bytes_max - _INDEX_ENTRY_BYTES * len(self._offsets))
         while self._tail_bytes > limit and self._tail_first <= self.durable_index:
-            self._evict_oldest()
+            self._evict_oldest_cached_entry()
 
     def _segment_fd(self, number: int) -> int:
         with self._fds_lock:
@@ -514,7 +514,7 @@ class Journal:
         self.durable_index = self.last_index
         self._tail_first = self.last_index + 1
         if len(self._offsets) and not self._read_only:
-            self._create_begun_file()
+            self._create_log_started_marker()
         if self._has_begun_file and not len(self._offsets):
             raise CorruptData(
                 f"{self._directory}: the Raft log is empty (from index 1 on), although this member has run before. It "

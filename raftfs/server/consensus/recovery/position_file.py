@@ -18,7 +18,7 @@ import msgspec
 from raftfs.disk import fsync
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus.messages import LogPosition
-from raftfs.server.consensus.recovery.positions import KnownPositions
+from raftfs.server.consensus.recovery.positions import KnownLogPositions
 
 log = logging.getLogger(__name__)
 
@@ -49,7 +49,7 @@ class PositionFile:
     def __init__(self, data_dir: Path, own: str) -> None:
         self._path = data_dir / FILE_NAME
         content = self._read()
-        self.known = KnownPositions(own, content.positions)
+        self.known = KnownLogPositions(own, content.positions)
         self.known.rollback_ms = content.rollback_ms
 
     def _read(self) -> _PositionsContent:

@@ -27,7 +27,7 @@ def is_rolled_back(position: LogPosition, term: int, last_entry: tuple[int, int]
     return term == position.term and position.index > 0 and last_entry < (position.term, position.index)
 
 
-class KnownPositions:
+class KnownLogPositions:
     """The highest known log position of each data directory; ``own`` is the key of this node's directory. Every
     position is a lower bound, so a lost or outdated one causes no false alarm."""
 

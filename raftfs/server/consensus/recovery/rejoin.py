@@ -34,7 +34,7 @@ REJOIN_STAGES: Final[tuple[RejoinStage, ...]] = ("terms", "log", "state")
 _ELECTION_MESSAGES: Final = (m.VoteRequest, m.PreVote, m.TimeoutNow, m.VoteGrant, m.PreVoteGrant)
 
 
-class RejoinMark:
+class RejoinState:
     """A member's rejoin stage, or None if it is not rejoining. Held in memory; ``RejoinFile`` stores it on disk."""
 
     def __init__(self, stage: RejoinStage | None = None) -> None:
@@ -74,7 +74,7 @@ class Rejoin:
     """
 
     def __init__(
-        self, context: RaftContext, mark: RejoinMark, *, verified_index: Callable[[], int],
+        self, context: RaftContext, mark: RejoinState, *, verified_index: Callable[[], int],
         adopt: Callable[[int], None], known_voters: Callable[[], frozenset[str]],
         voters: Callable[[], tuple[int, frozenset[str]]],
     ) -> None:  # fmt: skip
@@ -189,16 +189,16 @@ class Rejoin:
             return
         self._applied_index, self._last_tick_s = applied_index, self._clock()
         if self.stage == "terms":
-            self._collect_terms()
+            self._collect_voter_terms()
             return
-        self._request_target()
+        self._request_catch_up_target()
         self._advance_stage()
         if self.stage == "log" and self._mark.rolled_back:
             self._poll_voters()
-            self._update_vote_floor()
+            self._update_min_log_for_vote()
 
-    def _collect_terms(self) -> None:
-        if self._has_enough_terms() or self._compute_vote_floor() is not None:
+    def _collect_voter_terms(self) -> None:
+        if self._has_enough_voter_terms() or self._compute_min_log_for_vote() is not None:
             self._finish_terms_stage(
                 max(self._state.term, self._min_term, *(response.term for response in self._responses.values()))
             )
@@ -221,7 +221,7 @@ class Rejoin:
         voters = {name for one in logs if one.configuration_index >= committed for name in one.voters}
         return frozenset(voters - {self._state.me})
 
-    def _compute_vote_floor(self) -> tuple[int, int] | None:
+    def _compute_min_log_for_vote(self) -> tuple[int, int] | None:
         """Return the vote floor (see the module docstring): (term, index) of the last entry in the newest voter's log.
         Return None unless this member was rolled back, all voters have responded, none is corrupt, and the intact
         voters are not a majority."""
@@ -234,10 +234,10 @@ class Rejoin:
             return None
         return max([self._state.last_entry, *((one.last_term, one.last_index) for one in logs)])
 
-    def _update_vote_floor(self) -> None:
+    def _update_min_log_for_vote(self) -> None:
         """Set or lower the vote floor, and resume voting. The floor can fall because the newest log may have ended with
         entries that were not durable."""
-        newest = self._compute_vote_floor()
+        newest = self._compute_min_log_for_vote()
         if newest is None:
             return
         if self._vote_floor is None:
@@ -258,7 +258,7 @@ class Rejoin:
             peer for peer, response in self._responses.items() if response.term_is_certain
         }
 
-    def _has_enough_terms(self) -> bool:
+    def _has_enough_voter_terms(self) -> bool:
         """Return True if the ``terms`` stage can end: all voters have responded, and every majority includes a voter
         that has not forgotten its term."""
         voters = self._possible_voters()
@@ -269,7 +269,7 @@ class Rejoin:
         self._adopt_term(term)
         self._enter_stage("log")
 
-    def _request_target(self) -> None:
+    def _request_catch_up_target(self) -> None:
         """Request the leader's last log index, unless the leader has already responded in this term."""
         leader, term = self._state.leader_id, self._state.term
         if leader is None or self._state.is_leader:

@@ -18,7 +18,7 @@ from raftfs.disk import fsync
 from raftfs.disk.space import is_out_of_space
 from raftfs.errors import CorruptData
 from raftfs.net.decoding import UNDECODABLE
-from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, RejoinMark, RejoinStage
+from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, RejoinStage, RejoinState
 
 log = logging.getLogger(__name__)
 
@@ -52,7 +52,7 @@ class _ChecksummedRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True
         return cls(content, google_crc32c.value(msgspec.json.encode(content)))
 
 
-class RejoinFile(RejoinMark):
+class RejoinFile(RejoinState):
     """The rejoin mark stored in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is
     corrupt. ``reclaim_space()`` is called when the disk is full and returns True if it freed space."""
 

@@ -9,7 +9,7 @@ from raftfs.server.consensus.log.journal import Journal
 from raftfs.server.consensus.log.membership import Configuration
 from raftfs.server.consensus.messages import LogPosition
 from raftfs.server.consensus.raft_state import RaftContext
-from raftfs.server.consensus.recovery.positions import KnownPositions, is_rolled_back
+from raftfs.server.consensus.recovery.positions import KnownLogPositions, is_rolled_back
 from raftfs.server.consensus.recovery.rejoin import Rejoin
 
 
@@ -20,7 +20,7 @@ class RollbackDetector:
         self,
         context: RaftContext,
         journal: Journal,
-        known: KnownPositions,
+        known: KnownLogPositions,
         rejoin: Rejoin,
         step_down: Callable[[], None],
     ) -> None:

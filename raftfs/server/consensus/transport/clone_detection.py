@@ -86,7 +86,7 @@ class CloneGuard:
             return False
         return self._has_outgoing_connection or instance.id in self._recent_clones()
 
-    def record_responder(self, instance: ProcessInstance | None) -> None:
+    def record_process_at_address(self, instance: ProcessInstance | None) -> None:
         """Record that ``instance`` responded at the member's address. Unless this node is already connected to another
         process there, ``instance`` is accepted as the member, even if it was rejected as a clone before."""
         if instance is not None and not self._has_outgoing_connection:
@@ -139,13 +139,13 @@ class CloneGuard:
             connection.abort()
 
     @property
-    def must_yield(self) -> bool:
+    def must_yield_to_older_clone(self) -> bool:
         """Whether the member is connected to an older process with this node's data directory. This process then
         accepts no connections, so that two processes at one address are not each counted by part of the cluster."""
         return time.monotonic() < self._yield_until_s
 
-    def record_rival(self, rival_uptime_s: float | None, own: ProcessInstance) -> None:
-        """Set ``must_yield`` for a while if the member rejected this process in favour of an older one.
+    def record_own_clone_uptime(self, rival_uptime_s: float | None, own: ProcessInstance) -> None:
+        """Set ``must_yield_to_older_clone`` for a while if the member rejected this process in favour of an older one.
         ``rival_uptime_s``: the uptime of that other process, from the handshake response; None if there is none."""
         is_older = rival_uptime_s is not None and rival_uptime_s > own.uptime_s
         self._yield_until_s = time.monotonic() + _CLONE_TTL_S if is_older else 0.0

@@ -382,13 +382,13 @@ class PeerTransport:
         else:
             self._accept_hello(connection, peer, hello)
 
-    def _basic_welcome(self) -> PeerWelcome:
+    def _build_welcome(self) -> PeerWelcome:
         roster = self._roster
         return PeerWelcome(None, self._versions(), roster.uuid, roster.is_fresh(), instance=self._instance.describe())
 
     def _reject_hello(self, connection: Connection, reason: str, rival_uptime_s: float | None = None) -> None:
         """Reject a handshake without revealing anything about the members."""
-        welcome = msgspec.structs.replace(self._basic_welcome(), refused=reason, rival_uptime_s=rival_uptime_s)
+        welcome = msgspec.structs.replace(self._build_welcome(), refused=reason, rival_uptime_s=rival_uptime_s)
         connection.send(msgspec.msgpack.encode(welcome))
         connection.close()
 
@@ -398,7 +398,7 @@ class PeerTransport:
         if hello.receiver_position is not None:
             roster.positions.merge([hello.receiver_position])
         welcome = msgspec.structs.replace(
-            self._basic_welcome(), configuration_index=roster.index, configuration=roster.configuration,
+            self._build_welcome(), configuration_index=roster.index, configuration=roster.configuration,
             positions=roster.positions.all(), paced=True,
         )  # fmt: skip
         connection.send(msgspec.msgpack.encode(welcome))
@@ -447,12 +447,14 @@ class PeerTransport:
         if incompatibility is not None:
             return incompatibility
         reason = self._roster.admit(hello.sender, hello.uuid, hello.fresh)
-        if reason and self._roster.record_newer_member(hello.sender, hello.configuration_index, hello.receiver_uuid):
+        if reason and self._roster.record_newer_config_rejection(
+            hello.sender, hello.configuration_index, hello.receiver_uuid
+        ):
             trusted = hello.sender in self._configured_addresses and not self._roster.has_leader_contact()
             if trusted and hello.sender not in self._handshake_tasks:
                 self._spawn_handshake_task(hello.sender, self._fetch_configuration(hello.sender))
             return self._roster.outdated_reason
-        if reason is None and any(peer.guard.must_yield for peer in self._peers.values()):
+        if reason is None and any(peer.guard.must_yield_to_older_clone for peer in self._peers.values()):
             return f"the process at this address is a clone of {self._me}, which runs elsewhere; stop the clone"
         return reason
 
@@ -545,13 +547,13 @@ class PeerTransport:
 
     async def _check_welcome(self, peer: _Peer, welcome: PeerWelcome, connection: Connection) -> tuple[str | None, str]:
         """Return the reason to reject the connection (or None), and a log phrase that says which side rejected it."""
-        peer.guard.record_responder(welcome.instance)
-        peer.guard.record_rival(welcome.rival_uptime_s, self._instance.describe())
-        if peer.guard.must_yield:
+        peer.guard.record_process_at_address(welcome.instance)
+        peer.guard.record_own_clone_uptime(welcome.rival_uptime_s, self._instance.describe())
+        if peer.guard.must_yield_to_older_clone:
             for incoming in [one for other in self._peers.values() for one in other.incoming.values()]:
                 incoming.abort()
         if welcome.configuration is not None:  # first: it may bind the member's name to another data directory
-            self._roster.learn_configuration(welcome.configuration_index, welcome.configuration)
+            self._roster.record_peer_configuration(welcome.configuration_index, welcome.configuration)
         reason = welcome.refused
         if reason is None and welcome.versions is not None:
             reason = find_incompatibility(self._me, self._versions(), peer.id, welcome.versions)

@@ -17,7 +17,7 @@ from collections.abc import Callable
 import msgspec
 
 from raftfs.server.consensus.log.membership import Configuration, MemberRecord
-from raftfs.server.consensus.recovery.positions import KnownPositions
+from raftfs.server.consensus.recovery.positions import KnownLogPositions
 
 
 class Roster:
@@ -33,11 +33,11 @@ class Roster:
         self, *, me: str, uuid: str, configuration: Configuration, index: int = 0,
         is_fresh: Callable[[], bool] = lambda: False, is_founder: bool = False,
         save_founder: Callable[[], None] = lambda: None, has_replicas: Callable[[str], bool] = lambda name: False,
-        positions: KnownPositions | None = None,
+        positions: KnownLogPositions | None = None,
     ) -> None:  # fmt: skip
         self.me, self.uuid, self.is_fresh = me, uuid, is_fresh
         self.is_founder, self._save_founder, self._has_replicas = is_founder, save_founder, has_replicas
-        self.positions = positions or KnownPositions(uuid or me)
+        self.positions = positions or KnownLogPositions(uuid or me)
         self.on_change: Callable[[], None] = lambda: None
         self.has_leader_contact: Callable[[], bool] = lambda: False
         self.configuration, self.index = configuration, index
@@ -107,13 +107,13 @@ class Roster:
             self._pending_removals.clear()
             self.on_change()
 
-    def learn_configuration(self, index: int, configuration: Configuration) -> None:
+    def record_peer_configuration(self, index: int, configuration: Configuration) -> None:
         """Record the newest configuration in another member's log, if it is newer than all that are known here."""
         if index > max(self.index, self._peer_configuration[0], self._commit_index):
             self._peer_configuration = index, configuration
             self.on_change()
 
-    def record_newer_member(self, name: str, index: int, own_uuid: str) -> bool:
+    def record_newer_config_rejection(self, name: str, index: int, own_uuid: str) -> bool:
         """Record a rejected handshake from ``name``, whose configuration at ``index`` binds this node's name to
         ``own_uuid``. Return True if this shows that the local configuration is outdated."""
         if (
@@ -171,23 +171,23 @@ class Roster:
         return not self.checks_uuids or self.index > 0 or self.is_founder
 
     @property
-    def all_voters_bound(self) -> bool:
+    def all_voters_have_uuids(self) -> bool:
         """Whether every voter's name is bound to a UUID. No command is proposed until then, because a voter could
         acknowledge a write, lose its disk and return unnoticed."""
         return not self.checks_uuids or all(m.uuid or not m.voter for m in self.configuration.members)
 
-    def try_become_founder(self) -> None:
+    def try_bootstrap_as_founder(self) -> None:
         """Become a founder if all bootstrap members, this one included, were seen empty. May raise OSError."""
-        if not self.may_vote and self.is_fresh() and not self.awaited_founders:
+        if not self.may_vote and self.is_fresh() and not self.awaited_bootstrap_members:
             self._save_founder()
             self.is_founder = True
 
     @property
-    def awaited_founders(self) -> list[str]:
+    def awaited_bootstrap_members(self) -> list[str]:
         """The members that this node has not yet seen without data."""
         return sorted(self.configuration.ids - self._seen_empty - {self.me})
 
-    def bound_configuration(self, is_connected: Callable[[str], bool] = lambda name: True) -> Configuration:
+    def configuration_with_uuids(self, is_connected: Callable[[str], bool] = lambda name: True) -> Configuration:
         """Return the configuration with unbound names bound to the UUIDs seen under them. If a learner's directory is
         disconnected and holds no needed replicas, rebind its name to a new empty directory or to its former one."""
         found = self.configuration

@@ -63,7 +63,7 @@ class BulkClient:
         connection, (number, response) = self.connection, self._pending.register()
         if self._adaptive_timeout is not None:
             timeout_s, self._timed_request = (
-                self._adaptive_timeout.adjusted_s(timeout_s),
+                self._adaptive_timeout.load_adjusted_timeout_s(timeout_s),
                 self._timed_request or (number, self._now()),
             )
         frame = _enqueue_frame(connection, _RequestHeader(number, kind), parts)
@@ -75,7 +75,7 @@ class BulkClient:
                 f"member {self._peer} did not respond to a {kind} request within {timeout_s:g} s"
             ) from None
         finally:
-            connection.withdraw(frame)
+            connection.dequeue_if_unsent(frame)
             self._pending.unregister(number)
 
     def close(self) -> None:

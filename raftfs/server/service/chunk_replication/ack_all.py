@@ -83,7 +83,7 @@ class AckAllWaiter:
                 outcome="applied",
                 retry_after_s=1.0,
             )
-        with links.track_wait(lambda: lagging):
+        with links.track_transfer_wait(lambda: lagging):
             await asyncio.sleep(poll_s)
 
 

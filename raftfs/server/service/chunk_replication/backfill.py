@@ -24,7 +24,7 @@ from raftfs.wording import plural
 _log = logging.getLogger(__name__)
 
 
-class MissingTotals(NamedTuple):
+class MissingChunkTotals(NamedTuple):
     chunks: int
     bytes: int
 
@@ -33,8 +33,8 @@ class MissingTotals(NamedTuple):
         lengths = [chunk.ref.length for chunk in missing]
         return cls(len(lengths), sum(lengths))
 
-    def plus(self, other: tuple[int, int]) -> MissingTotals:
-        return MissingTotals(self.chunks + other[0], self.bytes + other[1])
+    def plus(self, other: tuple[int, int]) -> MissingChunkTotals:
+        return MissingChunkTotals(self.chunks + other[0], self.bytes + other[1])
 
 
 class _MissingChunk(NamedTuple):
@@ -71,7 +71,7 @@ class Backfill:
         self._still_missing: dict[bytes, _MissingChunk] = {}
         self._newly_missing: dict[bytes, _MissingChunk] = {}  # first found missing in the last round
         # Missing chunks that did not fit in the queue. They are rescanned once ``_still_missing`` is empty.
-        self._queue_overflow = MissingTotals(0, 0)
+        self._queue_overflow = MissingChunkTotals(0, 0)
         self._corrupt_digests: set[bytes] = set()  # local replicas found corrupt since the last round
         self._scanned_index = 0  # the chunks referenced at this log index have been scanned
         self._complete_index = 0
@@ -84,14 +84,14 @@ class Backfill:
         """Files, versions and uploads that reference a lost chunk."""
         replicas.on_corruption = self.report_corrupt
         self._transport = context.transport
-        self._transport.set_handler("chunk.reclaim", self._on_reclaim)
-        self._transport.set_handler("chunk.search", self._on_search)
+        self._transport.set_handler("chunk.reclaim", self._on_replica_restore_request)
+        self._transport.set_handler("chunk.search", self._on_full_scan_request)
 
     def __repr__(self) -> str:
-        return f"<Backfill, complete to entry {self.complete_index}, {len(self._still_missing)} chunks to fetch>"
+        return f"<Backfill, complete to entry {self.backfilled_index}, {len(self._still_missing)} chunks to fetch>"
 
     @property
-    def table_number(self) -> int:
+    def placement_table_number(self) -> int:
         """The number of the placement table that the last round used. All other properties refer to that table."""
         return self._table_number
 
@@ -100,7 +100,7 @@ class Backfill:
         return self._reader.placement().number == self._table_number
 
     @property
-    def complete_index(self) -> int:
+    def backfilled_index(self) -> int:
         """A log index at which this node has every referenced chunk assigned to it, except lost ones; 0 if unknown. If
         it is not 0, the log already contained the table ``table_number`` at that index."""
         return self._complete_index if self._uses_latest_table and not self._unqueried_peers() else 0
@@ -111,13 +111,13 @@ class Backfill:
             return set()
         returned = set(filter(self._transport.connected, self._disconnected_peers))
         return {
-            one for one in self._replicas.peer_directories() if one not in self._queried_peers or one[0] in returned
+            one for one in self._replicas.peer_data_dir_uuids() if one not in self._queried_peers or one[0] in returned
         }
 
     @property
     def is_complete(self) -> bool:
         """Whether this node has every chunk assigned to it, except the newest ones, which may be in flight."""
-        return self.complete_index > 0 and not self._has_pending_work
+        return self.backfilled_index > 0 and not self._has_pending_work
 
     @property
     def _has_pending_work(self) -> bool:
@@ -126,12 +126,12 @@ class Backfill:
         )
 
     @property
-    def missing(self) -> MissingTotals | None:
+    def missing_chunk_totals(self) -> MissingChunkTotals | None:
         """The chunks assigned to this node that are absent or not scanned yet. Zero guarantees that all are present.
         None until the first scan under the current placement table has ended."""
         if self._scanned_seq is None or not self._uses_latest_table:
             return None
-        known = MissingTotals.from_chunks(
+        known = MissingChunkTotals.from_chunks(
             [*self._still_missing.values(), *self._newly_missing.values(), *self._lost_chunks.values()]
         )
         new = self._reader.estimate_chunks_since(self._scanned_seq, self._owned_slots)
@@ -172,7 +172,7 @@ class Backfill:
         """Make the next round compare all chunk files with the state, and query all members for the lost chunks."""
         self._needs_full_scan, self._complete_index = True, 0
 
-    async def _on_search(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_full_scan_request(self, peer: str, payload: memoryview) -> bytes:
         self.request_full_scan()
         return b""
 
@@ -184,11 +184,11 @@ class Backfill:
         self._still_missing |= self._newly_missing
         self._newly_missing = {}
         await self._fetch_missing()
-        self._update_complete_index()
+        self._update_backfilled_index()
         await self._scan_for_missing()
-        self._update_complete_index()
+        self._update_backfilled_index()
 
-    def _update_complete_index(self) -> None:
+    def _update_backfilled_index(self) -> None:
         if not (self._newly_missing or self._has_pending_work):
             self._complete_index = self._scanned_index
 
@@ -205,10 +205,10 @@ class Backfill:
             {n for n in range(FOLDERS) if table.owns_slot(self._me, n)},
         )
         self._scanned_seq, self._scanned_index, self._complete_index = None, 0, 0
-        self._queue_overflow = MissingTotals(0, 0)
+        self._queue_overflow = MissingChunkTotals(0, 0)
         for digest in {*self._still_missing, *self._newly_missing, *self._lost_chunks}:
             if digest[0] not in self._owned_slots:
-                self._mark_resolved(digest)
+                self._stop_tracking_missing_chunk(digest)
 
     # --- finding missing chunks ----------------------------------------------------------------------------------
 
@@ -226,7 +226,7 @@ class Backfill:
             while changes := await self._thread.call(partial(_read_new_references, self._scanned_seq)):
                 owned = [ref for _, ref in changes if ref.digest[0] in self._owned_slots]
                 absent = set(await self._filter_absent(owned))
-                newest, others = _select_newest(
+                newest, others = _select_newest_missing(
                     [*newest, *(_MissingChunk(*change) for change in changes if change[1] in absent)]
                 )
                 self._scanned_seq, self._queue_overflow = changes[-1][0], self._queue_overflow.plus(others)
@@ -253,7 +253,7 @@ class Backfill:
         return [ref for ref, have in zip(refs, present, strict=True) if not have]
 
     async def _query_peers_for_lost(self) -> None:
-        directories = self._replicas.peer_directories()
+        directories = self._replicas.peer_data_dir_uuids()
         if not self._lost_chunks:
             self._queried_peers, self._disconnected_peers = directories, set()
             return
@@ -268,7 +268,7 @@ class Backfill:
         lost = list(self._lost_chunks)
         for start in range(0, len(lost), limits.BACKFILL_FETCH_CHUNKS):
             page = lost[start : start + limits.BACKFILL_FETCH_CHUNKS]
-            await self._request_reclaim(peer, b"".join(page))
+            await self._request_replica_restore(peer, b"".join(page))
             found = await self._replicas.query_presence(peer, b"".join(page))
             if found is None:
                 return False
@@ -300,7 +300,7 @@ class Backfill:
             for digest in [digest for digest, peers in sources.items() if not peers]:
                 # Try to restore only one lost chunk per round: a failing disk is slow to report an error.
                 if (digest not in retried or digest == oldest) and await self._replicas.restore_local_replica(digest):
-                    self._mark_resolved(digest)
+                    self._stop_tracking_missing_chunk(digest)
                 elif all_responded and digest not in retried:
                     nowhere.add(digest)
             has_space = await self._fetch_page([ref for ref in needed if sources[ref.digest]], sources)
@@ -326,7 +326,7 @@ class Backfill:
         )
         for ref in page:
             if ref not in needed:
-                self._mark_resolved(ref.digest, None if ref in absent else "an upload")
+                self._stop_tracking_missing_chunk(ref.digest, None if ref in absent else "an upload")
         return needed
 
     async def _fetch_page(self, refs: list[ChunkRef], sources: dict[bytes, list[str]]) -> bool:
@@ -351,37 +351,39 @@ class Backfill:
                 if await self._filter_absent([ref]):
                     has_space = False  # fetched, but it could not be stored
                 else:
-                    self._mark_resolved(ref.digest)
+                    self._stop_tracking_missing_chunk(ref.digest)
 
         async with asyncio.TaskGroup() as group:
             for ref in refs:
                 group.create_task(fetch(ref))
         return has_space
 
-    def _mark_resolved(self, digest: bytes, source: str | None = None) -> None:
+    def _stop_tracking_missing_chunk(self, digest: bytes, source: str | None = None) -> None:
         """Stop tracking a missing chunk, because it arrived from ``source`` or is no longer needed on this node."""
         for known in (self._still_missing, self._newly_missing, self._lost_chunks):
             known.pop(digest, None)
         self._replicas.resolve_corruption(digest, source)
 
-    async def _reclaim_on_all_peers(self, digests: Sequence[bytes]) -> set[bytes]:
+    async def _restore_replicas_on_all_peers(self, digests: Sequence[bytes]) -> set[bytes]:
         """Make every peer restore its evicted or quarantined replicas of these chunks, and return the restored digests.
         A peer that does not own a chunk never does so on its own."""
         peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
         restored = set[bytes]()
         for start in range(0, len(digests), limits.BACKFILL_FETCH_CHUNKS):
             page = digests[start : start + limits.BACKFILL_FETCH_CHUNKS]
-            for response in await asyncio.gather(*(self._request_reclaim(peer, b"".join(page)) for peer in peers)):
+            for response in await asyncio.gather(
+                *(self._request_replica_restore(peer, b"".join(page)) for peer in peers)
+            ):
                 restored |= {digest for digest, found in zip(page, response, strict=False) if found}
         return restored
 
-    async def _request_reclaim(self, peer: str, digests: bytes) -> bytes:
+    async def _request_replica_restore(self, peer: str, digests: bytes) -> bytes:
         try:
             return await self._transport.request(peer, "chunk.reclaim", digests, timeout_s=limits.CHUNK_GET_S_MAX)
         except RaftfsError:
             return b""
 
-    async def _on_reclaim(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_replica_restore_request(self, peer: str, payload: memoryview) -> bytes:
         """Restore the intact evicted or quarantined replicas of these chunks. Respond with 1 or 0 for each digest."""
         digests = parse_digests(payload, limits.BACKFILL_FETCH_CHUNKS)
         return bytes([await self._replicas.restore_local_replica(digest) for digest in digests])
@@ -391,7 +393,7 @@ class Backfill:
         if nowhere:
             # The local state may lag and still reference chunks that the other members have correctly deleted.
             await self._consensus.barrier(timeout_s=self._timeout_s)
-            restored = await self._reclaim_on_all_peers(sorted(nowhere)) if self._table_number else set()
+            restored = await self._restore_replicas_on_all_peers(sorted(nowhere)) if self._table_number else set()
             refs = [self._still_missing[digest].ref for digest in nowhere - restored if digest in self._still_missing]
             lost = [ref.digest for ref in await self._filter_still_needed(refs)]
             self._lost_chunks |= {digest: self._still_missing.pop(digest) for digest in lost}
@@ -413,7 +415,7 @@ class Backfill:
 
 def _scan_all_chunks(
     store: ChunkStore, lost: Set[bytes], slots: Container[int], reader: Reader
-) -> tuple[int, int, list[_MissingChunk], MissingTotals]:
+) -> tuple[int, int, list[_MissingChunk], MissingChunkTotals]:
     """Compare the chunk files of these slots with the state. Return the applied index, the newest chunk's number, the
     newest missing chunks, and the totals of the other missing chunks."""
     index, seq = reader.applied_position().index, reader.last_chunk_seq()
@@ -425,10 +427,10 @@ def _scan_all_chunks(
                 number, length = referenced[digest]
                 yield _MissingChunk(number, ChunkRef(digest, length))
 
-    return index, seq, *_select_newest(missing())
+    return index, seq, *_select_newest_missing(missing())
 
 
-def _select_newest(missing: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk], MissingTotals]:
+def _select_newest_missing(missing: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk], MissingChunkTotals]:
     """Return the newest missing chunks that fit in the queue, and the totals of the others."""
     count = size = 0
 
@@ -439,7 +441,7 @@ def _select_newest(missing: Iterable[_MissingChunk]) -> tuple[list[_MissingChunk
             yield chunk
 
     newest = heapq.nlargest(limits.BACKFILL_QUEUE_CHUNKS_MAX, counted())
-    return newest, MissingTotals(count - len(newest), size - MissingTotals.from_chunks(newest).bytes)
+    return newest, MissingChunkTotals(count - len(newest), size - MissingChunkTotals.from_chunks(newest).bytes)
 
 
 def _read_new_references(after: int, reader: Reader) -> list[tuple[int, ChunkRef]]:

@@ -109,5 +109,5 @@ class ChunkFetcher:
         raise ChunkUnavailable(f"chunk {digest.hex()}: {'; '.join(reasons) or 'no peers'}", retry_after_s=1.0)
 
     async def _request_from_peer(self, peer: str, kind: str, request: bytes) -> bytes:
-        with self._health.track_request(peer), self._health.links.track_wait(lambda: [peer]):
+        with self._health.track_request(peer), self._health.links.track_transfer_wait(lambda: [peer]):
             return await self._transport.request(peer, kind, request, timeout_s=limits.CHUNK_GET_S_MAX)

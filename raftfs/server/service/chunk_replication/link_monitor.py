@@ -41,7 +41,7 @@ class LinkMonitor:
         return max((self._transport.link_state(member).last_activity_s for member in members), default=-math.inf)
 
     @contextmanager
-    def track_wait(self, members: Callable[[], Iterable[str]]) -> Iterator[Callable[[], float]]:
+    def track_transfer_wait(self, members: Callable[[], Iterable[str]]) -> Iterator[Callable[[], float]]:
         """Register the ``with`` block as waiting for transfers with ``members()``, for ``is_transferring``. Yield a
         function that returns when bytes last moved to or from those members."""
 
@@ -70,7 +70,7 @@ class LinkMonitor:
     def slow_members(self) -> list[str]:
         return [*filter(self.is_slow, self._peers())]
 
-    def outpaced_members(self) -> set[str]:
+    def comparatively_slow_members(self) -> set[str]:
         """Return the members whose link is slow and much slower than another member's link."""
         rates = {
             peer: rate for peer in self._peers() if (rate := self._transport.link_state(peer).bytes_per_s) is not None
@@ -95,7 +95,7 @@ class LinkMonitor:
             1, min(int(max(rates) * _FETCH_QUEUE_S_MAX / limits.CHUNK_BYTES), limits.CHUNK_TRANSFERS_AT_ONCE_MAX)
         )
 
-    def trailing_bytes_max(self, member: str) -> float:
+    def background_transfer_bytes_max(self, member: str) -> float:
         """Return how many bytes may be in flight to a member for writes that have already succeeded."""
         bytes_per_s = self._transport.link_state(member).bytes_per_s or math.inf
         return min(max(bytes_per_s * _TRAILING_S_MAX, 2 * limits.CHUNK_BYTES), limits.PEER_BYTES_TRAILING_MAX)
@@ -105,7 +105,7 @@ class LinkMonitor:
         This backpressure slows a client steadily, instead of delaying the response after its last byte."""
         if not self._admission_locks[ack_all].locked() and not self._is_congested(ack_all):
             return
-        with self.track_wait(self._peers):
+        with self.track_transfer_wait(self._peers):
             async with self._admission_locks[ack_all]:
                 while True:
                     await asyncio.sleep(_QUEUE_POLL_S)  # sleep first, so that the last admitted chunk is queued

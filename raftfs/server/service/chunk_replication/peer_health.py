@@ -56,7 +56,7 @@ class PeerHealth:
                 self.mark_unresponsive(member)
         skipped = {
             member for member, until_s in self._unresponsive_until_s.items() if until_s > now_s
-        } | self.links.outpaced_members()
+        } | self.links.comparatively_slow_members()
         others = (one.id for one in self._consensus.configuration.members if one.id != self._me)
         return skipped.union(member for member in others if not self._transport.connected(member))
 

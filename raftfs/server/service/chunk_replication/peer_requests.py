@@ -29,12 +29,12 @@ class ChunkRequestHandlers:
         self._workers, self._store, self._groups = context.workers, store, groups
         handle = context.transport.set_handler
         handle("chunk.get", self._on_get)
-        handle("chunk.part", self._on_part)
-        handle("chunk.have", self._on_have)
+        handle("chunk.part", self._on_get_range)
+        handle("chunk.have", self._on_presence_query)
         handle("chunk.put", self._on_put)
         handle("chunk.add", self._on_put_grouped)
         handle("chunk.puts", self._on_put_batch)
-        handle("chunk.end", self._on_end_group)
+        handle("chunk.end", self._on_close_fsync_group)
 
     async def _on_get(self, peer: str, payload: memoryview) -> bytes:
         """Return the chunk, or an empty response if it is missing or corrupt (a chunk is never empty)."""
@@ -45,7 +45,7 @@ class ChunkRequestHandlers:
         except (ChunkMissing, ChunkCorrupt):
             return b""
 
-    async def _on_part(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_get_range(self, peer: str, payload: memoryview) -> bytes:
         """Respond with the digest and the bytes of a range of a verified chunk; empty if it is unavailable."""
         if len(payload) != DIGEST_BYTES + PART_RANGE.size:
             raise InvalidRequest(f"invalid request: expected a digest and a range, got {len(payload)} bytes")
@@ -61,7 +61,7 @@ class ChunkRequestHandlers:
         except (ChunkMissing, ChunkCorrupt):
             return b""
 
-    async def _on_have(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_presence_query(self, peer: str, payload: memoryview) -> bytes:
         """Respond with one byte for each digest: 1 if this node has the chunk, otherwise 0."""
         digests = parse_digests(payload, limits.BACKFILL_PAGE_CHUNKS)
         return await self._workers.run(lambda: bytes(map(self._store.has, digests)))
@@ -86,7 +86,7 @@ class ChunkRequestHandlers:
         await self._groups.store(chunks, verified=False)
         return b""
 
-    async def _on_end_group(self, peer: str, payload: memoryview) -> bytes:
+    async def _on_close_fsync_group(self, peer: str, payload: memoryview) -> bytes:
         self._groups.close_group()
         return b""
 

@@ -95,7 +95,7 @@ class ChunkPusher:
         quorum = WriteQuorum(self._reader.placement(), self._consensus.configuration, self._me, chunks, goal)
         put = _Push(chunks, quorum, retry, grouped)
         try:
-            with self.health.links.track_wait(put.pending_members) as moved_s:
+            with self.health.links.track_transfer_wait(put.pending_members) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
                     await self._send_until_quorum(put)
         except TimeoutError:
@@ -105,7 +105,7 @@ class ChunkPusher:
             enough = quorum.is_reached()
             for task, (member, size) in put.tasks.items():
                 if not task.done():
-                    self._continue_or_cancel(enough, len(chunks), member, size, task)
+                    self._background_or_cancel_transfer(enough, len(chunks), member, size, task)
         if not quorum.allows_substitutes or not quorum.under_replicated_digests():
             return PushResult(quorum.oldest_send_time_s(), quorum, {})
         in_flight = {
@@ -131,7 +131,7 @@ class ChunkPusher:
             if not started_s:
                 started_s = loop.time()
                 if quorum.is_sharded:
-                    self._close_groups_if_due(put)
+                    self._close_fsync_groups_if_due(put)
             elif quorum.allows_substitutes and not put.has_first_replica and quorum.has_any_replica():
                 put.has_first_replica = True
                 self.health.record_fastest_response(loop.time() - started_s)
@@ -175,10 +175,12 @@ class ChunkPusher:
             f"{put.quorum.describe_shortfall()} ({'; '.join(reasons)})", outcome="not_applied", retry_after_s=1.0
         )
 
-    def _continue_or_cancel(self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]) -> None:
+    def _background_or_cancel_transfer(
+        self, enough: bool, count: int, member: str, size: int, task: asyncio.Task[None]
+    ) -> None:
         """Let an unfinished transfer of ``count`` chunks continue in the background if the write reached its quorum
         (``enough``) and the member's limit of bytes in flight allows it. Otherwise cancel the transfer."""
-        if not enough or self._trailing_bytes[member] + size > self.health.links.trailing_bytes_max(member):
+        if not enough or self._trailing_bytes[member] + size > self.health.links.background_transfer_bytes_max(member):
             if enough:
                 self._counters.skipped += count
             task.cancel()
@@ -261,7 +263,7 @@ class ChunkPusher:
 
     # --- fsync groups, when each member gets only some chunks of a body ------------------------------------------
 
-    def _close_groups_if_due(self, put: _Push) -> None:
+    def _close_fsync_groups_if_due(self, put: _Push) -> None:
         """Close the members' fsync groups after GROUP_CHUNKS_MAX chunks or at the end of a body. The groups would
         otherwise wait for chunks that go to other members."""
         members = {member for member, _ in put.tasks.values()}
@@ -273,11 +275,11 @@ class ChunkPusher:
         else:
             self._members_with_open_group -= members  # an ungrouped chunk closes the group on its recipients
         for member in sorted(self._members_with_open_group):
-            self._background.spawn(self._close_group_on(member), f"end of a group on {member}")
+            self._background.spawn(self._close_fsync_group_on(member), f"end of a group on {member}")
         self._members_with_open_group.clear()
         self._chunks_in_group = 0
 
-    async def _close_group_on(self, member: str) -> None:
+    async def _close_fsync_group_on(self, member: str) -> None:
         if member == self._me:
             self._groups.close_group()
             return

@@ -98,7 +98,7 @@ class Replicas(CorruptChunkTracker):
         return (
             None
             if file is None
-            else FilePart(file, start, stop - start, lambda: self.store.forget_verified(ref.digest))
+            else FilePart(file, start, stop - start, lambda: self.store.clear_verified_mark(ref.digest))
         )
 
     async def fetch(self, ref: ChunkRef, sources: Sequence[str] = ()) -> bytes:
@@ -129,7 +129,7 @@ class Replicas(CorruptChunkTracker):
     async def restore_local_replica(self, digest: bytes) -> bool:
         """Restore this node's evicted or quarantined replica of a chunk if it is intact. Return True on success."""
         try:
-            if not await self._workers.run(self.store.restore_set_aside, digest):
+            if not await self._workers.run(self.store.restore_evicted_or_quarantined, digest):
                 return False
         except (OSError, MemoryError) as error:
             _log.warning("cannot read an evicted replica: %s", error)
@@ -157,9 +157,9 @@ class Replicas(CorruptChunkTracker):
                 if there:
                     sources[digest].append(peer)
         silent = {peer for peer, response in zip(peers, responses, strict=True) if response is None}
-        return sources, silent.isdisjoint(name for name, _ in self.peer_directories())
+        return sources, silent.isdisjoint(name for name, _ in self.peer_data_dir_uuids())
 
-    def peer_directories(self) -> set[tuple[str, str]]:
+    def peer_data_dir_uuids(self) -> set[tuple[str, str]]:
         """Return (id, data directory UUID) of the peers that may have chunks: all but those that never connected."""
         members = self._consensus.configuration.members
         return {(one.id, one.uuid) for one in members if one.id != self._me and (one.voter or one.uuid)}

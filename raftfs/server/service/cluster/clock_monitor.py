@@ -33,7 +33,7 @@ class ClockMonitor:
 
     async def _check_local_clock(self) -> None:
         """Log a wrong local clock. On the leader, also transfer the leadership to a member with a correct clock."""
-        ahead_ms = self._consensus.clocks.ahead_ms()
+        ahead_ms = self._consensus.clocks.local_clock_ahead_ms()
         if abs(ahead_ms) <= limits.CLOCK_WRONG_MS:
             if self._wrong_clock_rounds >= limits.CLOCK_LOOKS:
                 log.info("this node's clock agrees with the cluster's time again")
@@ -67,12 +67,12 @@ class ClockMonitor:
 
     async def _check_state_time(self) -> None:
         """If the state's time is ahead, keep it advancing so that leases expire, and set it back when certain."""
-        if not self._consensus.is_leader or not self._cluster.time_ahead_ms:
+        if not self._consensus.is_leader or not self._cluster.state_time_ahead_ms:
             self._state_ahead_rounds, self._proposer.time_anchor = 0, None
             return
         # Another leader may just have set the time back.
         await self._consensus.barrier(timeout_s=limits.CLOCK_HAND_OVER_S_MAX)
-        ahead_ms, time_ms = self._cluster.time_ahead_ms, self._consensus.clocks.time_ms()
+        ahead_ms, time_ms = self._cluster.state_time_ahead_ms, self._consensus.clocks.time_ms()
         if not ahead_ms:
             return
         ahead = timedelta(seconds=ahead_ms // 1000)
@@ -87,7 +87,7 @@ class ClockMonitor:
                 "is corrected",
                 ahead,
             )
-            self._required_steady_s = await self._compute_required_steady_s(time_ms, ahead_ms)
+            self._required_steady_s = await self._stable_period_before_rewind_s(time_ms, ahead_ms)
         can_set_clock = self._reader.applied_position().format >= SET_CLOCK_SINCE and time_ms >= limits.CLOCK_MS_MIN
         if (
             can_set_clock
@@ -98,7 +98,7 @@ class ClockMonitor:
             self._proposer.time_anchor = None
             await self._proposer.propose(SetClock(self._consensus.clocks.time_ms()))
 
-    async def _compute_required_steady_s(self, time_ms: int, ahead_ms: int) -> float:
+    async def _stable_period_before_rewind_s(self, time_ms: int, ahead_ms: int) -> float:
         """Return for how many seconds the clocks must have run without a step before the state's time is set back.
 
         The state's time is ``ahead_ms`` ahead of the cluster time ``time_ms``. Either the clocks once jumped forward,
@@ -106,7 +106,7 @@ class ClockMonitor:
         clocks call for a longer wait. They are suspected if file timestamps cover the whole interval up to the state's
         time, or if the clocks have never been correct since the data directory was created.
         """
-        last, following = await self._housekeeping.call(lambda reader: reader.nearest_changes(time_ms))
+        last, following = await self._housekeeping.call(lambda reader: reader.nearest_change_times(time_ms))
         if (created_ms := made_ms(self._data_dir)) <= time_ms:
             last = max(last, created_ms)
         if following and (not last or following - last <= time_ms + ahead_ms - following):

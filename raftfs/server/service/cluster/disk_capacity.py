@@ -90,12 +90,12 @@ class DiskCapacity:
         return bool(self._full_peers) or self._space.full
 
     def require_space_for(self, command: Command) -> None:
-        """Raise the error of ``write_rejection`` or ``_check_deletion`` if full disks prevent this command."""
+        """Raise the error of ``disk_full_write_error`` or ``_check_deletion`` if full disks prevent this command."""
         if self._full_peers or self._space.full:
             needs_space = needs_free_space(command) and not (
-                _is_needed_for_promotion(command) and not self._blocking_critical_voters()
+                _is_needed_for_promotion(command) and not self._full_voters_blocking_quorum()
             )
-            if needs_space and (error := self.write_rejection(chunks=isinstance(command, commands.UploadBegin))):
+            if needs_space and (error := self.disk_full_write_error(chunks=isinstance(command, commands.UploadBegin))):
                 raise error
             if _is_deletion(command):
                 self._check_deletion()
@@ -107,7 +107,7 @@ class DiskCapacity:
     def _check_deletion(self) -> None:
         """Reject a deletion (not applied) if it could use up the reserve. A deletion takes space until its history is
         pruned, and pruning needs the reserve."""
-        if not (critical := self._blocking_critical_voters()):
+        if not (critical := self._full_voters_blocking_quorum()):
             return
         where = f"the reserved disk space on {', '.join(sorted(critical))} is nearly exhausted"
         if self._reader.is_prune_due(self._consensus.clocks.time_ms()):
@@ -120,7 +120,7 @@ class DiskCapacity:
                 outcome="not_applied",
             )
 
-    def _blocking_critical_voters(self) -> Set[str]:
+    def _full_voters_blocking_quorum(self) -> Set[str]:
         """Return the voters whose reserve is nearly exhausted if a majority needs them; otherwise an empty set."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
         critical = (
@@ -131,7 +131,7 @@ class DiskCapacity:
     def _unreachable_peers(self) -> set[str]:
         return {name for name, times in self._missed_polls.items() if times >= limits.SPACE_SILENCES_MAX}
 
-    def write_rejection(self, *, chunks: bool = True) -> RaftfsError | None:
+    def disk_full_write_error(self, *, chunks: bool = True) -> RaftfsError | None:
         """Return the error (not applied) with which this leader rejects a write now, or None. ``chunks``: the write
         stores chunks as well as a log entry. The error is StorageFull if too few members have free space, and
         Unavailable if only the leader's disk is full, because another member will take over soon."""

@@ -8,7 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from raftfs.server.state import AppliedPosition
-from raftfs.server.state.erasure.batches import ERASURE_SINCE, ErasureIndexes
+from raftfs.server.state.erasure.batches import ERASURE_SINCE, ErasureLogIndexes
 
 WAITING_FOR_DELETION: Final = "waiting for the leader to delete the versions after the reads in progress have finished"
 
@@ -37,7 +37,7 @@ class ErasureStatus:
         self.versions_in_snapshots = 0  # forgotten versions that snapshots still contain
         self._reports: dict[str, ErasureReport | None] = {}
 
-    def local_report(self, applied: AppliedPosition, indexes: ErasureIndexes) -> ErasureReport | None:
+    def local_report(self, applied: AppliedPosition, indexes: ErasureLogIndexes) -> ErasureReport | None:
         """Return this member's report, or None under an older format. ``indexes`` must be read after ``applied``."""
         if applied.format < ERASURE_SINCE:
             return None
@@ -53,7 +53,7 @@ class ErasureStatus:
     def all_erased_up_to(self, index: int) -> bool:
         return bool(self._reports) and all(one and one.erased_index >= index for one in self._reports.values())
 
-    def member_fields(self, member: str, *, is_reachable: bool) -> dict[str, Any]:
+    def member_status_fields(self, member: str, *, is_reachable: bool) -> dict[str, Any]:
         """Return the erasure fields of ``models.Member``, based on the latest reports."""
         report = self._reports.get(member)
         due_index = max((one.due_index for one in self._reports.values() if one is not None), default=0)

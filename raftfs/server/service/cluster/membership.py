@@ -103,7 +103,7 @@ class MembershipManager:
             raise Conflict(f"cannot remove the member: {name} is the only voting member", outcome="not_applied")
         has_data = bool(record.uuid or record.voter)
         if has_data and not force:
-            await self._await_latest_table(deadline_s)
+            await self._await_latest_placement_table(deadline_s)
             _require_drained(name, self._reader.placement())
         if name == self._cluster.node_id:
             await self._consensus.transfer_leadership(timeout_s=_remaining_s(deadline_s))
@@ -153,7 +153,7 @@ class MembershipManager:
             )
         checked = None
         if old.uuid or old.voter:
-            await self._await_latest_table(deadline_s)
+            await self._await_latest_placement_table(deadline_s)
             checked = await self._await_safe_removal(name, force, deadline_s, drained=False)
         await self._commit_member_change(name, old, new, deadline_s, checked)
         log.info(
@@ -238,7 +238,7 @@ class MembershipManager:
             await self._commit_member_change(learner.id, learner, voter, _now_s() + self._proposer.timeout_s(None))
             log.info("%s has caught up and is now a voter", learner.id)
 
-    async def _await_latest_table(self, deadline_s: float) -> None:
+    async def _await_latest_placement_table(self, deadline_s: float) -> None:
         """If a placement table exists, wait until the latest one is applied locally. A new leader may lag."""
         if not self._reader.placement().number:
             return
@@ -304,7 +304,7 @@ class MembershipManager:
         def describe_conflict(now: Configuration) -> str:
             if now.get(name) != known:
                 return f"member {name} was changed by another request in the meantime"
-            if checked is not None and not _data_directories(checked) <= _data_directories(now):
+            if checked is not None and not _member_data_dir_uuids(checked) <= _member_data_dir_uuids(now):
                 return "another member was removed or replaced in the meantime"
             return ""
 
@@ -362,7 +362,7 @@ def _require_drained(name: str, table: Placement) -> None:
         )
 
 
-def _data_directories(configuration: Configuration) -> set[tuple[str, str]]:
+def _member_data_dir_uuids(configuration: Configuration) -> set[tuple[str, str]]:
     return {(member.id, member.uuid) for member in configuration.members if member.voter or member.uuid}
 
 

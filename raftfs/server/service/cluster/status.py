@@ -124,7 +124,7 @@ class ClusterView:
             state_hash=applied.state_hash.hex(),
             applied_index=applied.index,
             format=applied.format,
-            time_ahead_ms=self.time_ahead_ms,
+            time_ahead_ms=self.state_time_ahead_ms,
             slots_short=count_under_replicated_slots(table, statuses),
             total_bytes=cluster_capacity(table, voters, total),
             free_bytes=cluster_capacity(table, voters, free),
@@ -139,7 +139,7 @@ class ClusterView:
         return self._identity
 
     @property
-    def time_ahead_ms(self) -> int:
+    def state_time_ahead_ms(self) -> int:
         """How far the state's time is ahead of the cluster time; 0 if the difference is at most CLOCK_WRONG_MS."""
         ahead_ms = self._reader.clock_ms() - self._consensus.clocks.time_ms()
         return ahead_ms if ahead_ms > limits.CLOCK_WRONG_MS else 0
@@ -193,7 +193,7 @@ class ClusterView:
             differs=None if status is None else _has_diverged(hashes, status),
             leaving=member.id in self._reader.placement().draining,
             **shared,
-            **self.erasure.member_fields(member.id, is_reachable=status is not None),
+            **self.erasure.member_status_fields(member.id, is_reachable=status is not None),
         )
 
     def _role(self, member: MemberRecord) -> Literal["leader", "follower", "learner"]:
@@ -202,21 +202,21 @@ class ClusterView:
         return "leader" if member.id == self._consensus.leader_id else "follower"
 
     def _own_status(self) -> NodeStatus:
-        applied, missing = self._reader.applied_position(), self._backfill.missing
+        applied, missing = self._reader.applied_position(), self._backfill.missing_chunk_totals
         return NodeStatus(
             applied.index, self._consensus.commit_index, applied.revision,
             missing_chunks=None if missing is None else missing.chunks,
-            format_min=FORMAT_VERSION_MIN, format_max=FORMAT_VERSION, complete_index=self._backfill.complete_index,
+            format_min=FORMAT_VERSION_MIN, format_max=FORMAT_VERSION, complete_index=self._backfill.backfilled_index,
             rejoining=self._consensus.rejoin_reason, free_bytes=self._space.free_bytes, full=self._space.full,
             missing_bytes=None if missing is None else missing.bytes, lost_chunks=self._backfill.lost_chunk_count,
             total_bytes=self._space.total_bytes, term=self._consensus.term, traffic=self.traffic,
             hashes=self._state_hashes() if self._consensus.rejoin_reason is None else (), peer=self._config.me.peer,
-            clock_ahead_ms=self._consensus.clocks.ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
-            table_number=self._backfill.table_number, has_all_chunks=self._backfill.is_complete,
+            clock_ahead_ms=self._consensus.clocks.local_clock_ahead_ms(), chunk_grace_s=self._config.chunk_grace_s,
+            table_number=self._backfill.placement_table_number, has_all_chunks=self._backfill.is_complete,
             cannot_connect={name: peer.outage for name, peer in self._consensus.status().peers.items() if peer.outage},
             damaged_contents=self.count_corrupt_contents(),
             held_revisions=self._revision_holds.revisions(),
-            erasure=self.erasure.local_report(applied, self._reader.erasure_indexes()),
+            erasure=self.erasure.local_report(applied, self._reader.erasure_log_indexes()),
             reserve_low=self._space.is_reserve_low, reserve_critical=self._space.is_reserve_critical,
         )  # fmt: skip
 
@@ -252,7 +252,7 @@ class ClusterView:
         ]
 
     def _describe_chunks(self) -> str:
-        missing, lost = self._backfill.missing, self._backfill.lost_chunk_count
+        missing, lost = self._backfill.missing_chunk_totals, self._backfill.lost_chunk_count
         if missing is None:
             return "the check for missing chunks has not finished yet"
         text = f"{plural(missing.chunks, 'chunk')} ({missing.bytes} bytes) still to be fetched from other members"

@@ -54,13 +54,13 @@ class ErasureCoordinator:
 
     async def run_round(self) -> None:
         """Erase the next batch if it is due, and append an entry if a member needs one to truncate its log."""
-        if not self._consensus.is_leader or not any(self._reader.erasure_indexes()):
+        if not self._consensus.is_leader or not any(self._reader.erasure_log_indexes()):
             self._erasure.batch_problem = None
             return
         if self._clock.monotonic() >= self._next_batch_s and (batch := await self._query(remnants.find_next_batch)):
             self._next_batch_s = self._clock.monotonic() + self._period_s
             await self._erase_batch(batch)
-        if not self._erasure.all_erased_up_to(self._reader.erasure_indexes().sealed):
+        if not self._erasure.all_erased_up_to(self._reader.erasure_log_indexes().sealed):
             statuses = await self._cluster.query_statuses()
             if any(one and one.erasure and one.erasure.needs_entry for one in statuses.values()):
                 await self._propose_throttled(Erase())
@@ -80,21 +80,21 @@ class ErasureCoordinator:
         the versions stay queued, but the rest is sealed so that members can wipe it in the meantime."""
         await self._remove_metadata(batch)
         try:
-            await self._remove_hidden_bytes(batch)
+            await self._remove_unreachable_bytes(batch)
         except RaftfsError as error:
             self._erasure.batch_problem = (
                 f"cannot rewrite files that share data with permanently deleted versions: {error.detail}"
             )
             _log.warning("erasure of permanently deleted versions: %s", self._erasure.batch_problem)
             if batch != self._unfinished_batch:
-                await self._seal_batch([])
+                await self._finalize_batch([])
                 self._unfinished_batch = batch
             return
-        await self._seal_batch([one.id for one in batch])
+        await self._finalize_batch([one.id for one in batch])
         self._erasure.batch_problem, self._unfinished_batch = None, []
 
-    async def _seal_batch(self, versions: Sequence[int]) -> None:
-        while await self._query(remnants.has_freed_contents):
+    async def _finalize_batch(self, versions: Sequence[int]) -> None:
+        while await self._query(remnants.has_deleted_content_remnants):
             await self._propose_throttled(Erase())
         for first in range(0, len(versions) or 1, limits.PRUNE_ROWS_MAX):
             await self._propose_throttled(
@@ -109,9 +109,9 @@ class ErasureCoordinator:
             for first in range(0, len(found), limits.PRUNE_ROWS_MAX):
                 await self._propose_throttled(Erase(outcomes=found[first : first + limits.PRUNE_ROWS_MAX]))
 
-    async def _remove_hidden_bytes(self, batch: Sequence[QueuedVersion]) -> None:
+    async def _remove_unreachable_bytes(self, batch: Sequence[QueuedVersion]) -> None:
         for _ in range(_COMPACTION_PASSES_MAX):
-            patched, ends = await self._housekeeping.call(partial(_find_hidden_bytes, batch))
+            patched, ends = await self._housekeeping.call(partial(_find_unreachable_bytes, batch))
             for content, size in ends.items():
                 while (await self._propose_throttled(TruncateContent(content, size))).pruned:
                     pass
@@ -145,10 +145,10 @@ class ErasureCoordinator:
                 raise
 
 
-def _find_hidden_bytes(batch: Sequence[QueuedVersion], reader: Reader) -> tuple[list[int], dict[int, int]]:
+def _find_unreachable_bytes(batch: Sequence[QueuedVersion], reader: Reader) -> tuple[list[int], dict[int, int]]:
     """Return the patched contents to compact and the content tails to truncate, to remove the batch's leftover bytes.
     Both queries must see the same state, because the second omits what the first returns."""
     with reader.transaction():
         return reader.run_query(remnants.find_contents_to_compact, batch), reader.run_query(
-            remnants.find_hidden_tails, batch
+            remnants.find_unreachable_content_tails, batch
         )

@@ -51,7 +51,7 @@ class ErasureWiper:
         self._clock, self._space, self._workers = context.clock, context.space, context.workers
         self._cluster, self._collector, self._store, self._status = cluster, collector, store, cluster.erasure
         self._data_dir, self._grace_s = context.config.data_dir, context.config.chunk_grace_s
-        self._finished_index = self._state_index = self._chunks_index = self._load_finished_index()
+        self._finished_index = self._state_index = self._chunks_index = self._load_wiped_log_index()
         self._covered_indexes: dict[int, int] = {}  # seal → log index up to which the seal covers forgotten versions
         self._log_truncation: _LogTruncation | None = None
         self._next_state_s = float("-inf")
@@ -59,20 +59,20 @@ class ErasureWiper:
         if self._finished_index:
             self._update_status(self._reader.run_query(load_progress))
 
-    def _load_finished_index(self) -> int:
+    def _load_wiped_log_index(self) -> int:
         """Return the log index of the last fully wiped seal, from WIPED_INDEX_FILE. Return 0 if the log or state has
         since been replaced, which may have restored the erased bytes."""
         path = self._data_dir / WIPED_INDEX_FILE
         with suppress(OSError, ValueError):
             index = int(path.read_bytes())
-            is_valid = index <= min(self._reader.erasure_indexes().sealed, self._consensus.log_start)
+            is_valid = index <= min(self._reader.erasure_log_indexes().sealed, self._consensus.log_start)
             if is_valid and self._consensus.rejoin_reason is None:
                 return index
             path.unlink()
         return 0
 
     async def run_round(self) -> None:
-        if not any(self._reader.erasure_indexes()):
+        if not any(self._reader.erasure_log_indexes()):
             return
         if self._consensus.rejoin_reason is not None:
             self._status.activity = "waiting until it has rejoined the cluster"
@@ -85,7 +85,7 @@ class ErasureWiper:
             await self._truncate_log(sealed)
             await self._wipe_state(sealed)
             await self._delete_chunk_remnants()
-            await self._record_finished_seal()
+            await self._record_wiped_log_index()
         self._update_status(progress)
 
     async def _truncate_log(self, sealed: int) -> None:
@@ -146,10 +146,12 @@ class ErasureWiper:
         """Delete the quarantined and evicted replicas of a seal's chunks once garbage collection has covered it."""
         index = max((seal for seal in self._covered_indexes if seal <= self._collector.collected_index), default=0)
         if index > self._chunks_index:
-            await self._housekeeping.call(lambda reader: self._store.delete_set_aside(reader.is_chunk_referenced))
+            await self._housekeeping.call(
+                lambda reader: self._store.purge_evicted_and_quarantined(reader.is_chunk_referenced)
+            )
             self._chunks_index = index
 
-    async def _record_finished_seal(self) -> None:
+    async def _record_wiped_log_index(self) -> None:
         reached = min(self._consensus.log_start, self._state_index, self._chunks_index)
         index = max((seal for seal in self._covered_indexes if seal <= reached), default=0)
         if index <= self._finished_index or self._leftover_directories():

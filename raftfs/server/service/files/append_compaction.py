@@ -14,7 +14,7 @@ from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import ChunkRef, CompactAppends
-from raftfs.server.state.storage.pieces import InlineRun
+from raftfs.server.state.storage.pieces import InlineByteRun
 
 _log = logging.getLogger(__name__)
 
@@ -46,7 +46,7 @@ class AppendCompactor:
         task.add_done_callback(lambda _: self._compacting.discard(inode))
 
     async def _compact(self, inode: int, stop: int, min_bytes: int) -> None:
-        read = partial(self._reader.call, lambda reader: reader.find_inline_run(inode, stop))
+        read = partial(self._reader.call, lambda reader: reader.find_compactable_inline_bytes(inode, stop))
         while True:
             found = await self._repair.read_with_repair(read, f"inode {inode}")
             if found is None or len(found.data) < min_bytes:
@@ -61,7 +61,7 @@ class AppendCompactor:
                 )
                 return
 
-    async def _replace_with_chunk(self, found: InlineRun) -> None:
+    async def _replace_with_chunk(self, found: InlineByteRun) -> None:
         """Replace bytes in the database with a chunk. As in an upload, members store the chunk first, and the grace
         period protects it until the log references it. Every member had these bytes, so the chunk must reach the full
         replication factor, not just a write quorum."""

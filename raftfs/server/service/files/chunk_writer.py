@@ -145,7 +145,7 @@ class ChunkSender:
                 health.record_slow_replica(in_flight[task])
 
     @contextmanager
-    def raise_first_error(self) -> Iterator[None]:
+    def unwrap_exception_group(self) -> Iterator[None]:
         """Unwrap the exception group of an upload's tasks, and raise the error that the client should receive."""
         try:
             yield
@@ -214,7 +214,7 @@ class ChunkWriter:
     async def run(self, head: bytes = b"") -> int:
         """Write the body, and return the upload's id once the body is durable. ``head``: bytes already read from it.
         Raises IncompleteBody, TooLarge, StorageFull or Unavailable (all not applied), or the error of ``verify``."""
-        with self._sender.raise_first_error():
+        with self._sender.unwrap_exception_group():
             async with asyncio.TaskGroup() as chunks:
                 broken = await self._split_body(chunks, head)
         if broken is not None:
@@ -368,7 +368,7 @@ async def write_small_uploads(
     returns the id of a content's upload. Raises the same errors as ``ChunkWriter.run``."""
     async with sender.memory.hold(sum(len(content.data) for content in contents)):
         digests = await sender.hash_chunks(*(content.data for content in contents))
-        with sender.pin_chunks(*digests), sender.raise_first_error():
+        with sender.pin_chunks(*digests), sender.unwrap_exception_group():
             chunks = {digest: content.data for digest, content in zip(digests, contents, strict=True)}
             async with asyncio.TaskGroup() as steps:
                 sending = steps.create_task(sender.send(chunks, write))

@@ -83,7 +83,7 @@ class Composer:
         self._proposer.access.authorize(command([file for file, _ in compositions]))
         tries = 0
         while True:
-            await self._proposer.leader_barrier(write)
+            await self._proposer.read_barrier_as_leader(write)
             # Check this first, because the sources of an earlier attempt may no longer exist.
             if (done := self._proposer.find_earlier_result(write, request_hash)) is not None:
                 return done
@@ -92,7 +92,7 @@ class Composer:
             tries += 1
             try:
                 # Patch only on the first attempt: of two files in a transaction, only one can extend a patch series.
-                async with self._complete_commands(compositions, write, may_patch=tries == 1) as ready:
+                async with self._commands_with_content(compositions, write, may_patch=tries == 1) as ready:
                     result = await self._proposer.propose(
                         command(ready), timeout_s=write.timeout_s, key=write.key, request_hash=request_hash
                     )
@@ -106,7 +106,7 @@ class Composer:
                 return result
 
     @asynccontextmanager
-    async def _complete_commands(
+    async def _commands_with_content(
         self, compositions: Sequence[Composition], write: WriteOptions, *, may_patch: bool
     ) -> AsyncIterator[list[CompleteCommand]]:
         """Yield the commands with their content (inline, patches or an upload), to be proposed inside the ``with``
@@ -117,7 +117,7 @@ class Composer:
                 ready, patch_budget = list[CompleteCommand](), limits.PATCH_BYTES_MAX if may_patch else 0
                 for command, parts in compositions:
                     ready.append(
-                        one := await self._complete_command(command, parts, started, staged, write, patch_budget)
+                        one := await self._attach_content(command, parts, started, staged, write, patch_budget)
                     )
                     patch_budget -= _patch_bytes(one.patches) if isinstance(one, PatchFile) else 0
                 await self._sender.wait_for_replicas([*started, *staged])
@@ -130,7 +130,7 @@ class Composer:
                     if self._reader.upload(upload) is not None:
                         self._uploads.abort(upload)
 
-    async def _complete_command(
+    async def _attach_content(
         self, command: CommitFile, parts: Sequence[ComposePart], started: list[int], staged: list[int],
         write: WriteOptions, patch_budget: int,
     ) -> CompleteCommand:  # fmt: skip
@@ -155,7 +155,7 @@ class Composer:
             return msgspec.structs.replace(command, data=b"".join(pieces))
         timeout_s = self._proposer.timeout_s(write.timeout_s)
         patches = _as_patches(parts, ranges) if len(sources) == 1 else []
-        if 0 < _patch_bytes(patches) <= patch_budget and await self._prepare_for_patches(
+        if 0 < _patch_bytes(patches) <= patch_budget and await self._try_make_patchable(
             sources[command.sources[0]], timeout_s
         ):
             return PatchFile(command, patches)
@@ -165,7 +165,7 @@ class Composer:
             await self._copier.copy_to_upload(upload, ranges, write, limits.COMPOSE_WRITTEN_BYTES_MAX)
         return msgspec.structs.replace(command, upload=upload)
 
-    async def _prepare_for_patches(self, source: FileVersion, timeout_s: float) -> bool:
+    async def _try_make_patchable(self, source: FileVersion, timeout_s: float) -> bool:
         """Return True if a version can be patched. If its existing patches prevent that, wait for their compaction."""
         if self._reader.applied_position().format < PATCHES_SINCE:
             return False

@@ -17,7 +17,7 @@ from raftfs import limits
 from raftfs.errors import TooLarge
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.files.chunk_writer import ChunkSender
-from raftfs.server.service.files.reads import OpenFile, ReadMemory
+from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile
 from raftfs.server.service.options import ReadInfo, WriteOptions
 from raftfs.server.service.proposals import Proposer
 from raftfs.server.service.repair.content_repair import ContentRepair
@@ -42,7 +42,7 @@ class RangeCopier:
         self, reader: Reader, proposer: Proposer, replicas: Replicas, sender: ChunkSender, repair: ContentRepair
     ) -> None:
         self.reader, self.proposer, self.sender = reader, proposer, sender
-        self._replicas, self._memory, self._repair = replicas, ReadMemory(), repair
+        self._replicas, self._memory, self._repair = replicas, DownloadMemoryLimits(), repair
 
     def read(self, source: SourceRange, start: int, stop: int) -> AsyncGenerator[bytes, None]:
         info = ReadInfo(0, False, None)

@@ -107,7 +107,7 @@ class LockService:
         """Recall delegation ``number`` (if not None) of a lease, and return all its recalled delegation numbers."""
         leader = self._consensus.leader_id
         if leader is None or self._consensus.is_leader:
-            return self._update_recalls(token, number)
+            return self._update_delegation_recalls(token, number)
         request = msgspec.msgpack.encode((token, number))
         with suppress(InvalidRequest, *UNDECODABLE):  # a leader of an older release has no delegations
             return _RESPONSE_DECODER.decode(
@@ -120,9 +120,9 @@ class LockService:
             token, number = _REQUEST_DECODER.decode(payload)
         except UNDECODABLE:
             raise InvalidRequest("invalid request for delegation recalls") from None
-        return msgspec.msgpack.encode(self._update_recalls(token, number))
+        return msgspec.msgpack.encode(self._update_delegation_recalls(token, number))
 
-    def _update_recalls(self, token: int, number: int | None) -> list[int]:
+    def _update_delegation_recalls(self, token: int, number: int | None) -> list[int]:
         now_s = asyncio.get_running_loop().time()
         self._recalls = {recall: until_s for recall, until_s in self._recalls.items() if until_s > now_s}
         if number is not None:

@@ -16,7 +16,7 @@ from raftfs.server.service.authorization import readable_subtrees, require_histo
 from raftfs.server.service.chunk_replication.replicas import Replicas
 from raftfs.server.service.context import ServiceContext
 from raftfs.server.service.files.download_limit import DownloadSlots
-from raftfs.server.service.files.reads import OpenFile, ReadGate, ReadMemory
+from raftfs.server.service.files.reads import DownloadMemoryLimits, OpenFile, ReadGate
 from raftfs.server.service.lru import lru_put
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import Proposer
@@ -43,7 +43,7 @@ class Files:
     ) -> None:  # fmt: skip
         self._reader, self._list_thread, self._read_gate = context.reader, lists, read_gate
         self._proposer, self._replicas, self._repair = proposer, replicas, repair
-        self._read_memory, self._workers = ReadMemory(), context.workers
+        self._read_memory, self._workers = DownloadMemoryLimits(), context.workers
         self.holds, self.archive_slots = context.holds, DownloadSlots()
         self._digests: dict[bytes, bytes] = {}  # recipe of a patched or cut chunk (see ``ExportedEntry``) → its digest
         self._failed_reads: dict[bytes, int] = {}  # recipe → number of failed reads
@@ -78,7 +78,7 @@ class Files:
         is_ancestor = bool(readable_subtrees(path))
         age_ms = await self._read_gate.authorize_and_wait(None if is_ancestor else path, read)
         with self._reader.transaction():
-            info = self._read_gate.read_info(self._reader, read, age_ms)
+            info = self._read_gate.build_read_info(self._reader, read, age_ms)
             if read.revision is not None:
                 require_revision_access(self._reader, path, read.revision)
             found = get(path, read.revision)
@@ -102,7 +102,7 @@ class Files:
 
         def work(reader: Reader) -> tuple[T, ReadInfo]:
             with reader.transaction():
-                info = self._read_gate.read_info(reader, shown, age_ms)
+                info = self._read_gate.build_read_info(reader, shown, age_ms)
                 return get(reader), info
 
         try:

@@ -61,7 +61,9 @@ class PatchCompactor:
     async def run_round(self) -> None:
         """Compact the patch series that already existed in the previous round."""
         due, after = self._last_seen_series, 0
-        while self._consensus.is_leader and (page := self._reader.uncompacted_series(after, limits.PAGE_ENTRIES_MAX)):
+        while self._consensus.is_leader and (
+            page := self._reader.uncompacted_patch_series(after, limits.PAGE_ENTRIES_MAX)
+        ):
             after = self._last_seen_series = page[-1][0]
             for series, newest in page:
                 if series <= due and self._consensus.is_leader and (patched := self._reader.patched_content(newest)):

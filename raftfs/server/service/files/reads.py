@@ -66,7 +66,7 @@ class ReadGate:
             )
         return None if age_s is None else round(age_s * 1000)
 
-    def read_info(self, reader: Reader, read: ReadOptions, age_ms: int | None) -> ReadInfo:
+    def build_read_info(self, reader: Reader, read: ReadOptions, age_ms: int | None) -> ReadInfo:
         """Return the revision and staleness to report for a read. Raises InvalidRequest if the requested revision does
         not exist yet (Unavailable if this node may be lagging), and Unauthorized if the token is no longer valid."""
         self._access.check_credentials(reader)
@@ -105,7 +105,7 @@ class _Prefetch(msgspec.Struct, frozen=True):
         self.budget.release(self.part.piece.length)
 
 
-class ReadMemory:
+class DownloadMemoryLimits:
     """The memory limits that all downloads on a node share. Read-ahead has a separate budget, so that it never delays
     another download's next chunk."""
 
@@ -123,7 +123,7 @@ class OpenFile:
     that protects the version from pruning."""
 
     def __init__(
-        self, version: FileVersion, info: ReadInfo, reader: Reader, replicas: Replicas, memory: ReadMemory,
+        self, version: FileVersion, info: ReadInfo, reader: Reader, replicas: Replicas, memory: DownloadMemoryLimits,
         repair: ContentRepair, hold: Callable[[], AbstractContextManager[None]] | None = None,
     ) -> None:  # fmt: skip
         self.stat: Stat = version.stat

@@ -41,13 +41,13 @@ class TransactionRunner:
         Raises the error of the first rejected operation, PreconditionFailed for a condition (named in the detail),
         TooLarge, UploadNotFound, and the errors of other writes.
         """
-        self._proposer.check_ack_possible(write)
+        self._proposer.check_write_can_be_acked(write)
         request: tuple[object, ...] = (command, sorted(uploads.items()))
         if composed:
             request = (*request, sorted(composed.items()))
         request_hash = hash_chunk(msgspec.msgpack.encode(request, order="deterministic")) if write.key else b""
         if uploads:
-            await self._proposer.leader_barrier(write)
+            await self._proposer.read_barrier_as_leader(write)
             await self._verifier.verify(uploads.values(), write)
             with self._reader.transaction():
                 operations = [self._with_upload_id(one, uploads.get(n)) for n, one in enumerate(command.operations)]

@@ -148,7 +148,7 @@ class UploadService:
         self._proposer.require_leader()
         self._proposer.access.authorize(command)
         body.limit_size(body.size_max)
-        async with nullcontext() if name is None else self.take_over(name, body):
+        async with nullcontext() if name is None else self.take_exclusive_access(name, body):
             is_part = more or body.start > 0
             head = b"" if is_part else await body.read_head(limits.INLINE_BYTES_MAX)
             if body.ended and not is_part:
@@ -165,7 +165,7 @@ class UploadService:
         self, command: CommitCommand, data: bytes, sha256: bytes | None, write: WriteOptions
     ) -> Result:
         """Write a small body inline, in the log and the state."""
-        self._proposer.check_ack_possible(write)
+        self._proposer.check_write_can_be_acked(write)
         if sha256 is not None:
             check_digest("sha-256", hashlib.sha256(data).digest(), sha256)
         command = msgspec.structs.replace(command, size=len(data), data=data)
@@ -178,15 +178,15 @@ class UploadService:
         """Write a large body, or one part of a file, to an upload. Commit the upload if it is complete."""
         size = size if more else body.size
         if write.key is not None or name is not None:
-            await self._proposer.leader_barrier(write)
-        if (replayed := self._replay_result(command, size, sha256, write)) is not None:
+            await self._proposer.read_barrier_as_leader(write)
+        if (replayed := self._find_idempotent_result(command, size, sha256, write)) is not None:
             return replayed
         await self.verifier.verify([] if name is None else [name], write)
         existing = None if name is None else self._reader.find_upload(name)
         if existing is not None:
             require_upload_access(existing.path)
         require_offset(existing, body)
-        await self._reject_early(command, size, sha256, write)
+        await self._precheck_commit(command, size, sha256, write)
         async with self.acquire_slot(write):
             # Start the upload while the first chunk is in flight. Use a background task: if this call is cancelled
             # before the id is known, the upload must still be aborted.
@@ -242,7 +242,7 @@ class UploadService:
             else self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
         )
 
-    def _replay_result(
+    def _find_idempotent_result(
         self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
     ) -> Result | None:
         """Return the earlier result for the idempotency key, if any, so that a retry need not resend its bytes."""
@@ -257,7 +257,7 @@ class UploadService:
             write, fingerprint(msgspec.structs.replace(command, size=size), sha256)
         )
 
-    async def _reject_early(
+    async def _precheck_commit(
         self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
     ) -> None:
         """Reject a write before its bytes are sent, if its commit would be rejected.
@@ -285,7 +285,7 @@ class UploadService:
         else:
             rejected |= not command.parents if parent is None else not parent.is_directory
         rejected |= command.if_match not in (None, existing and existing.revision)
-        return rejected or self._reader.has_quotas() or self._reader.is_read_only()
+        return rejected or self._reader.has_quotas() or self._reader.are_standby_paths_read_only()
 
     # Staged uploads: data for a later transaction, which may commit them to other paths.
 
@@ -299,8 +299,8 @@ class UploadService:
         """Stage several small contents in separate uploads, named ``part_name(name, 0)`` and so on. Idempotent."""
         path = paths.normalize(path)
         require_role("writer", path)
-        async with self.take_over(name):
-            await self._proposer.leader_barrier(write)
+        async with self.take_exclusive_access(name):
+            await self._proposer.read_barrier_as_leader(write)
             await self.verifier.verify((part_name(name, number) for number in range(len(contents))), write)
             missing = list[SmallUpload]()
             with self._reader.transaction():
@@ -327,7 +327,7 @@ class UploadService:
         self._proposer.require_leader()
         path = paths.normalize(path)
         # The key belongs to the start of the upload, so the outcome of this check must not be stored under it.
-        await self._reject_early(
+        await self._precheck_commit(
             _command_from_plan(path, plan), plan.size, None, msgspec.structs.replace(write, key=None)
         )
         result = await self._proposer.submit(UploadBegin(path, self._expiry_ms, name, plan), write)
@@ -340,8 +340,8 @@ class UploadService:
     ) -> UploadProgress:
         """Append a body, which must start at the upload's offset (Conflict). If the body is interrupted, the received
         bytes are retained. With a ``digest`` (of a hashlib ``algorithm``), either all bytes are accepted or none."""
-        async with self.take_over(name, body):
-            now = await self._current_progress(name, write)
+        async with self.take_exclusive_access(name, body):
+            now = await self._progress_after_barrier(name, write)
             require_offset(now, body)
             body.limit_size(body.size_max if now.size is None else now.size)
             upload = self._reader.find_upload(name)
@@ -349,7 +349,7 @@ class UploadService:
                 return now
             checksum = hashlib.new(algorithm) if algorithm else None
             verify = None if checksum is None else lambda: check_digest(algorithm, checksum.digest(), digest)
-            write = _with_planned_ack(upload, write)
+            write = _with_upload_ack_mode(upload, write)
             async with self.acquire_slot(write):
                 upload_id = self._background.spawn(
                     self.start(upload.path, write, name, upload), f"upload to {upload.path}"
@@ -374,7 +374,7 @@ class UploadService:
             return _pending_progress(upload)
         command, write = (
             _command_from_plan(upload.path, plan),
-            msgspec.structs.replace(_with_planned_ack(upload, write), key=_commit_key(name)),
+            msgspec.structs.replace(_with_upload_ack_mode(upload, write), key=_commit_idempotency_key(name)),
         )
         if not upload.offset:  # an empty file has no chunks; its content is inline
             command = msgspec.structs.replace(command, data=b"")
@@ -390,11 +390,11 @@ class UploadService:
 
     # All named uploads.
 
-    async def progress(self, name: str, write: WriteOptions) -> UploadProgress:
+    async def interrupt_and_get_progress(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress after ending any running request for it. If the upload is complete but its last
         request failed to commit the file, commit it now."""
-        async with self.take_over(name):
-            return await self._current_progress(name, write)
+        async with self.take_exclusive_access(name):
+            return await self._progress_after_barrier(name, write)
 
     def peek_progress(self, name: str) -> UploadProgress:
         """Return a lower bound of an upload's progress, without interrupting a request that is writing to it."""
@@ -403,9 +403,9 @@ class UploadService:
 
     async def terminate(self, name: str, write: WriteOptions) -> None:
         """Abort the named upload, or the uploads staged together under this name. A committed file is not affected."""
-        async with self.take_over(name):
-            await self._proposer.leader_barrier(write)
-            outcome = self._reader.stored_result(_commit_key(name))
+        async with self.take_exclusive_access(name):
+            await self._proposer.read_barrier_as_leader(write)
+            outcome = self._reader.stored_result(_commit_idempotency_key(name))
             if outcome is not None and (file := outcome[1].stat) is not None:
                 require_upload_access(file.path)
                 return
@@ -416,10 +416,10 @@ class UploadService:
             aborts = (UploadAbort(one.id) for one in found or [self._get_upload(name)])
             await asyncio.gather(*(self._proposer.propose(abort, timeout_s=write.timeout_s) for abort in aborts))
 
-    async def _current_progress(self, name: str, write: WriteOptions) -> UploadProgress:
+    async def _progress_after_barrier(self, name: str, write: WriteOptions) -> UploadProgress:
         """Return an upload's progress, or its resulting file, after a read barrier."""
-        await self._proposer.leader_barrier(write)
-        outcome = self._reader.stored_result(_commit_key(name))
+        await self._proposer.read_barrier_as_leader(write)
+        outcome = self._reader.stored_result(_commit_idempotency_key(name))
         if outcome is not None:
             return _final_progress(name, raise_if_rejected(outcome[1]))
         await self.verifier.verify([name], write)
@@ -436,7 +436,7 @@ class UploadService:
         return upload
 
     @asynccontextmanager
-    async def take_over(self, name: str, body: UploadBody | None = None) -> AsyncIterator[None]:
+    async def take_exclusive_access(self, name: str, body: UploadBody | None = None) -> AsyncIterator[None]:
         """Give this request exclusive access to the named upload. Interrupt the previous request's body: the client
         would not have sent another request if its connection still worked."""
         previous, current = self._requests.get(name), (body, asyncio.Event())
@@ -459,12 +459,12 @@ class UploadService:
     @asynccontextmanager
     async def acquire_slot(self, write: WriteOptions) -> AsyncIterator[None]:
         """Hold one of the upload slots. Raises Overloaded, and Unavailable if ``ack="all"`` cannot be met."""
-        self._proposer.check_ack_possible(write)
+        self._proposer.check_write_can_be_acked(write)
         too_many = self._waiting >= limits.UPLOADS_WAITING_MAX
         timeout_s = 0.0 if too_many else self._proposer.timeout_s(write.timeout_s)
         self._waiting += 1
         try:
-            with self._sender.links.track_wait(
+            with self._sender.links.track_transfer_wait(
                 lambda: () if too_many else self._sender.links.slow_members()
             ) as moved_s:
                 async with stall_timeout(timeout_s, moved_s):
@@ -507,7 +507,7 @@ def check_digest(algorithm: str, actual: bytes, declared: bytes) -> None:
         )
 
 
-def _commit_key(name: str) -> str:
+def _commit_idempotency_key(name: str) -> str:
     return f"upload {name}"
 
 
@@ -518,7 +518,7 @@ def _command_from_plan(path: str, plan: UploadPlan) -> CommitFile:
     )  # fmt: skip
 
 
-def _with_planned_ack(upload: UploadState, write: WriteOptions) -> WriteOptions:
+def _with_upload_ack_mode(upload: UploadState, write: WriteOptions) -> WriteOptions:
     """Return the write options, with ``ack="all"`` if the upload was started with it."""
     ack_all = upload.plan is not None and upload.plan.ack_all
     return msgspec.structs.replace(write, ack="all") if ack_all else write

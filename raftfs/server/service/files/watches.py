@@ -78,7 +78,7 @@ class WatchRegistry:
             self.check_credentials(watch.caller)
             if since is not None:
                 if timeline is not None:
-                    self._reader.check_bookmark(since, timeline)
+                    self._reader.require_revision_on_timeline(since, timeline)
                 await self._read_events(since)
             watch.revision = self._revision if since is None else since
             yield watch

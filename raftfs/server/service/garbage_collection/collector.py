@@ -71,17 +71,17 @@ class GarbageCollector:
         return await self._reader.call(lambda reader: self._collect(reader, due_s))
 
     def _collect(self, reader: Reader, due_s: float) -> CollectReport:
-        store, seals, sealed = self._store, self._pending_seals, reader.erasure_indexes().sealed
+        store, seals, sealed = self._store, self._pending_seals, reader.erasure_log_indexes().sealed
         report = store.collect(lambda first: reader.chunks_in_slot(first).keys(), reader.is_chunk_referenced, due_s)
         if sealed > (seals[-1][0] if seals else self.collected_index) and store.tracks_all_garbage:
             seals.append((sealed, store.clock()))
-        oldest_s = store.unreferenced_since_s() if seals else math.inf
+        oldest_s = store.oldest_garbage_since_s() if seals else math.inf
         while seals and seals[0][1] < oldest_s:
             self.collected_index = seals.popleft()[0]
         return report
 
 
-class HoldPublisher:
+class RevisionHoldPublisher:
     """Publishes the members' revision holds (``revision_holds``) as snapshots, and deletes those no longer needed. The
     leader does this just before it prunes, so a read that ends before the next pruning costs no write."""
 
@@ -90,7 +90,7 @@ class HoldPublisher:
         self._consensus, self._proposer, self._cluster = context.consensus, proposer, cluster
         self._unreachable_since_s: dict[tuple[int, str], float] = {}  # by term and member
 
-    async def update_snapshots(self, *, will_prune: bool) -> None:
+    async def update_hold_snapshots(self, *, will_prune: bool) -> None:
         existing = self._reader.read_hold_snapshots()
         if not (existing or will_prune) or self._reader.applied_position().format < READ_HOLDS_SINCE:
             return
@@ -126,15 +126,15 @@ class RetentionEnforcer:
     def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:
         self._proposer, self._reader, self._cluster = proposer, context.reader, cluster
         self._consensus, self._clock, self._clocks = context.consensus, context.clock, context.consensus.clocks
-        self._holds = HoldPublisher(context, proposer, cluster)
+        self._holds = RevisionHoldPublisher(context, proposer, cluster)
         self._prune_lock = asyncio.Lock()
 
     @property
-    def _can_expire(self) -> bool:
-        return self._consensus.is_leader and self._clocks.is_trusted and not self._cluster.time_ahead_ms
+    def _may_delete_by_age(self) -> bool:
+        return self._consensus.is_leader and self._clocks.is_safe_for_expiry and not self._cluster.state_time_ahead_ms
 
     async def expire_uploads(self) -> None:
-        if self._can_expire and self._reader.has_expired_uploads(self._clocks.time_ms()):
+        if self._may_delete_by_age and self._reader.has_expired_uploads(self._clocks.time_ms()):
             await self._proposer.propose(UploadExpire())
 
     async def prune_history(self) -> None:
@@ -148,11 +148,11 @@ class RetentionEnforcer:
 
     async def _prune(self) -> None:
         holds_until_s = -math.inf
-        if self._can_expire and not self._reader.is_prune_due(self._clocks.time_ms()):
-            await self._holds.update_snapshots(will_prune=False)
-        while self._can_expire and self._reader.is_prune_due(self._clocks.time_ms()):
+        if self._may_delete_by_age and not self._reader.is_prune_due(self._clocks.time_ms()):
+            await self._holds.update_hold_snapshots(will_prune=False)
+        while self._may_delete_by_age and self._reader.is_prune_due(self._clocks.time_ms()):
             if self._clock.monotonic() >= holds_until_s:
-                await self._holds.update_snapshots(will_prune=True)
+                await self._holds.update_hold_snapshots(will_prune=True)
                 holds_until_s = self._clock.monotonic() + _HOLDS_REFRESH_S
             started_s = self._clock.monotonic()
             await self._proposer.propose(Prune())

@@ -35,7 +35,7 @@ class _StateSize(NamedTuple):
 _decode_state_size = msgspec.msgpack.Decoder(_StateSize).decode
 
 
-def serve_snapshot_size(context: ServiceContext) -> None:
+def register_snapshot_size_handler(context: ServiceContext) -> None:
     async def on_size(_peer: str, _payload: memoryview) -> bytes:
         if context.consensus.rejoin_reason is not None:
             raise Unavailable(context.consensus.rejoin_reason)
@@ -93,7 +93,7 @@ class PackEvictor:
         for path in self._pack_files():
             delete_pack(path)
         with machine.local_transaction() as (_, packs):
-            packs.skip_incomplete_pack()
+            packs.start_new_pack_if_incomplete()
 
     def _pack_files(self) -> list[Path]:
         return [*PackReader(self._database).directory.glob("*.pack")]

@@ -47,4 +47,4 @@ class SpaceReclaimer:
 
     def _reclaim_step(self, machine: StateMachine) -> ReclaimResult:
         space = self._space
-        return space.retry_with_reserve(lambda: machine.reclaim(space.free_bytes, self._disk_pressure))
+        return space.retry_with_reserve(lambda: machine.reclaim_disk_space(space.free_bytes, self._disk_pressure))

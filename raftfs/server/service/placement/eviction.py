@@ -51,7 +51,7 @@ class ReplicaEvictor:
             others = [slot for slot in range(FOLDERS) if not table.owns_slot(self._me, slot)]
             is_urgent = self._store.evicted.is_low_on_space
             for slot in await self._workers.run(self._store.occupied_slots, others) if others else ():
-                if not (is_urgent or self._backfill.complete_index) or self._consensus.rejoin_reason is not None:
+                if not (is_urgent or self._backfill.backfilled_index) or self._consensus.rejoin_reason is not None:
                     return
                 table = self._reader.placement()
                 if not table.owns_slot(self._me, slot):
@@ -112,7 +112,7 @@ class ReplicaEvictor:
 
     async def _delete_evicted_if_low(self) -> None:
         if self._store.evicted.is_low_on_space:
-            await self._workers.run(self._store.evicted.expire)
+            await self._workers.run(self._store.evicted.delete_expired)
 
     # --- peer requests -------------------------------------------------------------------------------------------
 

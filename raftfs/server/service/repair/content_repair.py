@@ -114,12 +114,12 @@ class ContentRepair:
     def _start_repair(self, content: int) -> asyncio.Task[set[int]]:
         if (task := self._repairs_in_flight.get(content)) is None:
             task = self._repairs_in_flight[content] = self._background.spawn(
-                self._repair_starting_at(content), "content repair"
+                self._repair_this_and_following(content), "content repair"
             )
             task.add_done_callback(lambda _: self._repairs_in_flight.pop(content))
         return task
 
-    async def _repair_starting_at(self, content: int) -> set[int]:
+    async def _repair_this_and_following(self, content: int) -> set[int]:
         """Repair a content and the corrupt contents after it, because corruption rarely stops at a record boundary."""
         async with self._repair_semaphore:
             if content in self._unrepaired and self._unrepaired[content].is_lost:

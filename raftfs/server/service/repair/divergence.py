@@ -86,7 +86,7 @@ class DivergenceMonitor:
             )
         self.disputed_with = verdict.disputed_with
 
-    async def require_agreement(self) -> None:
+    async def require_state_not_diverged(self) -> None:
         """Raise Unavailable if the local state may be wrong. Call this before providing a state snapshot."""
         await self.run_round()
         if self._consensus.rejoin_reason is not None:

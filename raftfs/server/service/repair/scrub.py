@@ -345,7 +345,7 @@ class Scrub:
         for digest, source in self._replicas.recent_corruptions.items():
             yield f"chunk {digest.hex()}", source
 
-    async def report_all(self, *, start: bool = False) -> list[ScrubReport]:
+    async def collect_member_reports(self, *, start: bool = False) -> list[ScrubReport]:
         """Return every member's report. With ``start``, each member first starts an unthrottled pass."""
         if start:
             self.start_unthrottled()

@@ -28,7 +28,7 @@ from raftfs.errors import CorruptData, DataTooNew, InvalidRequest, NotFound, Raf
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.server.consensus import NO_OP, Journal
 from raftfs.server.service.context import ServiceContext
-from raftfs.server.service.garbage_collection.pack_eviction import PackEvictor, serve_snapshot_size
+from raftfs.server.service.garbage_collection.pack_eviction import PackEvictor, register_snapshot_size_handler
 from raftfs.server.service.repair.content_repair import ContentRepair
 from raftfs.server.state import StateMachine, check_copy, copy_database, max_copy_bytes
 from raftfs.server.state.storage.packs import PackReader
@@ -49,7 +49,7 @@ class _PieceRequest(msgspec.Struct, frozen=True, array_like=True):
     offset: Annotated[int, msgspec.Meta(ge=0, le=2**62)]
 
 
-class _ReadyFile(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class _SnapshotReadyMarker(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The content of ``ready.json``, which records that ``incoming.db`` is a complete, verified state snapshot."""
 
     index: int
@@ -92,7 +92,7 @@ class StateSnapshotSource:
         self._last_request_s = 0.0  # monotonic
         context.transport.set_handler("snapshot.open", self._on_open)
         context.transport.set_handler("snapshot.read", self._on_read)
-        serve_snapshot_size(context)
+        register_snapshot_size_handler(context)
 
     def __repr__(self) -> str:
         return f"<StateSnapshotSource, {self._snapshot}, for {sorted(self._recipients)}>"
@@ -125,7 +125,7 @@ class StateSnapshotSource:
             self._consensus.retain_log(self._consensus.status().applied_index)
             self._snapshot = None
             try:
-                self._snapshot = await self._create_repaired_snapshot(number)
+                self._snapshot = await self._repair_and_create_snapshot(number)
             except CorruptData:
                 self._on_corruption()
                 raise
@@ -137,7 +137,7 @@ class StateSnapshotSource:
             self._background.spawn(self._delete_when_idle(number), "snapshot copy")
             return self._snapshot
 
-    async def _create_repaired_snapshot(self, number: int) -> _SnapshotInfo:
+    async def _repair_and_create_snapshot(self, number: int) -> _SnapshotInfo:
         """Repair corrupt contents for the snapshot: the state that it replaces may hold their only intact bytes."""
         repaired = self._repair.repaired_count
         copy, is_complete = await self._workers.run(self._create_snapshot, number)
@@ -345,18 +345,18 @@ class StateSnapshotFetcher:
         if (slack := self._directory / _SLACK_FILE).exists():
             os.truncate(slack, slack.stat().st_size // 2)
         renews = self._replaces_corrupt_state or self._eviction.has_evicted
-        write_ready_file(self._directory / "ready.json", info.index, info.term, info.digest, renews=renews)
+        write_snapshot_ready_marker(self._directory / "ready.json", info.index, info.term, info.digest, renews=renews)
 
 
-def write_ready_file(path: Path, index: int, term: int, digest: bytes, *, renews: bool = False) -> None:
-    fsync.write_durably(path, msgspec.json.encode(_ReadyFile(index, term, digest, renews)))
+def write_snapshot_ready_marker(path: Path, index: int, term: int, digest: bytes, *, renews: bool = False) -> None:
+    fsync.write_durably(path, msgspec.json.encode(_SnapshotReadyMarker(index, term, digest, renews)))
 
 
 def install_state_snapshot(data_dir: Path) -> bool:
     """Replace the state and the log with a fetched snapshot; return True if there was one. Call at startup, before
     anything is opened. Resumes after a crash: every step is idempotent, and ``ready.json`` is deleted last."""
     directory = data_dir / "snapshot"
-    ready = _load_ready_file(directory)
+    ready = _load_snapshot_ready_marker(directory)
     if ready is None:
         shutil.rmtree(directory, ignore_errors=True)  # the download was incomplete
         return False
@@ -385,7 +385,7 @@ def install_state_snapshot(data_dir: Path) -> bool:
 def verify_pending_snapshot(data_dir: Path) -> bool:
     """Return True if a fetched snapshot is waiting for the next start. Raise CorruptData if it is corrupt."""
     directory = data_dir / "snapshot"
-    ready, incoming = _load_ready_file(directory), directory / "incoming.db"
+    ready, incoming = _load_snapshot_ready_marker(directory), directory / "incoming.db"
     if ready is None or not incoming.exists():
         return False
     if not _is_intact(incoming, ready):
@@ -396,17 +396,17 @@ def verify_pending_snapshot(data_dir: Path) -> bool:
     return True
 
 
-def _load_ready_file(directory: Path) -> _ReadyFile | None:
+def _load_snapshot_ready_marker(directory: Path) -> _SnapshotReadyMarker | None:
     path = directory / "ready.json"
     try:
-        return msgspec.json.decode(path.read_bytes(), type=_ReadyFile)
+        return msgspec.json.decode(path.read_bytes(), type=_SnapshotReadyMarker)
     except FileNotFoundError:
         return None
     except UNDECODABLE as error:
         raise CorruptData(f"{path} is corrupt at offset 0: {error}; delete the directory {directory}") from error
 
 
-def _is_intact(incoming: Path, ready: _ReadyFile) -> bool:
+def _is_intact(incoming: Path, ready: _SnapshotReadyMarker) -> bool:
     """Return True if the snapshot still has the recorded digest, index and term. Otherwise it can be deleted safely,
     unless the log was already reset for it; the log then reports that it does not match the state."""
     if _file_digest(incoming) != ready.digest:
@@ -415,7 +415,7 @@ def _is_intact(incoming: Path, ready: _ReadyFile) -> bool:
     return (applied.index, applied.term) == (ready.index, ready.term)
 
 
-def _is_superseded(data_dir: Path, ready: _ReadyFile) -> bool:
+def _is_superseded(data_dir: Path, ready: _SnapshotReadyMarker) -> bool:
     """Return True if the log or state advanced past the snapshot after it was fetched, under a leader with a longer
     log. Those entries may be acknowledged, so they must be kept. A log that starts at the snapshot's index, with an
     older state, indicates an interrupted installation. If the state is corrupt, only the log counts: its entries after
@@ -428,7 +428,7 @@ def _is_superseded(data_dir: Path, ready: _ReadyFile) -> bool:
     return applied >= ready.index or _log_contains_snapshot_entry(data_dir, ready, after_first=True)
 
 
-def _log_contains_snapshot_entry(data_dir: Path, ready: _ReadyFile, *, after_first: bool = False) -> bool:
+def _log_contains_snapshot_entry(data_dir: Path, ready: _SnapshotReadyMarker, *, after_first: bool = False) -> bool:
     """Return True if the log contains the snapshot's last entry, and can therefore continue from it."""
     with closing(Journal(data_dir / "journal", commit_floor=None, read_only=True)) as journal:
         first, last = journal.first_index + after_first, journal.last_index

@@ -52,7 +52,7 @@ class PlacementTable:
         self._db.execute("REPLACE INTO placement VALUES (1, ?, ?)", (new.number, encode(new)))
         return Result(Code.OK, self._meta.revision)
 
-    def check_replicas(self, held_by: list[str]) -> None:
+    def require_enough_replicas(self, held_by: list[str]) -> None:
         """Reject a reference to a chunk that has too few replicas on members that are not draining."""
         if self._meta.format < PLACEMENT_SINCE:
             return

@@ -61,7 +61,7 @@ def _upload_from_row(row: tuple[int, str, int, int, str | None, bytes | None] | 
     return None if row is None else UploadState(*row[:-1], None if row[-1] is None else decode_plan(row[-1]))
 
 
-def load_pieces(
+def load_upload_chunks(
     db: sqlite3.Connection, upload_id: int, offset: int, stop: int | None = None
 ) -> list[tuple[int, ChunkRef]]:
     """Return (offset, chunk) for the chunks of an upload that start in [``offset``, ``stop``)."""
@@ -102,7 +102,7 @@ class Uploads:
         if plan is not None:
             _check_plan(plan, rules)
         expires_at_ms = self._meta.clock_ms + command.expires_ms
-        upload = UploadState(self._meta.next_content(), command.path, 0, expires_at_ms, name, plan)
+        upload = UploadState(self._meta.allocate_content_id(), command.path, 0, expires_at_ms, name, plan)
         encoded = None if plan is None else encode(plan)
         self._db.execute(
             "INSERT INTO upload VALUES (?, ?, ?, ?, ?, ?, ?)",
@@ -114,11 +114,11 @@ class Uploads:
         upload = require_upload(self._db, command.upload)
         chunk, offset = command.chunk, command.offset
         self.check_chunk(chunk)
-        self.placement.check_replicas(command.held_by)
+        self.placement.require_enough_replicas(command.held_by)
         end = offset + chunk.length
         grows = 0 <= offset < upload.offset < end and self._has_chunk_at(upload, offset)
         if offset != upload.offset and not grows:
-            self._check_is_retry(upload, offset, chunk)
+            self._require_retried_chunk(upload, offset, chunk)
             return Result(Code.OK, self._meta.revision, upload=upload)
         maximum = self._meta.rules.file_bytes_max
         if end > maximum:
@@ -146,7 +146,7 @@ class Uploads:
         rows, end = [], upload.offset
         for part in command.ranges:
             check_range("length of the copied range", part.length, 1, rules.file_bytes_max - end)
-            for offset, chunk in self._whole_chunks(part):
+            for offset, chunk in self._require_whole_chunks(part):
                 rows.append((upload.id, end + offset - part.start, chunk.digest, chunk.length))
             if len(rows) > rules.copy_entries_max:
                 raise Rejected(Code.INVALID, f"at most {rules.copy_entries_max} chunks can be copied at once", upload)
@@ -155,7 +155,7 @@ class Uploads:
         self._db.executemany("UPDATE chunk SET holds = holds + 1 WHERE digest = ?", [(row[2],) for row in rows])
         return self._set_size(upload, end)
 
-    def _whole_chunks(self, part: ContentRange) -> list[tuple[int, ChunkRef]]:
+    def _require_whole_chunks(self, part: ContentRange) -> list[tuple[int, ChunkRef]]:
         """Return the chunks of a range. Reject a range that does not consist of whole chunks."""
         check_range("start of the copied range", part.start, 0, self._meta.rules.file_bytes_max)
         check_range("content", part.content, 1, self._meta.last_content)
@@ -205,7 +205,7 @@ class Uploads:
         if row and row[0] != chunk.length:
             raise Rejected(Code.INVALID, f"chunk {chunk.digest.hex()} has {row[0]} bytes, not {chunk.length}")
 
-    def _check_is_retry(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
+    def _require_retried_chunk(self, upload: UploadState, offset: int, chunk: ChunkRef) -> None:
         """Reject a chunk that does not start at the upload's end, unless the upload already has it at this offset."""
         row = None
         if 0 <= offset < upload.offset:

@@ -28,7 +28,7 @@ _IN_SNAPSHOT: Final = (
 )
 
 
-class ErasureIndexes(NamedTuple):
+class ErasureLogIndexes(NamedTuple):
     """The log indexes of the last ``Forget`` that queued a version, and of the last seal; 0 if there was none."""
 
     requested: int = 0
@@ -45,10 +45,10 @@ class ErasureProgress(NamedTuple):
     in_snapshots: int
 
 
-def load_indexes(db: sqlite3.Connection) -> ErasureIndexes:
+def load_erasure_log_indexes(db: sqlite3.Connection) -> ErasureLogIndexes:
     if db.execute("PRAGMA user_version").fetchone()[0] < ERASURE_SINCE:
-        return ErasureIndexes()
-    return ErasureIndexes(*db.execute("SELECT requested, sealed FROM erasure").fetchone())
+        return ErasureLogIndexes()
+    return ErasureLogIndexes(*db.execute("SELECT requested, sealed FROM erasure").fetchone())
 
 
 def load_progress(db: sqlite3.Connection) -> ErasureProgress:
@@ -61,7 +61,7 @@ def load_progress(db: sqlite3.Connection) -> ErasureProgress:
     return ErasureProgress(applied, sealed, applied if first is None else first - 1, in_snapshots)
 
 
-def enqueue(db: sqlite3.Connection, meta: StateMeta, version: VersionRow, until: int) -> None:
+def enqueue_version_for_erasure(db: sqlite3.Connection, meta: StateMeta, version: VersionRow, until: int) -> None:
     """Queue a forgotten version that is readable up to revision ``until``. Its content must still exist."""
     if meta.format < ERASURE_SINCE or version.content is None:
         return
@@ -80,7 +80,7 @@ def enqueue_earlier_versions(db: sqlite3.Connection, meta: StateMeta) -> None:
         " ORDER BY p.inode, p.rev_from"
     ).fetchall()
     for *columns, until, _ in rows:
-        enqueue(db, meta, VersionRow(*columns), until)
+        enqueue_version_for_erasure(db, meta, VersionRow(*columns), until)
     if db.execute("SELECT whole FROM pruning").fetchone()[0]:
         _insert_queue_row(db, meta, (0, 0, 0, 0, 0, False))
 
@@ -91,7 +91,7 @@ def _insert_queue_row(db: sqlite3.Connection, meta: StateMeta, row: tuple[int, .
     db.execute("UPDATE erasure SET requested = ?", (index,))
 
 
-def is_truncated(db: sqlite3.Connection, meta: StateMeta, content: int) -> bool:
+def is_truncated_by_erasure(db: sqlite3.Connection, meta: StateMeta, content: int) -> bool:
     """Return True if erasure has truncated the content. It must not grow again, or a slow read of the forgotten version
     would return the new bytes."""
     if meta.format < ERASURE_SINCE:

@@ -98,7 +98,7 @@ def _wipe_next_gaps(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
     try:
         size, budget, has_written = os.fstat(file).st_size, limits.WIPE_STEP_BYTES_MAX, False
         for start, stop in gaps:
-            if length := _dirty_bytes(file, start, min(stop, size)):
+            if length := _length_unless_zeroed(file, start, min(stop, size)):
                 has_written = True
                 with fsync.guard_write(path):
                     fsync.write_all(file, bytes(length), start)
@@ -112,7 +112,7 @@ def _wipe_next_gaps(path: Path, gaps: Iterator[tuple[int, int]]) -> bool:
         os.close(file)
 
 
-def _dirty_bytes(file: int, start: int, stop: int) -> int:
+def _length_unless_zeroed(file: int, start: int, stop: int) -> int:
     """Return the length of a range, or 0 if it is all zeros. An unreadable range counts as dirty."""
     length = max(stop - start, 0)
     with suppress(OSError):

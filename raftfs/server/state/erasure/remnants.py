@@ -58,7 +58,7 @@ def find_contents_to_compact(db: sqlite3.Connection, batch: Sequence[QueuedVersi
     return [content for (content,) in rows]
 
 
-def find_hidden_tails(db: sqlite3.Connection, batch: Sequence[QueuedVersion]) -> dict[int, int]:
+def find_unreachable_content_tails(db: sqlite3.Connection, batch: Sequence[QueuedVersion]) -> dict[int, int]:
     """Return the contents of these versions that are longer than every version sharing them, each mapped to the size of
     its longest version. That size cannot grow later, because an append to such a version creates a new content.
 
@@ -118,16 +118,16 @@ def find_results_to_redact(
         result = decode_result(stored)
         stat, upload = result.stat, result.upload
         is_of_version = stat is not None and bool(stat.metadata) and (stat.inode, stat.revision) in versions
-        if is_of_version or (upload is not None and _has_ended_with_metadata(db, upload)):
+        if is_of_version or (upload is not None and _is_ended_upload_with_metadata(db, upload)):
             found.append(seq)
     return found, rows[-1][0] if len(rows) == limits.ERASURE_SCAN_ROWS else None
 
 
-def _has_ended_with_metadata(db: sqlite3.Connection, upload: UploadState) -> bool:
+def _is_ended_upload_with_metadata(db: sqlite3.Connection, upload: UploadState) -> bool:
     if upload.plan is None or not (upload.plan.metadata or upload.plan.note):
         return False
     return db.execute("SELECT 1 FROM upload WHERE id = ?", (upload.id,)).fetchone() is None
 
 
-def has_freed_contents(db: sqlite3.Connection) -> bool:
+def has_deleted_content_remnants(db: sqlite3.Connection) -> bool:
     return db.execute("SELECT 1 FROM content_freed").fetchone() is not None

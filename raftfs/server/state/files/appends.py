@@ -7,13 +7,13 @@ from blake3 import blake3
 from raftfs import paths
 from raftfs.server.state.chunks.uploads import Uploads
 from raftfs.server.state.commands import Append, Code, CompactAppends, Result
-from raftfs.server.state.erasure.batches import is_truncated
+from raftfs.server.state.erasure.batches import is_truncated_by_erasure
 from raftfs.server.state.files.attributes import metadata_after_append
 from raftfs.server.state.files.quotas import Usage
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match
+from raftfs.server.state.files.tree import ResolvedPath, Tree, check_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.corrupt_contents import add_placeholder
+from raftfs.server.state.storage.corrupt_contents import mark_content_prefix_unknown
 from raftfs.server.state.storage.namespace import VersionRow
 from raftfs.server.state.storage.patches import find_patched
 from raftfs.server.state.storage.pieces import append_inline, content_size, read_pieces
@@ -35,12 +35,12 @@ class Appends:
             if command.upload is not None:
                 self._uploads.finish(command.upload)
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.path, old))
-        revision = self._meta.next_revision()
+        revision = self._meta.allocate_revision()
         now = self._meta.clock_ms
         if old is None:
-            content = self._tree.take_content(command)
+            content = self._tree.create_content_from_command(command)
             new = VersionRow(
-                self._meta.next_inode(), revision, command.size, now, now, content, command.content_type, None
+                self._meta.allocate_inode(), revision, command.size, now, now, content, command.content_type, None
             )
         else:
             new = old._replace(
@@ -64,7 +64,7 @@ class Appends:
         if old is not None and old.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
-            check_match(command.path, old, command.if_match)
+            check_revision_matches(command.path, old, command.if_match)
         if old is None and not command.create:
             raise Rejected(Code.NOT_FOUND, f"{command.path} does not exist")
         size = 0 if old is None else old.size
@@ -77,7 +77,7 @@ class Appends:
         if command.upload is not None:
             self._uploads.check_complete(command.upload, command.size)
         if old is not None and command.size and self._needs_fork(old):
-            self._check_fork(old)
+            self._check_content_fork_limit(old)
         return resolved
 
     def _needs_fork(self, old: VersionRow) -> bool:
@@ -85,17 +85,17 @@ class Appends:
         content beyond this version (even if erasure has truncated it since)."""
         assert old.content is not None
         return old.size > 0 and (
-            content_size(self._db, old.content) > old.size or is_truncated(self._db, self._meta, old.content)
+            content_size(self._db, old.content) > old.size or is_truncated_by_erasure(self._db, self._meta, old.content)
         )
 
-    def _check_fork(self, old: VersionRow) -> None:
-        """Reject the command if the version has too many pieces to fork its content (see ``_fork``)."""
+    def _check_content_fork_limit(self, old: VersionRow) -> None:
+        """Reject the command if the version has too many pieces to fork its content (see ``_fork_shared_content``)."""
         maximum = self._meta.rules.copy_entries_max
         pieces = self._db.execute(
             "SELECT count(*) FROM (SELECT 1 FROM content_chunk WHERE content = ? AND offset < ? LIMIT ?)",
             (old.content, old.size, maximum + 1),
         ).fetchone()[0]
-        self._tree.count_copied(
+        self._tree.enforce_copy_entry_limit(
             pieces,
             f"the file has more than {maximum} chunks and shares them with a copy that has since been appended to: "
             "rewrite the file instead of appending to it",
@@ -106,9 +106,9 @@ class Appends:
         content = old.content
         assert content is not None
         if old.size == 0:
-            return self._tree.take_content(command)
+            return self._tree.create_content_from_command(command)
         if self._needs_fork(old):
-            content = self._fork(old)
+            content = self._fork_shared_content(old)
         else:
             self._tree.contents.retain(content)
         if command.data is not None:
@@ -124,18 +124,18 @@ class Appends:
     def _append_inline(self, content: int, offset: int, data: bytes) -> None:
         append_inline(self._db, content, offset, data, self._meta.rules.appended_row_bytes_max)
 
-    def _fork(self, old: VersionRow) -> int:
+    def _fork_shared_content(self, old: VersionRow) -> int:
         """Create a separate content for a version whose content has grown beyond it. The new content shares the chunks,
         and may use only a prefix of the last one."""
         assert old.content is not None
-        content = self._meta.next_content()
+        content = self._meta.allocate_content_id()
         if (patched := find_patched(self._db, old.content)) is not None:
             row = (content, patched.series, patched.last, patched.size)
             self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", row)
         with self._db.packs.tolerating_corruption() as corruptions:
             pieces = read_pieces(self._db, old.content, 0, old.size)
         if corruptions:
-            add_placeholder(self._db, content, min(corruptions[0].length, old.size))
+            mark_content_prefix_unknown(self._db, content, min(corruptions[0].length, old.size))
         for piece in pieces:
             length = min(piece.length, old.size - piece.offset)
             if piece.data is not None:
@@ -150,7 +150,7 @@ class Appends:
     def compact(self, command: CompactAppends) -> Result:
         chunk, start, stop = command.chunk, command.offset, command.offset + command.chunk.length
         self._uploads.check_chunk(chunk)
-        self._uploads.placement.check_replicas(command.held_by)
+        self._uploads.placement.require_enough_replicas(command.held_by)
         check_range("offset", start, 0, self._meta.rules.file_bytes_max)
         check_range("content", command.content, 1, self._meta.last_content)
         with self._db.packs.tolerating_corruption() as corruptions:
@@ -162,9 +162,9 @@ class Appends:
         if not corruptions and blake3(data[: chunk.length]).digest() != chunk.digest:
             raise Rejected(Code.INVALID, f"chunk {chunk.digest.hex()} does not match the bytes that it would replace")
         if start == 0:
-            self._tree.contents.drop_initial_bytes(command.content)
+            self._tree.contents.drop_initial_inline_bytes(command.content)
             if corruptions and corruptions[0].length > stop:
-                add_placeholder(self._db, command.content, corruptions[0].length)
+                mark_content_prefix_unknown(self._db, command.content, corruptions[0].length)
         self._db.execute(
             "DELETE FROM content_appended WHERE content = ? AND offset >= ? AND offset < ?",
             (command.content, start, stop),

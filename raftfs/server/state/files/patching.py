@@ -46,11 +46,11 @@ class FilePatcher:
                 f"{file.sources[0].path} accepts no more patches until the existing ones have been compacted "
                 "(patches are small writes that are stored separately from the file's chunks)",
             )
-        series = self._start_series(source.content) if patched is None else patched.series
+        series = self._start_patch_series(source.content) if patched is None else patched.series
         return self._tree.commit(file, resolved, self._add_patches(series, command.patches, file.size))
 
-    def _start_series(self, base: int) -> int:
-        series = self._meta.next_content()  # a content id, so that ``content_freed`` can list it
+    def _start_patch_series(self, base: int) -> int:
+        series = self._meta.allocate_content_id()  # a content id, so that ``content_freed`` can list it
         self._tree.contents.retain(base)
         self._db.execute("INSERT INTO series VALUES (?, ?, NULL, 0, 0, 0)", (series, base))
         return series
@@ -69,7 +69,7 @@ class FilePatcher:
         for offset, data in rows:
             last = self._tree.add_inline_content(data)
             self._db.execute("INSERT INTO patch VALUES (?, ?, ?, ?)", (series, offset, len(data), last))
-        content = self._meta.next_content()
+        content = self._meta.allocate_content_id()
         self._db.execute("INSERT INTO patched VALUES (?, ?, ?, ?)", (content, series, last, size))
         self._db.execute(
             "UPDATE series SET newest = ?, patches = patches + ?, bytes = bytes + ?, chunks = chunks + ? WHERE id = ?",
@@ -90,7 +90,7 @@ class FilePatcher:
             (patched.content, self._uploads.finish(command.upload)),
         )
         self._rebase_later_patches(patched)
-        self._tree.contents.remove_from_series(patched)
+        self._tree.contents.remove_from_patch_series(patched)
         return Result(Code.OK, self._meta.revision)
 
     def _rebase_later_patches(self, compacted: PatchedContent) -> None:
@@ -98,7 +98,7 @@ class FilePatcher:
         old = {"old": compacted.series, "last": compacted.last}
         if not self._db.execute("SELECT 1 FROM patched WHERE series = :old AND last > :last", old).fetchone():
             return
-        both = old | {"new": self._start_series(compacted.content), "chunk": self._meta.rules.chunk_bytes}
+        both = old | {"new": self._start_patch_series(compacted.content), "chunk": self._meta.rules.chunk_bytes}
         self._db.execute("UPDATE patched SET series = :new WHERE series = :old AND last > :last", both)
         self._db.execute("UPDATE patch SET series = :new WHERE series = :old AND content > :last", both)
         self._db.execute(

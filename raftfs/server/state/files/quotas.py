@@ -85,13 +85,13 @@ class Quotas:
     def _directory_usage(self, inode: int) -> Usage:
         return load_usage(self._db, inode).plus(self._changes.get(inode, NO_USAGE))
 
-    def add(self, chain: Sequence[int], amount: Usage) -> None:
+    def add_usage(self, chain: Sequence[int], amount: Usage) -> None:
         files, size = amount
         for inode in chain:
             before = self._changes.get(inode, NO_USAGE)
             self._changes[inode] = Usage(before[0] + files, before[1] + size)
 
-    def drop(self, inode: int) -> None:
+    def delete_directory_rows(self, inode: int) -> None:
         """Delete the rows of a pruned directory."""
         self._changes.pop(inode, None)
         self._db.execute("DELETE FROM below WHERE inode = ?", (inode,))

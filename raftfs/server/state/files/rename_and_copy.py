@@ -12,7 +12,7 @@ from __future__ import annotations
 from raftfs import paths
 from raftfs.server.state.commands import Code, Copy, Rename, Result
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match, require_existing
+from raftfs.server.state.files.tree import ResolvedPath, Tree, check_revision_matches, require_existing
 from raftfs.server.state.rejections import Rejected, check_path
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.namespace import VersionRow
@@ -30,11 +30,11 @@ class RenameAndCopy:
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, moved))
         self._tree.check_quota(command.target, target, self._tree.quotas.usage_of(moved), source)
-        revision = self._meta.next_revision()
+        revision = self._meta.allocate_revision()
         if target.present is not None:
-            self._tree.end_name(target, revision)
-        self._tree.end_name(source, revision, moved=True)
-        self._tree.add_name(target, moved, revision)
+            self._tree.unlink_entry(target, revision)
+        self._tree.unlink_entry(source, revision, moved=True)
+        self._tree.link_entry(target, moved, revision)
         return Result(target.success_code, revision, namespace.to_stat(command.target, moved))
 
     def copy(self, command: Copy) -> Result:
@@ -42,7 +42,7 @@ class RenameAndCopy:
         original = require_existing(command.source, source.present)
         if command.source == command.target:
             return Result(Code.OK, self._meta.revision, namespace.to_stat(command.target, original))
-        merged = self._tree.inherit_for_copy(original, target.present)
+        merged = self._tree.with_inherited_metadata(original, target.present)
         copied = self.add_copy(command.target, merged, target)
         code = target.success_code if merged is original else Code.OK  # see ``events.describe``
         return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
@@ -64,7 +64,7 @@ class RenameAndCopy:
         source = self._tree.resolve(command.source, parents=False)
         moved = require_existing(command.source, source.present)
         if command.if_match is not None:
-            check_match(command.source, moved, command.if_match)
+            check_revision_matches(command.source, moved, command.if_match)
         if command.target == paths.ROOT:
             raise Rejected(Code.INTO_ITSELF, "/ cannot be replaced, because it contains the source")
         target = self._tree.resolve(command.target, command.parents)
@@ -76,8 +76,8 @@ class RenameAndCopy:
         return source, target
 
     def _copy_file(self, original: VersionRow, target: ResolvedPath) -> VersionRow:
-        revision, old = self._meta.next_revision(), target.present
-        copied = self._clone_version(original, self._meta.next_inode() if old is None else old.inode, revision)
+        revision, old = self._meta.allocate_revision(), target.present
+        copied = self._clone_version(original, self._meta.allocate_inode() if old is None else old.inode, revision)
         if old is not None:
             copied = copied._replace(created_ms=old.created_ms)
         self._tree.contents.retain(copied.content)
@@ -88,7 +88,7 @@ class RenameAndCopy:
         next_file = self._meta.revision + 1
         revision = self._meta.revision = self._meta.revision + max(1, amount.files)
         if target.present is not None:
-            self._tree.end_name(target, revision)
+            self._tree.unlink_entry(target, revision)
         chain = self._tree.create_parents(target, revision)
         top = self._tree.add_directory(chain[-1], target.name, revision, original.metadata)
         waiting, subdirectories = [(original.inode, top.inode)], list[tuple[VersionRow, int]]()
@@ -104,17 +104,17 @@ class RenameAndCopy:
                     next_file += 1
         quotas = self._tree.quotas
         for created, parent in reversed(subdirectories):  # children before their parents
-            quotas.add((parent,), quotas.usage_of(created))
-        quotas.add(chain, amount)
+            quotas.add_usage((parent,), quotas.usage_of(created))
+        quotas.add_usage(chain, amount)
         return top
 
     def _copy_child_file(self, parent: int, name: str, original: VersionRow, name_revision: int, revision: int) -> None:
         """Copy a file into a new directory. The name starts at ``name_revision``, the version at ``revision``."""
-        copied = self._clone_version(original, self._meta.next_inode(), revision)
+        copied = self._clone_version(original, self._meta.allocate_inode(), revision)
         self._tree.contents.retain(copied.content)
         namespace.add_version(self._db, copied)
         namespace.add_name(self._db, parent, name, copied.inode, name_revision)
-        self._tree.quotas.add((parent,), Usage(1, copied.size))
+        self._tree.quotas.add_usage((parent,), Usage(1, copied.size))
 
     def _clone_version(self, original: VersionRow, inode: int, revision: int) -> VersionRow:
         """Return a new version with the content and metadata of ``original``, timestamped now."""
@@ -134,7 +134,7 @@ class RenameAndCopy:
         rejection = f"cannot {do} more than {maximum} entries at once: {do} the subdirectories one by one"
         while waiting:
             found = self._entries(waiting.pop(), at)
-            self._tree.count_copied(len(found), rejection)
+            self._tree.enforce_copy_entry_limit(len(found), rejection)
             waiting += [version.inode for _, version in found if version.is_directory]
             sizes = [version.size for _, version in found if not version.is_directory]
             amount = amount.plus(Usage(len(sizes), sum(sizes)))

@@ -26,11 +26,11 @@ def load_snapshots(db: sqlite3.Connection) -> list[Snapshot]:
     return [Snapshot(*row) for row in db.execute("SELECT * FROM snapshot WHERE name NOT LIKE '/%' ORDER BY name")]
 
 
-def load_read_holds(db: sqlite3.Connection) -> set[str]:
+def load_read_hold_snapshot_names(db: sqlite3.Connection) -> set[str]:
     return {name for (name,) in db.execute("SELECT name FROM snapshot WHERE name GLOB ?", (f"{READ_HOLD_PREFIX}*",))}
 
 
-def shown_revision(db: sqlite3.Connection) -> int | None:
+def reader_visible_revision(db: sqlite3.Connection) -> int | None:
     """Return the revision that readers of a standby see while a replicator's unfinished change is hidden, if any."""
     row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN_SNAPSHOT,)).fetchone()
     return None if row is None else int(row[0])
@@ -71,7 +71,7 @@ class Snapshots:
         if command.expires_ms is not None:
             check_range("expires_ms", command.expires_ms, 1, self._meta.rules.clock_ms_max)
             expires_at_ms = self._meta.clock_ms + command.expires_ms
-        revision = shown_revision(self._db) if command.revision is None else command.revision
+        revision = reader_visible_revision(self._db) if command.revision is None else command.revision
         revision = self._meta.revision if revision is None else revision
         check_range("revision", revision, 0, self._meta.revision)
         revision = visible_revision(self._db, revision)

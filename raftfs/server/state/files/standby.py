@@ -15,7 +15,7 @@ import msgspec
 from raftfs import paths
 from raftfs.server.state import commands
 from raftfs.server.state.commands import AppliedOperation, Code, Command, ReportLag, Result
-from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, shown_revision
+from raftfs.server.state.files.snapshots import SHOWN_SNAPSHOT, delete_snapshot, reader_visible_revision
 from raftfs.server.state.formats import COMMANDS_SINCE, FAILED_PATHS_SINCE, OWNERS_SINCE
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import (
@@ -44,19 +44,19 @@ def load_marker(db: sqlite3.Connection) -> StoredMarker | None:
     return None if row is None else StoredMarker(row[0], msgspec.msgpack.decode(row[1], type=StandbyMarker), row[2])
 
 
-def load_copied_extras(db: sqlite3.Connection) -> ReplicatedObjects:
+def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:
     row = db.execute("SELECT data FROM copied").fetchone()
     return ReplicatedObjects() if row is None else msgspec.msgpack.decode(row[0], type=ReplicatedObjects)
 
 
-def list_failures(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
+def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
     """Return the paths that replicators have skipped; None if the format ``version`` cannot store them."""
     if version < FAILED_PATHS_SINCE:
         return None
     return [FailedPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")]
 
 
-def list_lags(db: sqlite3.Connection) -> list[LagReport]:
+def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
     """Return the lag reports, except for a replication direction that the standby marker shows to have ended."""
     rows = db.execute("SELECT * FROM lag ORDER BY source, target")
     found = [
@@ -69,15 +69,19 @@ def list_lags(db: sqlite3.Connection) -> list[LagReport]:
     return [one for one in found if (one.source if marker.is_promoted else one.target) != marker.source]
 
 
-def is_read_only(db: sqlite3.Connection, marker: StandbyMarker) -> bool:
+def are_standby_paths_read_only(db: sqlite3.Connection, marker: StandbyMarker) -> bool:
     """Return True if only replicators may change the paths of this standby marker."""
-    return not marker.is_promoted or shown_revision(db) is not None
+    return not marker.is_promoted or reader_visible_revision(db) is not None
 
 
 def is_replicated(db: sqlite3.Connection, path: str) -> bool:
     """Return True if only replicators may change the path or something below it. Requires STANDBY_SINCE."""
     stored = load_marker(db)
-    return stored is not None and is_read_only(db, stored.marker) and read_only_reason(stored.marker, path) is not None
+    return (
+        stored is not None
+        and are_standby_paths_read_only(db, stored.marker)
+        and read_only_reason(stored.marker, path) is not None
+    )
 
 
 def read_only_reason(marker: StandbyMarker, path: str, *, with_all_below: bool = True) -> str | None:
@@ -98,20 +102,21 @@ class StandbyState:
 
     def reload(self) -> None:
         self._stored = load_marker(self._db) if self._meta.format >= STANDBY_SINCE else None
-        self.is_read_only = self._stored is not None and is_read_only(self._db, self._stored.marker)
-        self._is_hidden = self.is_read_only and shown_revision(self._db) is not None
+        self.is_read_only = self._stored is not None and are_standby_paths_read_only(self._db, self._stored.marker)
+        self._is_hidden = self.is_read_only and reader_visible_revision(self._db) is not None
 
     def check(self, command: Command) -> None:
         """Reject a command that would change a replicated path. Only needed if ``is_read_only``."""
         for path, with_all_below in _changed_paths(command):
-            self.check_change(path, with_all_below=with_all_below)
+            self.require_path_writable(path, with_all_below=with_all_below)
         if isinstance(command, commands.Forget):
-            # The exceptions cover only old versions: ``VersionForgetter`` calls ``check_change`` to change the tree.
+            # The exceptions cover only old versions: ``VersionForgetter`` calls ``require_path_writable`` to change the
+            # tree.
             is_excepted = command.as_replicator or self._meta.format < OWNERS_SINCE
             if self._is_hidden or not is_excepted:
-                self.check_change(command.path, advice="" if is_excepted else FORGET_ADVICE)
+                self.require_path_writable(command.path, advice="" if is_excepted else FORGET_ADVICE)
 
-    def check_change(self, path: str, *, with_all_below: bool = True, advice: str = "") -> None:
+    def require_path_writable(self, path: str, *, with_all_below: bool = True, advice: str = "") -> None:
         """Reject a change of this path by a client that is not a replicator."""
         if self._stored is None or not self.is_read_only:
             return
@@ -161,9 +166,9 @@ class StandbyState:
             self._db.execute(
                 "INSERT OR IGNORE INTO snapshot VALUES (?, ?, ?, NULL)", (SHOWN_SNAPSHOT, before, self._meta.clock_ms)
             )
-        elif (retained := shown_revision(self._db)) is not None:
+        elif (retained := reader_visible_revision(self._db)) is not None:
             delete_snapshot(self._db, SHOWN_SNAPSHOT, retained)
-        shown = shown_revision(self._db)
+        shown = reader_visible_revision(self._db)
         fields = msgspec.structs.astuple(change.marker)
         if self._meta.format < TIMELINES_SINCE:  # releases that know only format 4 drop the later fields
             fields = fields[: StandbyMarker.__struct_fields__.index("source_identity")]

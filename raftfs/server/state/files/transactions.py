@@ -13,7 +13,7 @@ import msgspec
 
 from raftfs.server.state.commands import AppliedOperation, Code, Condition, Operation, Result, Transaction
 from raftfs.server.state.files.standby import StandbyState
-from raftfs.server.state.files.tree import Tree, check_match
+from raftfs.server.state.files.tree import Tree, check_revision_matches
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.standby_markers import MarkerChange
 from raftfs.server.state.storage import namespace
@@ -85,7 +85,7 @@ class Transactions:
         check_path(path, self._meta.rules)
         present = namespace.find(self._db, path)
         if condition.revision is not None:
-            check_match(path, present, condition.revision)
+            check_revision_matches(path, present, condition.revision)
         if condition.exists != (present is not None):
             problem = "does not exist" if present is None else "already exists"
             raise Rejected(Code.PRECONDITION_FAILED, f"{path} {problem}")

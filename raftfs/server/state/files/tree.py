@@ -89,7 +89,7 @@ class Tree:
             if not (command.exist_ok and present.is_directory):
                 raise Rejected(Code.ALREADY_EXISTS, f"{command.path} already exists")
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
-        revision = self.meta.next_revision()
+        revision = self.meta.allocate_revision()
         created = self.add_directory(self.create_parents(resolved, revision)[-1], resolved.name, revision)
         return Result(Code.CREATED, revision, namespace.to_stat(command.path, created))
 
@@ -104,7 +104,7 @@ class Tree:
             self._rows.flush()  # the command may read rows that are still buffered
         elif self._rows.prefetcher.lookup(parent, chain[-1], name) is None and self._can_skip_checks(command):
             return self._create_file_fast(command, chain, name)
-        return self.commit(command, self.check_commit(command), self.take_content(command))
+        return self.commit(command, self.check_commit(command), self.create_content_from_command(command))
 
     def check_commit(self, command: CommitFile) -> ResolvedPath:
         _reject_root(command.path)
@@ -113,7 +113,7 @@ class Tree:
         if old is not None and old.is_directory:
             raise Rejected(Code.IS_A_DIRECTORY, f"{command.path} is a directory")
         if command.if_match is not None:
-            check_match(command.path, old, command.if_match)
+            check_revision_matches(command.path, old, command.if_match)
         if command.if_absent and old is not None:
             raise Rejected(Code.PRECONDITION_FAILED, f"{command.path} already exists")
         self.check_quota(command.path, resolved, Usage(1, command.size))
@@ -126,10 +126,10 @@ class Tree:
 
     def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
         """Store a new version with this content; the command must have passed ``check_commit``."""
-        old, revision = resolved.present, self.meta.next_revision()
+        old, revision = resolved.present, self.meta.allocate_revision()
         metadata = self.inherit_metadata(command.metadata, command.content_type, old)
         new = VersionRow(
-            inode=old.inode if old else self.meta.next_inode(),
+            inode=old.inode if old else self.meta.allocate_inode(),
             rev_from=revision,
             size=command.size,
             created_ms=old.created_ms if old else self.meta.clock_ms,
@@ -157,7 +157,7 @@ class Tree:
                 ) from None
         return metadata
 
-    def inherit_for_copy(self, original: VersionRow, old: VersionRow | None) -> VersionRow:
+    def with_inherited_metadata(self, original: VersionRow, old: VersionRow | None) -> VersionRow:
         """Return ``original`` with the metadata that a copy over ``old`` inherits; the same object if there is none."""
         if old is None or old.is_directory:
             return original
@@ -172,13 +172,13 @@ class Tree:
     def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
         """Create a file in an existing directory: the fast path of ``commit_file`` for the most common case."""
         meta, now, size = self.meta, self.meta.clock_ms, command.size
-        revision, inode, content_type = meta.next_revision(), meta.next_inode(), command.content_type
+        revision, inode, content_type = meta.allocate_revision(), meta.allocate_inode(), command.content_type
         attributes = command.metadata and self.inherit_metadata(command.metadata, content_type, None)
-        content, metadata = self.take_content(command), namespace.encode_metadata(attributes)
+        content, metadata = self.create_content_from_command(command), namespace.encode_metadata(attributes)
         self._rows.add("version", (inode, revision, size, now, now, content, content_type, metadata))
         self._rows.add("dirent", (chain[-1], name, inode, revision))
         self._rows.names.add((chain[-1], name))
-        self.quotas.add(chain, Usage(1, size))
+        self.quotas.add_usage(chain, Usage(1, size))
         stat = Stat(command.path, False, inode, size, revision, now, now, content_type, attributes)
         return Result(Code.CREATED, revision, stat)
 
@@ -202,7 +202,7 @@ class Tree:
             if len(command.data) != command.size:
                 raise Rejected(Code.INVALID, f"inline content has {len(command.data)} bytes, not {command.size}")
 
-    def take_content(self, command: CommitFile | Append) -> int:
+    def create_content_from_command(self, command: CommitFile | Append) -> int:
         """Return the id of a new content with the command's data, closing the command's upload if it has one."""
         if command.upload is not None:
             return self._uploads.finish(command.upload)
@@ -210,7 +210,7 @@ class Tree:
         return self.add_inline_content(command.data)
 
     def add_inline_content(self, data: bytes) -> int:
-        content = self.meta.next_content()
+        content = self.meta.allocate_content_id()
         self._rows.add("content", (content, self.contents.packs.add(content, data)))
         return content
 
@@ -227,11 +227,11 @@ class Tree:
         if not present.is_directory and command.kind == "directory":
             raise Rejected(Code.NOT_A_DIRECTORY, f"{command.path} is a file")
         if command.if_match is not None:
-            check_match(command.path, present, command.if_match)
+            check_revision_matches(command.path, present, command.if_match)
         if present.is_directory and not command.recursive and not namespace.is_empty(self.db, present.inode):
             raise Rejected(Code.NOT_EMPTY, f"directory {command.path} is not empty")
-        revision = self.meta.next_revision()
-        self.end_name(resolved, revision)
+        revision = self.meta.allocate_revision()
+        self.unlink_entry(resolved, revision)
         if self.meta.format >= REMOVALS_SINCE:
             record_removal(self.db, revision, command.path)
         return Result(Code.OK, revision, namespace.to_stat(command.path, present))
@@ -250,7 +250,7 @@ class Tree:
             check_content_type(command.content_type, self.meta.rules)
             content_type = command.content_type
         if command.if_match is not None:
-            check_match(command.path, present, command.if_match)
+            check_revision_matches(command.path, present, command.if_match)
         old, contents_rev = namespace.decode_metadata(present.metadata)
         merged = {**old, **command.metadata}
         metadata = {key: value for key, value in merged.items() if value is not None}
@@ -259,7 +259,7 @@ class Tree:
             return Result(Code.OK, self.meta.revision, namespace.to_stat(command.path, present))
         if CTIME not in command.metadata:
             metadata = without_stale_ctime(metadata, self.meta.format)
-        new = present._replace(rev_from=self.meta.next_revision(), content_type=content_type)
+        new = present._replace(rev_from=self.meta.allocate_revision(), content_type=content_type)
         if present.is_directory or not self.meta.rules.metadata_leave_contents:
             new = new._replace(modified_ms=self.meta.clock_ms, metadata=namespace.encode_metadata(metadata))
         else:
@@ -316,12 +316,12 @@ class Tree:
 
     def add_directory(self, parent: int, name: str, revision: int, metadata: bytes | None = None) -> VersionRow:
         now = self.meta.clock_ms
-        created = VersionRow(self.meta.next_inode(), revision, 0, now, now, None, None, metadata)
+        created = VersionRow(self.meta.allocate_inode(), revision, 0, now, now, None, None, metadata)
         namespace.add_version(self.db, created)
         namespace.add_name(self.db, parent, name, created.inode, revision)
         return created
 
-    def count_copied(self, number: int, rejection: str) -> None:
+    def enforce_copy_entry_limit(self, number: int, rejection: str) -> None:
         """Count copied entries, and reject the command with the message ``rejection`` if there are too many: every node
         must apply the command in a single transaction."""
         self.copied_entries += number
@@ -331,25 +331,25 @@ class Tree:
     def put_version(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Store a new version of the file at a path, creating the file if necessary."""
         if resolved.present is not None:
-            self.quotas.add(resolved.chain, Usage(0, new.size - resolved.present.size))
+            self.quotas.add_usage(resolved.chain, Usage(0, new.size - resolved.present.size))
             namespace.replace_version(self.db, new, self.meta.clock_ms)
             return
         chain = self.create_parents(resolved, revision)
-        self.quotas.add(chain, Usage(1, new.size))
+        self.quotas.add_usage(chain, Usage(1, new.size))
         self._rows.add("version", new)
         self._rows.add("dirent", (chain[-1], resolved.name, new.inode, revision))
         self._rows.names.add((chain[-1], resolved.name))
 
-    def add_name(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
+    def link_entry(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
         """Link an inode that has no name at the given path."""
         chain = self.create_parents(resolved, revision)
-        self.quotas.add(chain, self.quotas.usage_of(new))
+        self.quotas.add_usage(chain, self.quotas.usage_of(new))
         namespace.add_name(self.db, chain[-1], resolved.name, new.inode, revision)
 
-    def end_name(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
+    def unlink_entry(self, resolved: ResolvedPath, revision: int, *, moved: bool = False) -> None:
         """Unlink the entry at a path, because it is removed or ``moved`` to another name."""
         assert resolved.present is not None
-        self.quotas.add(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
+        self.quotas.add_usage(resolved.chain, NO_USAGE.minus(self.quotas.usage_of(resolved.present)))
         namespace.retire_name(self.db, resolved.chain[-1], resolved.name, revision, self.meta.clock_ms, moved=moved)
         if resolved.present.is_directory:
             self.clear_cache()
@@ -366,7 +366,7 @@ def require_existing(path: str, present: VersionRow | None) -> VersionRow:
     return present
 
 
-def check_match(path: str, present: VersionRow | None, revision: int) -> None:
+def check_revision_matches(path: str, present: VersionRow | None, revision: int) -> None:
     if present is None:
         raise Rejected(Code.PRECONDITION_FAILED, f"{path} does not exist, but revision {revision} was expected")
     if present.rev_from != revision:

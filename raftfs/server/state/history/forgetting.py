@@ -19,15 +19,15 @@ import msgspec
 from raftfs import paths
 from raftfs.server.state.access.tokens import is_permitted
 from raftfs.server.state.commands import AppliedOperation, Code, Forget, Result
-from raftfs.server.state.erasure.batches import enqueue
+from raftfs.server.state.erasure.batches import enqueue_version_for_erasure
 from raftfs.server.state.files.quotas import NO_USAGE, Usage
 from raftfs.server.state.files.snapshots import READ_HOLD_PREFIX
 from raftfs.server.state.files.standby import StandbyState
-from raftfs.server.state.files.tree import ResolvedPath, Tree, check_match
+from raftfs.server.state.files.tree import ResolvedPath, Tree, check_revision_matches
 from raftfs.server.state.queries.path_history import NameBinding, PathHistory, Removal, VersionSpan, name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.forgotten import add_forgotten, load_forgotten
+from raftfs.server.state.storage.forgotten import add_forgotten_version, load_forgotten_versions
 from raftfs.server.state.storage.namespace import VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import last_visible_before, span_start
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
@@ -48,7 +48,7 @@ class _VersionSpan(NamedTuple):
         return self.version.rev_from
 
     @property
-    def since(self) -> int:
+    def first_revision(self) -> int:
         """The first revision at which the path had this version."""
         return max(self.binding.since, self.revision)
 
@@ -71,10 +71,10 @@ class VersionForgetter:
             raise Rejected(Code.IS_A_DIRECTORY, "/ is a directory")
         resolved = self._resolve(path)
         if command.if_match is not None:
-            check_match(path, resolved and resolved.present, command.if_match)
+            check_revision_matches(path, resolved and resolved.present, command.if_match)
         requested = frozenset(revision for revision in command.revisions if 0 < revision <= self._meta.revision)
-        bindings = self._bindings_since(path, min(requested, default=INTEGER_MAX))
-        past, forgotten = PathHistory(self._db, self._meta.revision), load_forgotten(self._db, path)
+        bindings = self._name_bindings_since(path, min(requested, default=INTEGER_MAX))
+        past, forgotten = PathHistory(self._db, self._meta.revision), load_forgotten_versions(self._db, path)
         removals = [
             binding.until
             for binding, newer in zip(bindings, [None, *(binding.since for binding in bindings)], strict=False)
@@ -88,19 +88,19 @@ class VersionForgetter:
             bindings[0] = bindings[0]._replace(until=self._meta.revision, ended_ms=self._meta.clock_ms)
         done = {end: AppliedOperation(Code.OK, False, 0, 0, end) for end in removals}
         for end in removals:
-            add_forgotten(self._db, path, end, end)
+            add_forgotten_version(self._db, path, end, end)
         spans = [
             span for binding in bindings for span in self._find_spans(binding, requested) if self._is_readable(span)
         ]
         for span in spans:
-            if span.revision not in forgotten or span.since >= forgotten[span.revision].until:
+            if span.revision not in forgotten or span.first_revision >= forgotten[span.revision].until:
                 done[span.revision] = AppliedOperation(
                     Code.OK, False, span.version.inode, span.version.size, span.revision
                 )
         # A file that was removed and restored has the same version in several bindings; the last one counts.
         last = {(span.version.inode, span.revision): span for span in reversed(spans)}
         for span in list(last.values()):
-            last |= {(span.version.inode, each.revision): each for each in self._same_command_versions(span)}
+            last |= {(span.version.inode, each.revision): each for each in self._versions_from_same_command(span)}
         detail = self._forget_versions(path, last.values())
         return msgspec.structs.replace(result, operations=[done[revision] for revision in sorted(done)], detail=detail)
 
@@ -111,7 +111,7 @@ class VersionForgetter:
         except Rejected:
             return None
 
-    def _bindings_since(self, path: str, oldest: int) -> list[NameBinding]:
+    def _name_bindings_since(self, path: str, oldest: int) -> list[NameBinding]:
         """Return the path's bindings to inodes, newest first, except those that ended before revision ``oldest``."""
         found: list[NameBinding] = []
         for scanned, binding in enumerate(name_bindings(self._db, path)):
@@ -139,29 +139,29 @@ class VersionForgetter:
         present = resolved.present
         if isinstance(newest, VersionSpan) != (present is not None) or (present is not None and present.is_directory):
             return unchanged
-        self._standby.check_change(path)
+        self._standby.require_path_writable(path)
         remaining = next((one for one in history if one.revision not in requested), None)
         if isinstance(remaining, VersionSpan):
-            return self._restore_version(path, resolved, remaining)
+            return self._reinstate_previous_version(path, resolved, remaining)
         if present is None:
             return unchanged
-        revision = self._meta.next_revision()
-        self._tree.end_name(resolved, revision)
-        add_forgotten(self._db, path, revision, revision)
+        revision = self._meta.allocate_revision()
+        self._tree.unlink_entry(resolved, revision)
+        add_forgotten_version(self._db, path, revision, revision)
         return Result(Code.OK, revision, namespace.to_stat(path, present))
 
-    def _restore_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
+    def _reinstate_previous_version(self, path: str, resolved: ResolvedPath, old: VersionSpan) -> Result:
         """Make an old version current again, under a new inode, because the later ones are being forgotten."""
         self._tree.check_quota(path, resolved, Usage(1, old.version.size))
-        revision = self._meta.next_revision()
+        revision = self._meta.allocate_revision()
         if resolved.present is not None:
-            self._tree.end_name(resolved, revision)
-        restored = old.version._replace(inode=self._meta.next_inode())
+            self._tree.unlink_entry(resolved, revision)
+        restored = old.version._replace(inode=self._meta.allocate_inode())
         self._tree.contents.retain(restored.content)
         namespace.add_version(self._db, restored)
-        self._tree.add_name(resolved, restored, revision)
+        self._tree.link_entry(resolved, restored, revision)
         assert old.until is not None, "it was not there"
-        add_forgotten(self._db, path, old.revision, old.until, reinstated_at=revision, since=old.since)
+        add_forgotten_version(self._db, path, old.revision, old.until, reinstated_at=revision, since=old.since)
         return Result(resolved.success_code, revision, namespace.to_stat(path, restored))
 
     def _find_spans(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionSpan]:
@@ -177,9 +177,9 @@ class VersionForgetter:
 
     def _is_readable(self, span: _VersionSpan) -> bool:
         """Return False if the command that wrote the version also replaced it, so that no read can see it."""
-        return last_visible_before(self._db, span.end) >= span.since
+        return last_visible_before(self._db, span.end) >= span.first_revision
 
-    def _same_command_versions(self, span: _VersionSpan) -> list[_VersionSpan]:
+    def _versions_from_same_command(self, span: _VersionSpan) -> list[_VersionSpan]:
         """Return the file's earlier versions from the same command: they have the same data, or were never readable."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, rev_to FROM version_past WHERE inode = ? AND rev_from >= ? AND rev_from < ?",
@@ -195,16 +195,16 @@ class VersionForgetter:
         for span in spans:
             inode, until = span.version.inode, span.end
             snapshot_name = self._find_snapshot_in(span.revision, until)
-            if span.until > span.binding.until and not self._end_removed_file(path, span):
-                add_forgotten(self._db, path, span.revision, until)
+            if span.until > span.binding.until and not self._move_removed_file_to_history(path, span):
+                add_forgotten_version(self._db, path, span.revision, until)
             elif until <= by_number and snapshot_name is None:
-                enqueue(self._db, self._meta, span.version, until)
+                enqueue_version_for_erasure(self._db, self._meta, span.version, until)
                 self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, span.revision))
                 self._tree.contents.release(span.version.content)
                 self._db.execute("UPDATE pruning SET whole = max(whole, ?)", (until,))
             else:  # pruning has not reached it yet, or will rescan it when the snapshot is deleted
-                enqueue(self._db, self._meta, span.version, until)
-                add_forgotten(self._db, path, span.revision, until, inode=inode)
+                enqueue_version_for_erasure(self._db, self._meta, span.version, until)
+                add_forgotten_version(self._db, path, span.revision, until, inode=inode)
             if snapshot_name is not None and snapshot_name.startswith(READ_HOLD_PREFIX):
                 detail = detail or f"revision {span.revision} of {path} will be deleted when active downloads finish"
             elif snapshot_name is not None:
@@ -223,7 +223,7 @@ class VersionForgetter:
         ).fetchone()
         return None if row is None else row[0]
 
-    def _end_removed_file(self, path: str, span: _VersionSpan) -> bool:
+    def _move_removed_file_to_history(self, path: str, span: _VersionSpan) -> bool:
         """Move a removed file's last version to the past tables; otherwise it would stay among the live rows until it
         is pruned. Return False if the file was moved rather than removed, and so may still be live."""
         binding, directory, ancestors, was_removed = span.binding, ROOT_INODE, list[int](), False
@@ -246,7 +246,7 @@ class VersionForgetter:
         assert binding.ended_ms is not None, "it has ended"
         if ancestors:  # it was removed with a directory, and must not reappear if that directory is restored
             namespace.retire_name(self._db, parent, name, binding.until, binding.ended_ms, moved=True)
-            self._tree.quotas.add(ancestors, NO_USAGE.minus(Usage(1, span.version.size)))
+            self._tree.quotas.add_usage(ancestors, NO_USAGE.minus(Usage(1, span.version.size)))
         else:
             self._db.execute(
                 "UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_to = ?",

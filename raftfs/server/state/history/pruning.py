@@ -33,9 +33,9 @@ from raftfs.server.state.storage.contents import ContentRefCounts
 from raftfs.server.state.storage.forgotten import (
     FORGOTTEN_SINCE,
     clear_pending_deletion,
-    delete_obsolete_forgotten,
+    delete_obsolete_forgotten_rows,
     has_forgotten_rows,
-    has_obsolete_forgotten,
+    has_obsolete_forgotten_rows,
 )
 from raftfs.server.state.storage.namespace import PRUNED_INODE
 from raftfs.server.state.storage.revision_spans import prune_revision_spans
@@ -58,7 +58,7 @@ _PastVersion = tuple[int, int, int | None, int]
 """(``rev_from``, ``rev_to``, ``content``, ``size``)"""
 
 
-class _PastRow(NamedTuple):
+class _HistoryRow(NamedTuple):
     """A row of ``dirent_past`` if ``name`` is set, otherwise of ``version_past``; see ``schema`` for the fields."""
 
     rev_from: int
@@ -91,7 +91,7 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
         " OR EXISTS (SELECT 1 FROM snapshot WHERE expires_at_ms <= ?)"
         " OR COALESCE((SELECT last FROM jump ORDER BY first LIMIT 1) <= (SELECT oldest FROM pruning), 0)"
     )
-    if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten(db)):
+    if db.execute(waiting, (now_ms,)).fetchone()[0] or (has_forgotten_rows(db) and has_obsolete_forgotten_rows(db)):
         return True
     cutoffs = _cutoffs(db, now_ms, rules)
     oldest, by_age, by_number = db.execute("SELECT oldest, by_age, by_number FROM pruning").fetchone()
@@ -102,7 +102,7 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
     return first is not None and first.ended_ms <= cutoffs.count_ms
 
 
-def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_PastRow]:
+def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_HistoryRow]:
     """Return about ``limit`` past rows that ended after revision ``after``, in the order in which they ended. The rows
     of one revision are never split."""
     rows = db.execute(_SELECT_PAST_ROWS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
@@ -110,7 +110,7 @@ def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator
         last = rows[-1][1]
         whole = db.execute(_SELECT_PAST_ROWS, {"after": last - 1, "until": last, "limit": -1}).fetchall()
         rows = [row for row in rows if row[1] < last] + whole
-    return map(_PastRow._make, rows)
+    return map(_HistoryRow._make, rows)
 
 
 class Pruner:
@@ -126,7 +126,7 @@ class Pruner:
         cutoffs = _cutoffs(self._db, self._meta.clock_ms, rules)
         step = _PruneStep(self._db, self._meta.format, self._contents, self._quotas, rules)
         step.free_contents()
-        step.empty_removed_directories()
+        step.clear_removed_directories()
         step.prune_by_age(cutoffs.age_ms)
         step.prune_by_count(cutoffs.count_ms, load_settings(self._db, rules)["history_versions"])
         step.save_progress()
@@ -166,13 +166,13 @@ class _PruneStep:
 
     def prune_forgotten_table(self) -> None:
         if self._has_forgotten:
-            self.rows_done += delete_obsolete_forgotten(self._db, self._rows_left)
+            self.rows_done += delete_obsolete_forgotten_rows(self._db, self._rows_left)
 
     def free_contents(self) -> None:
         """Delete the chunk references and appended bytes of contents that no version references."""
         self.rows_done += self._contents.delete_unreferenced(self._rows_left)
 
-    def empty_removed_directories(self) -> None:
+    def clear_removed_directories(self) -> None:
         """End the names and inodes below removed directories whose own names have been pruned."""
         while self._rows_left:
             directory = self._db.execute("SELECT * FROM directory_gone ORDER BY inode LIMIT 1").fetchone()
@@ -190,7 +190,7 @@ class _PruneStep:
                 if self._is_in_snapshot(rev_from, rev_to):
                     row = (parent, name, inode, rev_from, rev_to, ended_ms, 0)
                     self._db.execute("INSERT INTO dirent_past VALUES (?, ?, ?, ?, ?, ?, ?)", row)
-                self._end_inode(inode, rev_to, ended_ms)
+                self._retire_removed_inode(inode, rev_to, ended_ms)
             self.rows_done += len(children) + 1
 
     def prune_by_age(self, cutoff_ms: int) -> None:
@@ -214,7 +214,7 @@ class _PruneStep:
             if past.ended_ms > cutoff_ms:
                 break
             if past.name is None:
-                if not self._drop_forgotten(past):
+                if not self._drop_if_forgotten(past):
                     self._drop_excess_versions(past, versions)
             else:
                 self._drop_oldest_name(past, versions)
@@ -225,7 +225,7 @@ class _PruneStep:
         at = bisect_left(self._snapshot_revisions, rev_from)
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 
-    def _prune_row(self, past: _PastRow) -> None:
+    def _prune_row(self, past: _HistoryRow) -> None:
         """Delete an expired row, unless a snapshot needs it."""
         is_retained = self._is_in_snapshot(past.rev_from, past.rev_to)
         if past.name is None:
@@ -233,14 +233,14 @@ class _PruneStep:
                 self._drop_version(past.inode, past.rev_from, past.content)
             return
         if past.gone:
-            self._end_inode(past.inode, past.rev_to, past.ended_ms)
+            self._retire_removed_inode(past.inode, past.rev_to, past.ended_ms)
         row = (past.parent, past.name, past.rev_from)
         if not is_retained:
             self._db.execute("DELETE FROM dirent_past WHERE parent = ? AND name = ? AND rev_from = ?", row)
         elif past.gone:
             self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", row)
 
-    def _end_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
+    def _retire_removed_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
         """End the still-live last version of a removed inode: delete it, or move it to the past for a snapshot."""
         last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
@@ -251,14 +251,14 @@ class _PruneStep:
         else:
             self._contents.release(last.content)
         if last.is_directory:
-            self._quotas.drop(inode)
+            self._quotas.delete_directory_rows(inode)
             self._db.execute("INSERT INTO directory_gone VALUES (?, ?, ?)", (inode, rev_to, ended_ms))
 
     def _drop_version(self, inode: int, rev_from: int, content: int | None) -> None:
         self._db.execute("DELETE FROM version_past WHERE inode = ? AND rev_from = ?", (inode, rev_from))
         self._contents.release(content)
 
-    def _drop_forgotten(self, past: _PastRow) -> bool:
+    def _drop_if_forgotten(self, past: _HistoryRow) -> bool:
         """Delete a forgotten version, unless a snapshot needs it, and return True if so. A deleted version does not
         count towards the version limit."""
         if not self._has_forgotten or self._is_in_snapshot(past.rev_from, past.rev_to):
@@ -269,7 +269,7 @@ class _PruneStep:
         self._oldest_complete = max(self._oldest_complete, past.rev_to)
         return True
 
-    def _drop_excess_versions(self, newest: _PastRow, versions: int) -> None:
+    def _drop_excess_versions(self, newest: _HistoryRow, versions: int) -> None:
         """Delete an inode's past versions, up to ``newest``, that exceed the limit ``versions``."""
         counted = _VERSION_NOT_FORGOTTEN if self._has_forgotten else ""
         query = (
@@ -290,7 +290,7 @@ class _PruneStep:
                 self._drop_version(newest.inode, rev_from, content)
                 self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _drop_oldest_name(self, newest: _PastRow, versions: int) -> None:
+    def _drop_oldest_name(self, newest: _HistoryRow, versions: int) -> None:
         """Delete the oldest file that had this name, up to ``newest``, if there are more than ``versions``. Directories
         are pruned only by age."""
         counted = _NAME_NOT_FORGOTTEN if self._version >= FORGOTTEN_SINCE else ""
@@ -305,7 +305,7 @@ class _PruneStep:
         if gone:
             if namespace.current_version(self._db, inode).is_directory:
                 return
-            self._end_inode(inode, rev_to, ended_ms)
+            self._retire_removed_inode(inode, rev_to, ended_ms)
             older = self._db.execute("SELECT rev_from, rev_to, content FROM version_past WHERE inode = ?", (inode,))
             for version in older.fetchall():
                 if not self._is_in_snapshot(version[0], version[1]):
@@ -313,7 +313,7 @@ class _PruneStep:
         self._mark_pruned(newest, rev_from, rev_to, ended_ms)
         self._oldest_complete = max(self._oldest_complete, rev_to)
 
-    def _mark_pruned(self, past: _PastRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
+    def _mark_pruned(self, past: _HistoryRow, rev_from: int, rev_to: int, ended_ms: int) -> None:
         """Bind a past name to PRUNED_INODE, so that reads at its revisions raise Pruned. If the preceding row is
         already such a tombstone, extend it instead, unless a snapshot between the two must stay readable."""
         key = (past.parent, past.name)

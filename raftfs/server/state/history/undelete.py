@@ -20,7 +20,7 @@ from raftfs.server.state.formats import OWNERS_SINCE
 from raftfs.server.state.queries.path_history import name_bindings
 from raftfs.server.state.rejections import Rejected, check_path, check_range
 from raftfs.server.state.storage import namespace
-from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten_rows, load_forgotten
+from raftfs.server.state.storage.forgotten import FORGOTTEN_SINCE, has_forgotten_rows, load_forgotten_versions
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VersionRow
 from raftfs.server.state.storage.revision_spans import last_visible_before, visible_revision
 from raftfs.server.state.storage.schema import INTEGER_MAX
@@ -44,7 +44,7 @@ class Undeleter:
 
     def _restore(self, command: Undelete, target: str) -> Result:
         if command.revision is None:
-            revision = self._last_revision(command.path)
+            revision = self._last_revision_before_removal(command.path)
         else:
             check_range("revision", command.revision, 0, self._meta.revision)
             revision = visible_revision(self._db, command.revision)
@@ -54,7 +54,7 @@ class Undeleter:
         )
         resolved = self._tree.resolve(target, command.parents)
         check_replaceable(command.path, found, target, resolved.present, replace=command.replace)
-        removed = self._find_removed_name(command.path, revision) if self._may_change(command.path) else None
+        removed = self._find_removed_name(command.path, revision) if self._caller_may_write(command.path) else None
         if removed is None:
             restored = self._copier.add_copy(target, found, resolved, revision)
         else:
@@ -62,16 +62,16 @@ class Undeleter:
             restored = self._restore_name(found, removed, resolved)
         return Result(resolved.success_code, self._meta.revision, namespace.to_stat(target, restored))
 
-    def _may_change(self, path: str) -> bool:
+    def _caller_may_write(self, path: str) -> bool:
         if self._meta.format < OWNERS_SINCE:
             return True
         return is_permitted(self._db, self._meta.token, "writer", path) and not is_replicated(self._db, path)
 
-    def _last_revision(self, path: str) -> int:
+    def _last_revision_before_removal(self, path: str) -> int:
         """Return the last revision at which the path had an entry that has since been removed or replaced. Raise Pruned
         if that entry is no longer available, and reject the command if there was none."""
         oldest = self._db.execute("SELECT oldest FROM pruning").fetchone()[0]
-        forgotten = load_forgotten(self._db, path) if has_forgotten_rows(self._db) else {}
+        forgotten = load_forgotten_versions(self._db, path) if has_forgotten_rows(self._db) else {}
         is_exact = self._meta.format >= FORGOTTEN_SINCE
         for scanned, binding in enumerate(name_bindings(self._db, path, all_pruned=is_exact)):
             if scanned >= self._meta.rules.undelete_rows_max:
@@ -103,9 +103,9 @@ class Undeleter:
 
     def _restore_name(self, found: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath) -> VersionRow:
         """Link a removed file or directory into the tree again."""
-        revision = self._meta.next_revision()
+        revision = self._meta.allocate_revision()
         if resolved.present is not None:
-            self._tree.end_name(resolved, revision)
+            self._tree.unlink_entry(resolved, revision)
         self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", removed)
-        self._tree.add_name(resolved, found, revision)
+        self._tree.link_entry(resolved, found, revision)
         return found

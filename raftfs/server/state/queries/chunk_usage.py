@@ -95,7 +95,9 @@ def _find_uses(db: sqlite3.Connection, ranges: dict[int, list[tuple[int, int]]])
         path = _resolve_path(names, inode, None) if live else None
         # List an old version under the path at which it was created, the one path that it is known to have had.
         kind: Literal["file", "version"] = "version" if path is None else "file"
-        path = path or _resolve_path(names, inode, _first_named_revision(names, inode, revision)) or f"inode {inode}"
+        path = (
+            path or _resolve_path(names, inode, _first_revision_with_path(names, inode, revision)) or f"inode {inode}"
+        )
         uses.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
     for upload, path, offset in db.execute("SELECT id, path, offset FROM upload"):
         if upload in ranges:
@@ -129,7 +131,7 @@ def _resolve_path(names: dict[int, list[_Dirent]], inode: int, revision: int | N
     return "/" + "/".join(reversed(parts))
 
 
-def _first_named_revision(names: dict[int, list[_Dirent]], inode: int, revision: int) -> int:
+def _first_revision_with_path(names: dict[int, list[_Dirent]], inode: int, revision: int) -> int:
     """Return the first revision at which the version ``revision`` of an inode had a name. This can be later than
     ``revision`` if the version was copied or restored."""
     return max(revision, min((name.rev_from for name in names.get(inode, ())), default=0))

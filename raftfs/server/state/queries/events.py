@@ -32,7 +32,7 @@ from raftfs.server.state.commands import (
 )
 from raftfs.server.state.storage.batch_insert import InsertBuffer
 from raftfs.server.state.storage.schema import StateMeta
-from raftfs.server.state.storage.time_index import MINUTES_SINCE, record_minute
+from raftfs.server.state.storage.time_index import MINUTES_SINCE, record_minute_start_revision
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
@@ -176,7 +176,7 @@ class EventLog:
         row = (self._meta.revision, since, self._meta.clock_ms, _encode(changes))
         self._rows.add("event", row)
         if self._meta.format >= MINUTES_SINCE and self._meta.clock_ms >= self._minute_end_ms:
-            self._minute_end_ms = record_minute(self._db, self._meta.clock_ms, since)
+            self._minute_end_ms = record_minute_start_revision(self._db, self._meta.clock_ms, since)
 
     def prune(self) -> None:
         """Delete all events beyond the maximum count, and a bounded number of expired ones. Called once per entry."""

@@ -203,7 +203,7 @@ class PathWalk:
             positions, matches = self._step_glob(level.positions, name)
             yield names, version, matches
             if self._recursive and version.is_directory and (self._glob is None or positions):
-                self._limit_memory(level)
+                self._drop_excess_read_ahead(level)
                 stack.append(_WalkFrame(version.inode, names, positions))
 
     def _step_glob(self, positions: frozenset[int], name: str) -> tuple[frozenset[int], bool]:
@@ -246,7 +246,7 @@ class PathWalk:
         level.after = found[0]
         return found
 
-    def _limit_memory(self, level: _WalkFrame) -> None:
+    def _drop_excess_read_ahead(self, level: _WalkFrame) -> None:
         """Before descending, drop this directory's read-ahead if too many entries are buffered. It is reread later."""
         if self._buffered_entries > limits.PAGE_BUFFER_ENTRIES_MAX:
             self._buffered_entries -= len(level.ahead)
@@ -311,7 +311,7 @@ class KeyWalk:
             if is_empty or version.metadata is not None:
                 yield key, version
             if not is_empty:
-                self._limit_memory(stack)
+                self._drop_excess_read_ahead(stack)
                 stack.append(below)
 
     def _rebuild_stack(self, directory: int, prefix: str, after: str) -> list[_KeyWalkFrame]:
@@ -369,7 +369,7 @@ class KeyWalk:
         return None
 
     @staticmethod
-    def _limit_memory(stack: list[_KeyWalkFrame]) -> None:
+    def _drop_excess_read_ahead(stack: list[_KeyWalkFrame]) -> None:
         """Before descending in a very deep tree, drop the current directory's read-ahead. It is reread later."""
         if len(stack) * _READ_AHEAD_MAX > limits.PAGE_BUFFER_ENTRIES_MAX:
             level = stack[-1]

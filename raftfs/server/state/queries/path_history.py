@@ -17,7 +17,7 @@ from raftfs.errors import Pruned
 from raftfs.server.state.commands import Stat
 from raftfs.server.state.storage import namespace
 from raftfs.server.state.storage.cancellation import check_cancelled
-from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten
+from raftfs.server.state.storage.forgotten import has_forgotten_rows, load_forgotten_versions
 from raftfs.server.state.storage.namespace import PRUNED_INODE, VERSION_COLUMNS, VersionRow
 from raftfs.server.state.storage.revision_spans import last_visible_before
 from raftfs.server.state.storage.schema import INTEGER_MAX, ROOT_INODE
@@ -175,7 +175,7 @@ class PathHistory:
         Interspersed integers are resume points: everything that follows is older than that revision, so a caller that
         has scanned enough can start the next page there. 0 is not a valid resume point.
         """
-        forgotten = load_forgotten(self._db, path) if self._has_forgotten else {}
+        forgotten = load_forgotten_versions(self._db, path) if self._has_forgotten else {}
         limit, newer = before or INTEGER_MAX, None  # newer: the revision at which the next binding started
         root = iter([NameBinding(ROOT_INODE, 0, INTEGER_MAX, None)])
         for binding in name_bindings(self._db, path) if path != paths.ROOT else root:

@@ -36,16 +36,16 @@ class ContentRefCounts:
             if shared[0] == 1:
                 self._db.execute("DELETE FROM content_share WHERE content = ?", (content,))
             return
-        self.drop_initial_bytes(content)
+        self.drop_initial_inline_bytes(content)
         if (patched := find_patched(self._db, content)) is not None:
-            self.remove_from_series(patched)
+            self.remove_from_patch_series(patched)
         self._db.execute(
             "INSERT INTO content_freed SELECT :id WHERE EXISTS (SELECT 1 FROM content_chunk WHERE content = :id)"
             " OR EXISTS (SELECT 1 FROM content_appended WHERE content = :id)",
             {"id": content},
         )
 
-    def remove_from_series(self, patched: PatchedContent) -> None:
+    def remove_from_patch_series(self, patched: PatchedContent) -> None:
         """Remove a content from its patch series, because it is being compacted or deleted."""
         self._db.execute("DELETE FROM patched WHERE content = ?", (patched.content,))
         self._db.execute(
@@ -56,11 +56,11 @@ class ContentRefCounts:
             self._db.execute("INSERT INTO content_freed VALUES (?)", (patched.series,))
             self.release(patched.base)
 
-    def drop_initial_bytes(self, content: int) -> None:
+    def drop_initial_inline_bytes(self, content: int) -> None:
         """Delete the inline bytes with which a content was created."""
         rows = self._db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
         if (found := rows.fetchone()) is not None:
-            self.packs.release(found[0])
+            self.packs.mark_record_dead(found[0])
         self._db.execute("DELETE FROM content WHERE id = ?", (content,))
 
     def delete_unreferenced(self, limit: int) -> int:
@@ -71,14 +71,14 @@ class ContentRefCounts:
             if freed is None:
                 break
             done += drop_chunks(self._db, freed[0], limit=limit - done)
-            done += self._drop_appended(freed[0], limit - done)
+            done += self._drop_appended_rows(freed[0], limit - done)
             done += self._drop_patches(freed[0], limit - done)
             if done < limit:
                 self._db.execute("DELETE FROM content_freed WHERE content = ?", freed)
             done += 1
         return done
 
-    def _drop_appended(self, content: int, limit: int) -> int:
+    def _drop_appended_rows(self, content: int, limit: int) -> int:
         return self._db.execute(
             "DELETE FROM content_appended WHERE content = :id AND offset IN ("
             "SELECT offset FROM content_appended WHERE content = :id ORDER BY offset LIMIT :limit)",
@@ -92,7 +92,7 @@ class ContentRefCounts:
         rows = self._db.execute(query, (series, limit)).fetchall()
         self._db.executemany("DELETE FROM patch WHERE series = ? AND offset = ? AND length = ? AND content = ?", rows)
         for *_, content in rows:
-            self.drop_initial_bytes(content)
+            self.drop_initial_inline_bytes(content)
         return len(rows)
 
 

@@ -22,7 +22,7 @@ class LocalTransactions(Protocol):
     def local_transaction(self) -> AbstractContextManager[tuple[sqlite3.Connection, PackWriter]]: ...
 
 
-def add_placeholder(db: StateConnection, content: int, length: int) -> None:
+def mark_content_prefix_unknown(db: StateConnection, content: int, length: int) -> None:
     """Mark the first ``length`` bytes of a content, which are in ``content_appended``, as unknown."""
     stored = placeholder_location(length)
     db.execute("INSERT INTO content VALUES (?, ?)", (content, stored))
@@ -34,7 +34,7 @@ def restore_contents(machine: LocalTransactions, contents: Mapping[int, bytes]) 
     between entries. A crash may undo the repair; the corruption is then detected again. Raises StorageFull."""
     restored = set[int]()
     with machine.local_transaction() as (db, packs):
-        packs.skip_incomplete_pack()
+        packs.start_new_pack_if_incomplete()
         for content, data in contents.items():
             row = db.execute("SELECT data FROM content WHERE id = ? AND typeof(data) = 'integer'", (content,))
             if (found := row.fetchone()) is None:
@@ -51,7 +51,7 @@ def restore_contents(machine: LocalTransactions, contents: Mapping[int, bytes]) 
             else:
                 # Do not overwrite in place: the sector may be bad, or the file missing.
                 db.execute("UPDATE content SET data = ? WHERE id = ?", (packs.add(content, data), content))
-                packs.release(stored)
+                packs.mark_record_dead(stored)
             restored.add(content)
     return restored
 

@@ -33,7 +33,7 @@ class ForgottenEntry(NamedTuple):
     since: int
 
 
-def load_forgotten(db: sqlite3.Connection, path: str) -> dict[int, ForgottenEntry]:
+def load_forgotten_versions(db: sqlite3.Connection, path: str) -> dict[int, ForgottenEntry]:
     """Return the forgotten entries of a path, keyed by the revision of the version or deletion."""
     rows = db.execute(
         "SELECT revision, max(until), max(back), max(since) FROM forgotten WHERE path = ? GROUP BY revision", (path,)
@@ -41,7 +41,7 @@ def load_forgotten(db: sqlite3.Connection, path: str) -> dict[int, ForgottenEntr
     return {revision: ForgottenEntry(*row) for revision, *row in rows}
 
 
-def add_forgotten(
+def add_forgotten_version(
     db: sqlite3.Connection,
     path: str,
     revision: int,
@@ -68,13 +68,13 @@ _OBSOLETE_SQL: Final = (
 )
 
 
-def has_obsolete_forgotten(db: sqlite3.Connection) -> bool:
+def has_obsolete_forgotten_rows(db: sqlite3.Connection) -> bool:
     """Return True if the table has rows for versions that no retained revision or snapshot includes any more."""
     return bool(db.execute(f"SELECT EXISTS (SELECT 1 FROM forgotten WHERE {_OBSOLETE_SQL})").fetchone()[0])
 
 
-def delete_obsolete_forgotten(db: sqlite3.Connection, limit: int) -> int:
-    """Delete up to ``limit`` rows that ``has_obsolete_forgotten`` would find, and return the number deleted."""
+def delete_obsolete_forgotten_rows(db: sqlite3.Connection, limit: int) -> int:
+    """Delete up to ``limit`` rows that ``has_obsolete_forgotten_rows`` would find, and return the number deleted."""
     return db.execute(
         "DELETE FROM forgotten WHERE (path, revision, inode) IN"
         f" (SELECT path, revision, inode FROM forgotten WHERE {_OBSOLETE_SQL} ORDER BY until LIMIT ?)",

@@ -89,7 +89,7 @@ class PackWriter(PackReader):
         is_usable = not self.is_incomplete(number, size)
         self._packs = [_PendingPack(number, size, synced, crc, size) if is_usable else _PendingPack(number + 1)]
 
-    def skip_incomplete_pack(self) -> None:
+    def start_new_pack_if_incomplete(self) -> None:
         """Start a new pack if the newest one is missing or truncated. No records may be pending."""
         if self.is_incomplete(self.newest_number, self._packs[-1].size):
             self._load_newest_pack()
@@ -131,7 +131,7 @@ class PackWriter(PackReader):
         self._packs.append(_PendingPack(self._packs[-1].number + 1))
         return self._packs[-1].number
 
-    def seal(self) -> None:
+    def seal_newest_pack(self) -> None:
         """Stop appending to the newest pack, even after a later rollback."""
         self._db.execute("INSERT INTO pack VALUES (?, 0, 0, 0, 0)", (self.start_new_pack(),))
 
@@ -142,7 +142,7 @@ class PackWriter(PackReader):
         """Count the bytes added since ``savepoint`` as dead, and the bytes released since then as live."""
         self._live_deltas = Counter({**dict.fromkeys(self._live_deltas, 0), **savepoint})
 
-    def release(self, stored: bytes | int) -> None:
+    def mark_record_dead(self, stored: bytes | int) -> None:
         """Count the bytes at this location as dead, because no row references them any more."""
         if isinstance(stored, int):
             location = PackLocation.decode(stored)
@@ -210,7 +210,7 @@ class PackWriter(PackReader):
         self.first_unpacked, self._packs_to_shrink = 0, None
         self._load_newest_pack()
 
-    def drop(self, numbers: set[int]) -> None:
+    def drop_packs(self, numbers: set[int]) -> None:
         """Delete unreferenced packs from the table. Their files are deleted once that change is durable."""
         if numbers:
             # Keep the newest number in the table: a dropped number must not be reused before its file is deleted.
@@ -264,7 +264,7 @@ class PackWriter(PackReader):
             try:
                 file = os.open(path, os.O_RDONLY)
             except FileNotFoundError:  # deleted while the node is running; its contents will be repaired
-                self.skip_incomplete_pack()
+                self.start_new_pack_if_incomplete()
                 continue
             try:
                 fsync.sync_data(file, path)

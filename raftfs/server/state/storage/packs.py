@@ -70,7 +70,7 @@ def is_placeholder(stored: int) -> bool:
     return stored == placeholder_location(stored & PACKED_LENGTH_MAX)
 
 
-def missing_location(stored: int) -> int:
+def missing_content_location(stored: int) -> int:
     """Return the location that marks a corrupt content as missing in a database copy, which has no packs."""
     return stored if is_placeholder(stored) else encode_location(NO_PACK, 0, stored & PACKED_LENGTH_MAX)
 
@@ -235,7 +235,7 @@ class StateConnection(sqlite3.Connection):
         self.packs.close()
 
 
-def find_lost_tails(db: StateConnection) -> dict[int, int]:
+def find_packs_with_lost_tails(db: StateConnection) -> dict[int, int]:
     """Return {number: size} for the packs whose unsynced bytes do not match their checksum."""
     lost = {}
     for number, size, synced, crc in load_pack_rows(db):

@@ -244,7 +244,7 @@ class PageChecksums:
         try:
             # A crash may persist only part of this write. The WAL still has every affected page.
             with fsync.guard_write(self.path):
-                for first, run in _adjacent_runs(sums):
+                for first, run in _checksums_of_adjacent_pages(sums):
                     os.pwrite(fd, run, _CHECKSUMS_OFFSET + (first - 1) * _CHECKSUM.size)
                 os.pwrite(fd, _encode_header(header), header.generation % 2 * _HEADER_SLOT_BYTES)
             fsync.sync_data(fd, self.path)
@@ -301,7 +301,7 @@ def _read_uncached(path: Path, fd: int, offset: int, size: int) -> bytes:
         return os.pread(fd, size, offset)
 
 
-def _adjacent_runs(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
+def _checksums_of_adjacent_pages(sums: dict[int, int]) -> Iterator[tuple[int, bytes]]:
     """Yield (first page, encoded checksums) for each run of adjacent pages."""
     for _, group in groupby(enumerate(sorted(sums)), key=lambda pair: pair[1] - pair[0]):
         pages = [page for _, page in group]

@@ -62,7 +62,7 @@ def find_patched(db: sqlite3.Connection, content: int) -> PatchedContent | None:
     return None if row is None else PatchedContent(*row)
 
 
-def list_open_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[int, int]]:
+def list_uncompacted_patch_series(db: sqlite3.Connection, after: int, limit: int) -> list[tuple[int, int]]:
     """Return (id, newest content) of the series after the id ``after`` that can still get patches, oldest first."""
     if not supports_patches(db):
         return []

@@ -55,7 +55,7 @@ class Piece(NamedTuple):
         return ChunkRef(self.digest, self.length)
 
 
-class InlineRun(NamedTuple):
+class InlineByteRun(NamedTuple):
     """Contiguous inline bytes of a content, starting at ``offset``, that can be compacted into a chunk."""
 
     content: int
@@ -117,7 +117,7 @@ def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes
     db.execute("REPLACE INTO content_appended VALUES (?, ?, ?)", (content, offset, data))
 
 
-def find_inline_run(db: StateConnection, content: int, own_start: int, stop: int) -> InlineRun | None:
+def find_inline_run(db: StateConnection, content: int, own_start: int, stop: int) -> InlineByteRun | None:
     """Return up to CHUNK_BYTES of the inline bytes that follow the last chunk before ``stop``, or None if there are
     none. ``own_start``: the offset of the content's first own piece."""
     before = db.execute(
@@ -133,4 +133,4 @@ def find_inline_run(db: StateConnection, content: int, own_start: int, stop: int
     first = db.execute(f"SELECT {LENGTH_SQL} FROM content WHERE id = ?", (content,)).fetchone()
     if not data or (first is not None and stop < first[0]):  # ``stop`` belongs to an earlier content of the file
         return None
-    return InlineRun(content, start, data[: stop - start])
+    return InlineByteRun(content, start, data[: stop - start])

@@ -82,11 +82,11 @@ class Repacker:
         if not self._packs.is_writable:
             return False
         if not self._planned_packs and not self._plan_round(pressure):
-            return pressure is DiskPressure.NONE and self._move_from_rows(budget)
+            return pressure is DiskPressure.NONE and self._move_row_contents_to_pack(budget)
         if self._scanned < self._scan_stop:
             self._scan_contents()
         else:
-            self._evacuate(budget, pressure)
+            self._evacuate_emptiest_pack(budget, pressure)
         return True
 
     def _is_worth_repacking(self, size: int, live: int, pressure: DiskPressure) -> bool:
@@ -115,7 +115,7 @@ class Repacker:
         ]
         if newest in chosen:
             with self._transaction():
-                self._packs.seal()
+                self._packs.seal_newest_pack()
         self._planned_packs = {number: _PackRecords() for number in chosen}
         self._scanned, self._scan_stop, self._current_pack = 0, self._meta.last_content, None
         return bool(chosen)
@@ -142,7 +142,7 @@ class Repacker:
         ):  # defer the fullest to the next round
             count -= len(self._planned_packs.popitem()[1].locations)
 
-    def _evacuate(self, budget: StepBudget, pressure: DiskPressure) -> None:
+    def _evacuate_emptiest_pack(self, budget: StepBudget, pressure: DiskPressure) -> None:
         """Move the last contents of the emptiest pack, then truncate or drop the pack."""
         if self._current_pack is None:
             known = [number for number, _, _ in self._packs_emptiest_first() if number in self._planned_packs]
@@ -153,14 +153,16 @@ class Repacker:
             self._planned_packs[self._current_pack].sort()
         number, records = self._current_pack, self._planned_packs[self._current_pack]
         with self._transaction():
-            left = self._move_tail(number, records, budget, pressure)
+            left = self._relocate_pack_tail(number, records, budget, pressure)
         if left:
             del records.locations[left:], records.contents[left:]
         else:
             del self._planned_packs[number]
             self._current_pack = None
 
-    def _move_tail(self, number: int, records: _PackRecords, budget: StepBudget, pressure: DiskPressure) -> int:
+    def _relocate_pack_tail(
+        self, number: int, records: _PackRecords, budget: StepBudget, pressure: DiskPressure
+    ) -> int:
         """Move contents from the end of a pack, and return the number of records left for later steps."""
         size, live = self._db.execute("SELECT size, live FROM pack WHERE number = ?", (number,)).fetchone() or (0, 0)
         # Stop once the dead bytes are gone. A small remainder is moved anyway, so that small packs do not accumulate.
@@ -178,17 +180,17 @@ class Repacker:
                     self._corrupt_packs[number] = limits.REPACK_CORRUPT_ROUNDS
                     break
                 self._db.execute("UPDATE content SET data = ? WHERE id = ?", (self._packs.add(content, data), content))
-                self._packs.release(location)
+                self._packs.mark_record_dead(location)
                 moved, rows = moved + len(data), rows + 1
             left -= 1
         if left:
             last = PackLocation.decode(records.locations[left - 1])
             self._packs.truncate(number, last.offset + record_bytes(last.length))
         else:
-            self._packs.drop({number})
+            self._packs.drop_packs({number})
         return 0 if number in self._corrupt_packs else left
 
-    def _move_from_rows(self, budget: StepBudget) -> bool:
+    def _move_row_contents_to_pack(self, budget: StepBudget) -> bool:
         """Pack the contents that were stored in rows while no pack was writable. Return False if there are none."""
         if self._packs.first_unpacked is None:
             return False

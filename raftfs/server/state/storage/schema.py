@@ -29,7 +29,7 @@ from raftfs.limits import (
 )
 from raftfs.server.state.formats import SCHEMA_MIGRATIONS
 from raftfs.server.state.rules import RULES, Rules
-from raftfs.server.state.storage.packs import PackReader, StateConnection, find_lost_tails, load_pack_rows
+from raftfs.server.state.storage.packs import PackReader, StateConnection, find_packs_with_lost_tails, load_pack_rows
 from raftfs.server.state.storage.page_checksums import PAGE_BYTES, PageChecksums, WalState, read_wal_state, sidecar_path
 
 log = logging.getLogger(__name__)
@@ -169,15 +169,15 @@ class StateMeta:
     def switch_format(self, version: int) -> None:
         self.format, self.rules = version, self.formats[version]
 
-    def next_inode(self) -> int:
+    def allocate_inode(self) -> int:
         self.last_inode += 1
         return self.last_inode
 
-    def next_content(self) -> int:
+    def allocate_content_id(self) -> int:
         self.last_content += 1
         return self.last_content
 
-    def next_revision(self) -> int:
+    def allocate_revision(self) -> int:
         self.revision += 1
         return self.revision
 
@@ -290,7 +290,7 @@ def wal_references_lost_bytes(path: Path) -> bool:
     sums = PageChecksums(path)
     if not sums.path.exists() or sums.is_empty() or not sidecar_path(path, "-wal").exists():
         return False  # packs are used only after the first checkpoint
-    if not (lost := _query_packs(path, "mode=ro", find_lost_tails)):
+    if not (lost := _query_packs(path, "mode=ro", find_packs_with_lost_tails)):
         return False
     try:
         sums.verify_offline(WalState(b"", 0))

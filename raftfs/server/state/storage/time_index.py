@@ -20,7 +20,7 @@ MINUTES_SINCE: Final = COMMANDS_SINCE[SetClock]
 _MINUTE_MS: Final = 60_000
 
 
-def record_minute(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
+def record_minute_start_revision(db: sqlite3.Connection, clock_ms: int, revision: int) -> int:
     """Record the revision at the start of the current minute, unless already recorded. Return the minute's end time."""
     db.execute("INSERT OR IGNORE INTO minute VALUES (?, ?)", (_minute_start_ms(clock_ms), revision))
     return _minute_start_ms(clock_ms) + _MINUTE_MS

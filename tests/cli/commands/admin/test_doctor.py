@@ -170,7 +170,7 @@ def test_doctor_checks_tls_members_and_a_configuration_file(tmp_path: Path) -> N
 def clock_offset_prefix(offset: Path) -> list[str]:
     """Return a command prefix that shifts the command's clock by the offset in the file."""
     try:
-        words = ["unshare", "--mount", *clock.faketime_prefix(find_libfaketime(), offset)]
+        words = ["unshare", "--mount", *clock.faketime_command_prefix(find_libfaketime(), offset)]
     except CannotRun as error:
         skip_unsupported(f"clocks that are apart; {error}")
     done = subprocess.run([*words, "true"], capture_output=True, text=True, check=False)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 from raftfs.models import Member
-from raftfs_cli.commands.admin.cluster import _progress_text
+from raftfs_cli.commands.admin.cluster import _catch_up_progress_text
 from raftfs_cli.terminal import exit_codes
 from tests.cli.conftest import Raftfs
 
@@ -45,4 +45,4 @@ def test_progress_text_says_when_missing_chunks_are_not_counted_yet() -> None:
     member = Member(
         id="n4", url="u", peer="p", role="learner", reachable=True, applied_index=0, lag=7, missing_chunks=None
     )
-    assert _progress_text(member) == "n4: 7 log entries behind, missing chunks not counted yet"
+    assert _catch_up_progress_text(member) == "n4: 7 log entries behind, missing chunks not counted yet"

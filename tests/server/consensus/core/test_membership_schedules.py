@@ -121,12 +121,14 @@ def test_guarantees_hold_during_random_membership_changes(seeds: range) -> None:
 class CountsLearnerAcks(Raft):
     """Counts a learner's acknowledgement as if every voter had sent it."""
 
-    def _count_ack(self, peer: str, progress: FollowerProgress) -> None:
-        super()._count_ack(peer, progress)
+    def _report_ack_to_engine(self, peer: str, progress: FollowerProgress) -> None:
+        super()._report_ack_to_engine(peer, progress)
         if peer in self._learners:
             for voter in sorted(self.state.peers):
                 reached = min(progress.match_index, self.journal.durable_index) + 1
-                self._engine.deliver(voter, type="next_node_idx", next_node_idx=reached, reset=False, success=True)
+                self._engine.deliver_message(
+                    voter, type="next_node_idx", next_node_idx=reached, reset=False, success=True
+                )
 
 
 class AllowsConcurrentChanges(Raft):

@@ -223,7 +223,7 @@ def test_raftfs_never_appends_a_write_that_it_rejected(guarded: GuardedFactory) 
         cluster = guarded()
         cluster.elect("a")
         cluster.run(0.5)
-        cluster.clock.stall(reading, 0.2)
+        cluster.clock.stall_before_nth_read(reading, 0.2)
         write = cluster.put("a", "once")
         cluster.run(0.5)
         assert write.acknowledged is not write.rejected
@@ -236,11 +236,11 @@ async def test_raftfs_resolves_both_proposals_when_a_log_index_is_reused() -> No
     proposals = ProposalQueue(lambda data: (10, term))
     first = asyncio.create_task(proposals.submit(b"first", lambda: None, timeout_s=30))
     await asyncio.sleep(0)
-    proposals.append_waiting(0)
+    proposals.append_queued_to_log(0)
     term = 3
     second = asyncio.create_task(proposals.submit(b"second", lambda: None, timeout_s=30))
     await asyncio.sleep(0)
-    proposals.append_waiting(0)
+    proposals.append_queued_to_log(0)
     proposals.on_applied(10, 3, ["done"])
     assert await second == "done"
     await asyncio.sleep(0)
@@ -267,20 +267,20 @@ async def test_raftfs_batches_commands_while_entries_are_in_flight() -> None:
         await asyncio.sleep(0)
 
     await submit(3)
-    proposals.append_waiting(0)
+    proposals.append_queued_to_log(0)
     assert entries == [3]
     await submit(2)
-    proposals.append_waiting(1)
+    proposals.append_queued_to_log(1)
     assert entries == [3]
     await submit(2)
-    proposals.append_waiting(1)
+    proposals.append_queued_to_log(1)
     assert entries == [3, 4]
     await submit(1)
-    proposals.append_waiting(2)
+    proposals.append_queued_to_log(2)
     assert entries == [3, 4]
     proposals.on_applied(1, 1, ["done"] * 3)
     proposals.on_applied(2, 1, ["done"] * 4)
-    proposals.append_waiting(0)
+    proposals.append_queued_to_log(0)
     assert entries == [3, 4, 1]
     proposals.on_applied(3, 1, ["done"])
     assert await asyncio.gather(*writes) == ["done"] * 8
@@ -300,7 +300,7 @@ def test_raftfs_sheds_writes_that_would_wait_too_long() -> None:
         async def propose(timeout_s: float) -> asyncio.Task[Any]:
             write = asyncio.create_task(proposals.submit(b"command", lambda: None, timeout_s=timeout_s))
             await asyncio.sleep(0)
-            proposals.append_waiting(0)
+            proposals.append_queued_to_log(0)
             return write
 
         writes = [await propose(30)]
@@ -340,7 +340,7 @@ def test_raftfs_expires_each_proposal_at_its_own_deadline() -> None:
 
         writes = [asyncio.create_task(propose(timeout_s)) for timeout_s in (5, 3)]
         await asyncio.sleep(0)
-        proposals.append_waiting(0)
+        proposals.append_queued_to_log(0)
         writes += [asyncio.create_task(propose(timeout_s)) for timeout_s in (8, 1, 4)]
         await asyncio.gather(*writes)
         assert {timeout_s: error for timeout_s, (error, _) in ended.items()} == {

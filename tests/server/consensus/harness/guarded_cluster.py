@@ -24,7 +24,7 @@ from raftfs.server.consensus.log.entries import COMMANDS_TYPE, decode_batch, enc
 from raftfs.server.consensus.log.journal import BEGUN_FILE_NAME, Journal, RecordGroup
 from raftfs.server.consensus.log.membership import CONFIGURATION_TYPE, Configuration, decode_configuration
 from raftfs.server.consensus.log.term_file import TermFile
-from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, Rejoin, RejoinMark, RejoinStage
+from raftfs.server.consensus.recovery.rejoin import REJOIN_STAGES, Rejoin, RejoinStage, RejoinState
 from tests.server.consensus.harness.cluster import ELECTION_WAIT_S, VirtualCluster
 
 SECTOR_BYTES = 64  # the unit of a torn write; smaller than a real sector because the entries are small
@@ -54,7 +54,7 @@ class StoredState:
 
     applied: list[LogEntry] = field(default_factory=list)
     durable: int = 0
-    mark: RejoinMark = field(default_factory=RejoinMark)
+    mark: RejoinState = field(default_factory=RejoinState)
     corruption_count: int = 0
 
     def values(self) -> list[str]:
@@ -98,7 +98,7 @@ class GuardedMember:
         if self.flush is not None:
             self.journal.write(self.flush)
             self.journal.mark_durable(self.flush)
-            self.raft.release_acks()
+            self.raft.flush_deferred_acks()
         self.flush = self.journal.take()
 
     def close(self) -> None:

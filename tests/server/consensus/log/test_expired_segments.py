@@ -24,10 +24,10 @@ def expire_and_compact(journal: Journal, below: int) -> None:
 def test_active_segment_is_sealed_once_and_deleted_after_the_next_entry(tmp_path: Path) -> None:
     with closing(Journal(tmp_path)) as journal:
         index = add(journal, b"swordfish")
-        assert journal.seal_segment_of(index) is None
+        assert journal.seal_segment_containing(index) is None
         for _ in range(3):
             add(journal, b"later")
-            assert journal.seal_segment_of(index) == index + 1
+            assert journal.seal_segment_containing(index) == index + 1
         assert journal.segment_count == 2
         expire_and_compact(journal, index + 1)
     assert not any(b"swordfish" in path.read_bytes() for path in tmp_path.iterdir())
@@ -37,12 +37,12 @@ def test_active_segment_is_sealed_once_and_deleted_after_the_next_entry(tmp_path
 
 def test_segment_with_only_superseded_entries_leaves_no_gap(tmp_path: Path) -> None:
     with closing(Journal(tmp_path)) as journal:
-        journal.seal_segment_of(add(journal, b"first"))
-        journal.seal_segment_of(add(journal, b"never committed"))
+        journal.seal_segment_containing(add(journal, b"first"))
+        journal.seal_segment_containing(add(journal, b"never committed"))
         journal.deleteEntriesFrom(1)
         second = add(journal, b"second", term=2)
         journal.delete_segments(journal.compact(keep_segments=2, below=second))
-        journal.seal_segment_of(second)
+        journal.seal_segment_containing(second)
         third = add(journal, b"third", term=2)
         expire_and_compact(journal, third)
     with closing(Journal(tmp_path, commit_floor=third)) as journal:

@@ -14,7 +14,7 @@ from raftfs.server.consensus import messages as m
 from raftfs.server.consensus.core.raft import Raft, SafetyViolation
 from raftfs.server.consensus.core.read_index import ReadIndex
 from raftfs.server.consensus.raft_state import RaftContext
-from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinMark
+from raftfs.server.consensus.recovery.rejoin import Rejoin, RejoinState
 from tests.server.consensus.core.test_random_schedules import ours, quiet, run_raftfs_schedule
 from tests.server.consensus.harness.cluster import ELECTION_WAIT_S
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster, GuardedFactory, Proposal
@@ -40,7 +40,7 @@ class ListensBeforeTermsKnown(Rejoin):
 class AcceptsAnyTermReport(Rejoin):
     """Disables the rule that every other member must report its term."""
 
-    def _has_enough_terms(self) -> bool:
+    def _has_enough_voter_terms(self) -> bool:
         return bool(self._responses)
 
 
@@ -54,7 +54,7 @@ class StopsAtCommitIndex(Rejoin):
 class SkipsRejoin(Rejoin):
     """Disables all rejoin rules."""
 
-    def __init__(self, context: RaftContext, mark: RejoinMark, **options: Any) -> None:
+    def __init__(self, context: RaftContext, mark: RejoinState, **options: Any) -> None:
         mark.set_stage(None)
         super().__init__(context, mark, **options)
 

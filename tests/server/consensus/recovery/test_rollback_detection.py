@@ -14,7 +14,7 @@ import pytest
 from raftfs.server.consensus import Configuration, PositionFile, RejoinFile
 from raftfs.server.consensus.core.raft import Raft
 from raftfs.server.consensus.messages import LogPosition
-from raftfs.server.consensus.recovery.positions import KnownPositions, is_rolled_back
+from raftfs.server.consensus.recovery.positions import KnownLogPositions, is_rolled_back
 from tests.server.consensus.harness.guarded_cluster import GuardedCluster
 from tests.server.consensus.harness.plain_cluster import virtual_engine
 from tests.server.consensus.recovery.test_rejoin import campaign
@@ -25,7 +25,7 @@ class ImagedCluster(GuardedCluster):
     image."""
 
     def __init__(self, names: str, *arguments: Any, **options: Any) -> None:
-        self.known = {name: KnownPositions(name) for name in names}
+        self.known = {name: KnownLogPositions(name) for name in names}
         self._images: dict[str, Any] = {}
         super().__init__(names, *arguments, **options)
 
@@ -48,7 +48,7 @@ class ImagedCluster(GuardedCluster):
         shutil.rmtree(self.directory / name)
         (self.directory / f"{name}.image").rename(self.directory / name)
         self.states[name], positions = self._images.pop(name)
-        self.known[name] = KnownPositions(name, positions)
+        self.known[name] = KnownLogPositions(name, positions)
 
     def write(self, leader: str, value: str) -> None:
         proposal = self.put(leader, value)

@@ -36,7 +36,7 @@ def test_new_cluster_binds_the_first_directory_that_connects() -> None:
     found = roster(records(a="", b="", c=""), index=0)
     assert found.admit("b", "ub", True) is None
     assert found.admit("b", "another", True) is not None
-    assert found.bound_configuration() == records(a="ua", b="ub", c="")
+    assert found.configuration_with_uuids() == records(a="ua", b="ub", c="")
 
 
 def test_new_member_must_be_empty() -> None:
@@ -53,7 +53,7 @@ def test_replaced_member_needs_a_new_data_directory() -> None:
     found.record_commit_index(6)
     assert found.admit("b", "ub", False) is not None, "the old one"
     assert found.admit("b", "new", True) is None
-    assert found.bound_configuration().get("b") == learner("b", "new")
+    assert found.configuration_with_uuids().get("b") == learner("b", "new")
 
 
 def test_removed_member_is_admitted_until_the_removal_is_committed() -> None:
@@ -75,11 +75,11 @@ def test_replaced_member_is_admitted_until_the_replacement_is_committed() -> Non
     found.set_configuration(6, records(a="ua", c="uc").with_member(learner("b")))
     assert found.admit("b", "new", True) is not None
     assert found.admit("b", "ub", False) is None
-    assert found.bound_configuration().get("b") == learner("b"), "and its old directory is not bound again"
+    assert found.configuration_with_uuids().get("b") == learner("b"), "and its old directory is not bound again"
     found.record_commit_index(6)
     assert found.admit("b", "ub", False) is not None
     assert found.admit("b", "new", True) is None
-    assert found.bound_configuration().get("b") == learner("b", "new")
+    assert found.configuration_with_uuids().get("b") == learner("b", "new")
 
 
 def never_connected(name: str) -> bool:
@@ -96,34 +96,34 @@ def roster_with_candidates(*uuids: str, fresh: bool = True) -> Roster:
 
 def test_disconnected_learners_name_passes_to_an_empty_directory() -> None:
     found = roster_with_candidates("new", "newer")
-    assert found.bound_configuration().get("b") == learner("b", "ub"), "the bound one is connected"
-    assert found.bound_configuration(never_connected).get("b") == learner("b", "newer", former="ub")
-    found.set_configuration(6, found.bound_configuration(never_connected))
+    assert found.configuration_with_uuids().get("b") == learner("b", "ub"), "the bound one is connected"
+    assert found.configuration_with_uuids(never_connected).get("b") == learner("b", "newer", former="ub")
+    found.set_configuration(6, found.configuration_with_uuids(never_connected))
     assert found.admit("b", "newer", True) is None
     assert found.admit("b", "of another time", False) is not None
-    assert found.bound_configuration(never_connected) == found.configuration
+    assert found.configuration_with_uuids(never_connected) == found.configuration
 
 
 def test_learner_started_without_its_disk_regains_its_name_with_the_disk() -> None:
     found = roster_with_candidates("empty")
-    found.set_configuration(6, found.bound_configuration(never_connected))
+    found.set_configuration(6, found.configuration_with_uuids(never_connected))
     found.set_configuration(7, found.configuration.with_member(learner("c")))  # later entries keep the former UUID
     assert found.admit("b", "ub", False) is not None
-    assert found.bound_configuration().get("b").uuid == "empty", "the empty one is connected"
-    found.set_configuration(8, found.bound_configuration(never_connected))
+    assert found.configuration_with_uuids().get("b").uuid == "empty", "the empty one is connected"
+    found.set_configuration(8, found.configuration_with_uuids(never_connected))
     assert found.configuration.get("b").uuid == "ub"
     assert found.admit("b", "ub", False) is None
     assert found.admit("b", "of another time", False) is not None
-    assert found.bound_configuration(never_connected) == found.configuration
+    assert found.configuration_with_uuids(never_connected) == found.configuration
 
 
 def test_name_passes_neither_to_a_directory_with_data_nor_from_a_voter() -> None:
-    assert roster_with_candidates("old", fresh=False).bound_configuration(never_connected).get("b") == learner(
+    assert roster_with_candidates("old", fresh=False).configuration_with_uuids(never_connected).get("b") == learner(
         "b", "ub"
     )
     voting = roster(records(a="ua", b="ub"))
     assert voting.admit("b", "new", True) is not None
-    assert voting.bound_configuration(never_connected) == voting.configuration
+    assert voting.configuration_with_uuids(never_connected) == voting.configuration
 
 
 def test_learner_with_needed_replicas_keeps_its_name() -> None:
@@ -132,34 +132,34 @@ def test_learner_with_needed_replicas_keeps_its_name() -> None:
     known = records(a="ua").with_member(learner("b", "ub"))
     found = Roster(me="a", uuid="ua", configuration=known, index=5, has_replicas=counts.__contains__)
     assert "restore the original directory" in (found.admit("b", "empty", True) or "")
-    assert found.bound_configuration(never_connected).get("b") == learner("b", "ub")
+    assert found.configuration_with_uuids(never_connected).get("b") == learner("b", "ub")
     assert found.admit("b", "ub", False) is None
     assert found.admit("b", "empty", True) is not None
     counts.clear()
-    assert found.bound_configuration(never_connected).get("b") == learner("b", "empty", former="ub")
+    assert found.configuration_with_uuids(never_connected).get("b") == learner("b", "empty", former="ub")
 
 
 def test_learner_that_reconnects_keeps_its_name() -> None:
     found = roster_with_candidates("new")
     assert found.admit("b", "ub", False) is None
-    assert found.bound_configuration(never_connected).get("b") == learner("b", "ub")
+    assert found.configuration_with_uuids(never_connected).get("b") == learner("b", "ub")
 
 
 def test_candidate_directory_must_reconnect_after_a_configuration_change() -> None:
     found = roster_with_candidates("new")
     found.set_configuration(6, records(a="ua", b="ub"))  # b becomes a voter
     found.set_configuration(7, records(a="ua").with_member(learner("b", "uc")))  # replaced by another directory
-    assert found.bound_configuration(never_connected).get("b") == learner("b", "uc")
+    assert found.configuration_with_uuids(never_connected).get("b") == learner("b", "uc")
 
 
 def test_learned_configuration_provides_addresses_but_not_membership() -> None:
     found = roster(records(a="ua", b="ub"))
     newer = records(a="ua", b="ub", c="uc")
-    found.learn_configuration(9, newer)
+    found.record_peer_configuration(9, newer)
     assert set(found.other_members) == {"b", "c"}
     assert found.configuration == records(a="ua", b="ub")
     assert found.admit("c", "uc", False) is None
-    found.learn_configuration(7, records(a="ua", x="ux"))  # older than the known configuration
+    found.record_peer_configuration(7, records(a="ua", x="ux"))  # older than the known configuration
     assert set(found.other_members) == {"b", "c"}
     found.set_configuration(10, records(a="ua", b="ub"))  # c was removed again, and this log knows it
     assert set(found.other_members) == {"b"}
@@ -169,15 +169,15 @@ def test_learned_configuration_is_forgotten_if_its_entry_is_replaced() -> None:
     """Another entry was committed at that index, so the member that the configuration added never joined."""
     found = roster(records(a="ua", b="ub"))
     lost = records(a="ua", b="ub", c="uc")
-    found.learn_configuration(9, lost)
+    found.record_peer_configuration(9, lost)
     found.record_commit_index(8)
     assert found.admit("c", "uc", False) is None
     found.record_commit_index(9)
     assert set(found.other_members) == {"b"}
     assert found.admit("c", "uc", False) is not None
-    found.learn_configuration(9, lost)  # from a member that has not caught up yet
+    found.record_peer_configuration(9, lost)  # from a member that has not caught up yet
     assert set(found.other_members) == {"b"}
-    found.learn_configuration(10, lost)
+    found.record_peer_configuration(10, lost)
     assert set(found.other_members) == {"b", "c"}
 
 
@@ -187,9 +187,9 @@ def test_empty_node_votes_only_if_all_members_are_empty() -> None:
     found.admit("b", "ub", True)
     found.admit("c", "uc", False)  # it has data: the cluster already exists and may have known this node
     assert not found.may_vote
-    assert found.awaited_founders == ["c"]
+    assert found.awaited_bootstrap_members == ["c"]
     found.admit("c", "uc", True)
-    found.try_become_founder()
+    found.try_bootstrap_as_founder()
     assert found.may_vote
 
 
@@ -198,11 +198,11 @@ def test_binding_is_recreated_when_its_entry_is_truncated() -> None:
     added = records(a="ua", c="uc").with_member(learner("b"))
     found = roster(added)
     assert found.admit("b", "ub", True) is None
-    found.set_configuration(6, found.bound_configuration())
+    found.set_configuration(6, found.configuration_with_uuids())
     found.set_configuration(5, added)
     found.record_commit_index(5)
     assert found.admit("b", "ub", False) is None
-    assert found.bound_configuration().get("b") == learner("b", "ub")
+    assert found.configuration_with_uuids().get("b") == learner("b", "ub")
 
 
 def test_founder_status_is_persisted() -> None:
@@ -215,11 +215,11 @@ def test_founder_status_is_persisted() -> None:
         is_fresh=lambda: True,
         save_founder=lambda: saved.append(found.may_vote),
     )
-    found.try_become_founder()
+    found.try_bootstrap_as_founder()
     assert saved == []
     found.admit("b", "ub", True)
-    found.try_become_founder()
-    found.try_become_founder()
+    found.try_bootstrap_as_founder()
+    found.try_bootstrap_as_founder()
     assert saved == [False], "once, before it votes"
     again = Roster(me="a", uuid="ua", configuration=bootstrap, is_founder=True)
     assert again.may_vote
@@ -231,7 +231,7 @@ def test_joining_node_does_not_vote_based_on_its_config_file() -> None:
     found = roster(records(a="", b="", c=""), index=0)
     found.admit("b", "ub", True)
     found.admit("c", "uc", False)
-    found.try_become_founder()
+    found.try_bootstrap_as_founder()
     assert not found.may_vote
     found.set_configuration(7, records(c="uc").with_member(learner("a", "ua")).with_member(learner("b", "ub")))
     assert found.may_vote

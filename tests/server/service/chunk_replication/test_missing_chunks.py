@@ -48,13 +48,19 @@ async def test_corrupt_replica_counts_as_missing_until_it_is_replaced(three: Fak
     await three.put("/f", BIG)
     await three.backfill("n1")
     backfill = three.services["n1"].backfill
-    assert (await _missing_chunk_count(three, "n1"), backfill.complete_index) == (0, three.machines["n1"].applied_index)
+    assert (await _missing_chunk_count(three, "n1"), backfill.backfilled_index) == (
+        0,
+        three.machines["n1"].applied_index,
+    )
     last = hash_chunk(BIG[-1:])
     three.chunk_file("n1", last).write_bytes(b"??")
     await three.network.deliver("n2", "n1", "chunk.get", last)  # a peer's request reveals the corruption
-    assert (await _missing_chunk_count(three, "n1"), backfill.complete_index) == (1, 0)
+    assert (await _missing_chunk_count(three, "n1"), backfill.backfilled_index) == (1, 0)
     await backfill.run_round()
-    assert (await _missing_chunk_count(three, "n1"), backfill.complete_index) == (0, three.machines["n1"].applied_index)
+    assert (await _missing_chunk_count(three, "n1"), backfill.backfilled_index) == (
+        0,
+        three.machines["n1"].applied_index,
+    )
     assert three.stores["n1"].get(last) == BIG[-1:]
     assert three.services["n1"].replicas.counters.repaired == 1
 

@@ -111,7 +111,7 @@ async def test_expiry_resumes_once_the_clock_is_steady_after_a_step(alone: FakeC
     alone.clock.advance(limits.CLOCK_PROVED_S)
     await run_clock_rounds(alone)
     assert service.reader.upload(2) is None
-    assert service.reader.removed("/", limit=10).entries == []
+    assert service.reader.deleted_entries("/", limit=10).entries == []
 
 
 async def test_lease_survives_a_forward_clock_step(alone: FakeCluster) -> None:

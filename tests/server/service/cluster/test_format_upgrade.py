@@ -122,7 +122,9 @@ async def test_clusters_created_at_the_same_instant_have_different_identities(tm
         (tmp_path / name).mkdir()
         async with unformed_cluster(tmp_path / name) as trio:
             await trio.leader.format_switcher.run_round(UNDECIDED)
-            found.append({(one.reader.cluster_identity(), one.reader.timeline(0)) for one in trio.services.values()})
+            found.append(
+                {(one.reader.cluster_identity(), one.reader.timeline_id_at(0)) for one in trio.services.values()}
+            )
     (one,), (other,) = found
     assert set(one).isdisjoint(other)
 

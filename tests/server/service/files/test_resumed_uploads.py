@@ -58,7 +58,7 @@ async def test_upload_resumes_across_three_leaders(three: FakeCluster) -> None:
     offset = 0
     for leader, end in (("n2", 5_000_000), ("n3", 5_000_001), ("n1", len(BIG))):
         three.log.set_leader(leader)
-        seen = await three.leader.uploads.progress(NAME, WRITE)
+        seen = await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
         assert seen.offset == offset
         done = await append(three, BIG[offset:end], offset)
         offset = end
@@ -91,7 +91,7 @@ async def test_received_bytes_of_an_interrupted_body_are_retained(three: FakeClu
             await three.leader.uploads.append(
                 NAME, UploadBody(interrupted_body(BIG[offset:], length), None, start=offset), WRITE
             )
-    assert (await three.leader.uploads.progress(NAME, WRITE)).offset == 5_000_010
+    assert (await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)).offset == 5_000_010
     await append(three, BIG[5_000_010:], 5_000_010)
     assert await three.read("n2", "/f") == BIG
     assert three.leader.chunk_sender.memory.used == three.leader.uploads.slots.used == 0
@@ -106,7 +106,7 @@ async def test_body_with_a_digest_is_accepted_entirely_or_not_at_all(three: Fake
         await three.leader.uploads.append(
             NAME, UploadBody(interrupted_body(BIG, 9_000_000), None), WRITE, algorithm="sha1", digest=digest
         )
-    assert (await three.leader.uploads.progress(NAME, WRITE)).offset == 0
+    assert (await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)).offset == 0
     done = await append(three, BIG, 0, algorithm="sha1", digest=digest)
     assert done.file is not None
     assert await three.read("n1", "/f") == BIG
@@ -124,11 +124,11 @@ async def test_body_with_a_wrong_offset_or_size_is_rejected(three: FakeCluster) 
             await append(three, data, offset)
     with pytest.raises(errors.TooLarge):
         await three.leader.uploads.append(NAME, UploadBody(pieces(b"678901"), None, start=5), WRITE)
-    assert (await three.leader.uploads.progress(NAME, WRITE)).offset == 5
+    assert (await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)).offset == 5
     with pytest.raises(errors.UploadNotFound):
-        await three.leader.uploads.progress("another", WRITE)
+        await three.leader.uploads.interrupt_and_get_progress("another", WRITE)
     with pytest.raises(errors.NotLeader):
-        await three.services["n2"].uploads.progress(NAME, WRITE)
+        await three.services["n2"].uploads.interrupt_and_get_progress(NAME, WRITE)
 
 
 async def test_upload_is_committed_once_and_its_result_is_remembered(three: FakeCluster) -> None:
@@ -137,10 +137,10 @@ async def test_upload_is_committed_once_and_its_result_is_remembered(three: Fake
     with pytest.raises(errors.Unavailable):
         await append(three, b"12345", 0)
     with pytest.raises(errors.UnknownOutcome):
-        await three.leader.uploads.progress(NAME, WRITE)
+        await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
     three.log.set_leader("n2")
     for _ in range(2):
-        seen = await three.leader.uploads.progress(NAME, WRITE)
+        seen = await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
         assert seen.file is not None
         assert (seen.offset, seen.size, seen.file.revision) == (5, 5, 1)
     assert (await append(three, b"", 5)).file == seen.file
@@ -159,7 +159,7 @@ async def test_rejected_commit_aborts_a_planned_upload(three: FakeCluster) -> No
     await three.leader.proposer.propose(Remove("/f"))
     for _ in range(2):
         with pytest.raises(errors.PreconditionFailed):
-            await three.leader.uploads.progress(NAME, WRITE)
+            await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
     await until(lambda: three.leader.reader.find_upload(NAME) is None)
 
 
@@ -197,7 +197,7 @@ async def test_terminated_upload_leaves_no_data(three: FakeCluster) -> None:
     await append(three, BIG[:-1], 0)
     await three.leader.uploads.terminate(NAME, WRITE)
     with pytest.raises(errors.UploadNotFound):
-        await three.leader.uploads.progress(NAME, WRITE)
+        await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
     while any(three.digests(name) for name in three.names):
         await three.collect_garbage()
         await asyncio.sleep(0)
@@ -208,7 +208,7 @@ async def test_an_upload_expires_a_day_after_its_last_byte(three: FakeCluster) -
     async def progress_after(hours: float) -> UploadProgress:
         three.clock.advance(hours * 3600)
         await three.services["n1"].retention.expire_uploads()
-        return await three.leader.uploads.progress(NAME, WRITE)
+        return await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
 
     started = await create(three)
     assert (await progress_after(20)).expires_at_ms == started.expires_at_ms
@@ -231,7 +231,7 @@ async def test_newest_request_takes_over_an_upload(three: FakeCluster) -> None:
     old = asyncio.create_task(three.leader.uploads.append(NAME, UploadBody(stalls(), len(BIG)), WRITE))
     await stuck.wait()
     assert three.leader.uploads.peek_progress(NAME).offset < 5_000_000, "this one disturbs nobody"
-    seen = await three.leader.uploads.progress(NAME, WRITE)
+    seen = await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)
     assert seen.offset == 5_000_000
     with pytest.raises(errors.IncompleteBody, match="another request took over"):
         await old
@@ -253,7 +253,7 @@ async def test_put_resumes_on_the_next_leader(three: FakeCluster, digest: bytes 
     with pytest.raises(errors.IncompleteBody):
         await resume_put(three, 0, interrupted_body(BIG, 5_000_000), write=write, sha256=digest)
     three.log.set_leader("n2")
-    held = (await three.leader.uploads.progress(NAME, WRITE)).offset
+    held = (await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)).offset
     assert held == 5_000_000
     with pytest.raises(errors.Conflict):
         await resume_put(three, 0, pieces(BIG), write=write, sha256=digest)
@@ -285,7 +285,7 @@ async def test_put_resumes_after_the_leader_steps_down_mid_body(three: FakeClust
     with pytest.raises(errors.Unavailable) as caught:
         await resume_put(three, 0, body_that_changes_leader())
     assert caught.value.outcome == "not_applied"
-    held = (await three.leader.uploads.progress(NAME, WRITE)).offset
+    held = (await three.leader.uploads.interrupt_and_get_progress(NAME, WRITE)).offset
     assert held == limits.CHUNK_BYTES
     await resume_put(three, held, pieces(BIG[held:]))
     assert await three.read("n2", "/f") == BIG
@@ -317,7 +317,7 @@ async def resume(three: FakeCluster, how: str) -> None:
     elif how == "transaction":
         await leader.transactions.run(Transaction([], [CommitFile("/f", 5_000_000)]), {0: NAME}, WRITE)
     else:
-        await leader.uploads.progress(NAME, WRITE)
+        await leader.uploads.interrupt_and_get_progress(NAME, WRITE)
 
 
 @pytest.mark.parametrize("how", ["progress", "put", "compose", "transaction"])

@@ -33,7 +33,7 @@ async def test_staged_upload_becomes_a_file_only_through_its_transaction(three: 
     assert await stage(three, BIG[100_000:], 100_000) == len(BIG)
     with pytest.raises(errors.Conflict):
         await stage(three, BIG, 5)
-    progress = await three.leader.uploads.progress(NAME, WriteOptions())
+    progress = await three.leader.uploads.interrupt_and_get_progress(NAME, WriteOptions())
     assert (progress.offset, progress.file) == (len(BIG), None), "it becomes no file by itself"
     command = Transaction([], [MakeDirectory("/d"), CommitFile("/d/big", len(BIG))])
     write = WriteOptions(key="k")

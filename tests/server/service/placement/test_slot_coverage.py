@@ -42,15 +42,15 @@ async def test_node_is_not_complete_until_it_has_scanned_under_the_new_table(tmp
         digest = await store_on(cluster, ["n1", "n2", "n3"], "/f", data_in_half(0))
         backfill = cluster.services["n4"].backfill
         await cluster.backfill("n4")
-        assert (backfill.complete_index, backfill.table_number, cluster.missing_chunks("n4")) == (4, 1, 0)
+        assert (backfill.backfilled_index, backfill.placement_table_number, cluster.missing_chunks("n4")) == (4, 1, 0)
         assert cluster.digests("n4") == set()
         await set_placement(cluster, "n4 n2 n3", "n1 n2 n3")
-        assert (backfill.complete_index, cluster.missing_chunks("n4")) == (0, None)
+        assert (backfill.backfilled_index, cluster.missing_chunks("n4")) == (0, None)
         assert [cluster.leader.cluster.owns_slots(name) for name in ("n4", "n5")] == [True, False]
         await backfill.run_round()
-        assert (backfill.complete_index, backfill.table_number, cluster.missing_chunks("n4")) == (0, 2, 1)
+        assert (backfill.backfilled_index, backfill.placement_table_number, cluster.missing_chunks("n4")) == (0, 2, 1)
         await backfill.run_round()
-        assert (backfill.complete_index, backfill.is_complete, cluster.missing_chunks("n4")) == (5, True, 0)
+        assert (backfill.backfilled_index, backfill.is_complete, cluster.missing_chunks("n4")) == (5, True, 0)
         assert cluster.digests("n4") == {digest}
 
 

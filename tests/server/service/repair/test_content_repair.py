@@ -54,9 +54,9 @@ async def append(three: FakeCluster, path: str, data: bytes, **write: str) -> No
 
 
 async def scrub_all(three: FakeCluster) -> list:
-    await three.leader.scrub.report_all(start=True)
+    await three.leader.scrub.collect_member_reports(start=True)
     await until(lambda: not any(service.scrub.report().running for service in three.services.values()))
-    return await three.leader.scrub.report_all()
+    return await three.leader.scrub.collect_member_reports()
 
 
 async def test_read_repairs_the_corruption_it_finds(three: FakeCluster) -> None:

@@ -56,17 +56,17 @@ async def test_chunk_without_an_intact_replica_is_reported_as_lost(three: FakeCl
     lost = min(three.digests("n1"))
     for name in three.names:
         three.chunk_file(name, lost).write_bytes(b"??")
-    for report in await three.leader.scrub.report_all(start=True):
+    for report in await three.leader.scrub.collect_member_reports(start=True):
         assert report.reachable
     await until(lambda: not any(service.scrub.report().running for service in three.services.values()))
     for service in three.services.values():
         await service.backfill.run_round()
-    reports = await three.leader.scrub.report_all()
+    reports = await three.leader.scrub.collect_member_reports()
     assert [(report.id, report.lost_chunks, len(report.damages)) for report in reports] == [
         (name, 1, 1) for name in three.names
     ]
     three.network.down.add("n3")
-    assert [report.reachable for report in await three.leader.scrub.report_all()] == [True, True, False]
+    assert [report.reachable for report in await three.leader.scrub.collect_member_reports()] == [True, True, False]
 
 
 class OutOfDescriptorsStore(ChunkStore):

@@ -77,7 +77,7 @@ def test_writes_and_repacking_can_interleave_with_every_wipe_step(driver: Driver
     for number, _ in enumerate(wipe_state(driver.machine)):
         live[f"/new-{number}"] = random.randbytes(700)
         driver.put(f"/new-{number}", live[f"/new-{number}"])
-        driver.machine.reclaim(40_000, DiskPressure.FULL)
+        driver.machine.reclaim_disk_space(40_000, DiskPressure.FULL)
     assert files_with_secret(driver.path.parent) == set()
     driver.close()
     assert_intact(driver.path, live)

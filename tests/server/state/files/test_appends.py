@@ -130,7 +130,7 @@ def sealed(driver: Driver) -> Driver:
     """A file of 3, 6 and 9 bytes at revisions 1, 2 and 3, whose first 6 bytes are compacted into a chunk."""
     for data in (b"abc", b"def", b"ghi"):
         append(driver, "/f", data)
-    found = driver.reader.find_inline_run(driver.stat("/f").inode, 6)
+    found = driver.reader.find_compactable_inline_bytes(driver.stat("/f").inode, 6)
     assert found is not None
     assert found.data == b"abcdef"
     before = driver.observable_state()
@@ -144,7 +144,7 @@ def test_compaction_replaces_inline_bytes_with_a_chunk(sealed: Driver) -> None:
     assert sealed.read("/f") == [whole, b"ghi"]
     assert sealed.read("/f", 1) == [ChunkRef(whole.digest, 3)]
     assert sealed.reader.chunks_by_seq(0, 10) == [(1, whole)]
-    assert sealed.reader.find_inline_run(sealed.stat("/f").inode, 6) is None
+    assert sealed.reader.find_compactable_inline_bytes(sealed.stat("/f").inode, 6) is None
     append(sealed, "/f", b"j")
     assert sealed.read("/f") == [whole, b"ghij"]
 

@@ -86,18 +86,18 @@ def test_removed_entries_of_a_directory_are_listed(driver: Driver) -> None:
     for name in ("again", "file", "folder", "replaced"):
         driver.do(Remove(f"/d/{name}", recursive=True))
     driver.put("/d/replaced", b"by another")
-    page = driver.reader.removed("/d", limit=9)
+    page = driver.reader.deleted_entries("/d", limit=9)
     assert [(one.stat.path, one.stat.size, one.removed) for one in page.entries] == [
         ("/d/again", 5, True), ("/d/file", 5, True), ("/d/folder", 0, True)
     ]  # fmt: skip
     assert page.after is None
-    first = driver.reader.removed("/d", limit=2)
+    first = driver.reader.deleted_entries("/d", limit=2)
     assert first.after is not None
-    assert first.entries + driver.reader.removed("/d", limit=2, after=first.after).entries == page.entries
+    assert first.entries + driver.reader.deleted_entries("/d", limit=2, after=first.after).entries == page.entries
     for one in page.entries:
         driver.do(Undelete(one.stat.path, one.at))
     assert driver.read("/d/file") == b"newer"
-    assert driver.reader.removed("/d", limit=9).entries == []
+    assert driver.reader.deleted_entries("/d", limit=9).entries == []
 
 
 def test_removals_are_listed_recursively(driver: Driver) -> None:

@@ -196,7 +196,7 @@ def test_appends_compacted_between_two_pages_are_exported_once(driver: Driver) -
         page = Export("/", revision, revision, None, SMALL_PAGE_BYTES).read(db, root, cursor, 100)
         if not found:
             found, cursor = list(page.entries), page.next
-            tail = driver.reader.find_inline_run(driver.stat("/log").inode, size)
+            tail = driver.reader.find_compactable_inline_bytes(driver.stat("/log").inode, size)
             assert tail is not None
             driver.do(CompactAppends(tail.content, tail.offset, ChunkRef(blake3(tail.data).digest(), len(tail.data))))
             continue

@@ -298,7 +298,7 @@ class Comparison(RuleBasedStateMachine):
     def compact_appends(self, number: int, percents: int) -> None:
         """Convert inline bytes to a chunk, as a leader does when they accumulate."""
         stat = self.driver.stat(self.pick(self.files, number))
-        found = self.driver.reader.find_inline_run(stat.inode, stat.size * percents // 100)
+        found = self.driver.reader.find_compactable_inline_bytes(stat.inode, stat.size * percents // 100)
         if found is not None:
             ref = ChunkRef(blake3(found.data).digest(), len(found.data))
             self.compacted[ref] = found.data

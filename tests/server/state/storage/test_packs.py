@@ -96,7 +96,7 @@ def test_node_with_packs_has_the_same_state_as_a_node_without(tmp_path: Path, se
         assert rows.apply(index, 1, entry) == packed.apply(index, 1, entry)
         assert rows.state_hash == packed.state_hash
         for _ in range(rng.randint(0, 3)):
-            packed.reclaim(rng.choice((0, 2**16, 2**30)), rng.choice([*DiskPressure]))
+            packed.reclaim_disk_space(rng.choice((0, 2**16, 2**30)), rng.choice([*DiskPressure]))
         if rng.random() < 0.05:
             packed.checkpoint()
         if rng.random() < 0.05:

@@ -196,7 +196,7 @@ def test_random_changes_match_a_byte_string_model(files, seed):
             driver.do(Append(source, len(more), *((more, None) if is_inline else (None, files.upload(more)))))
             now[source] += more
         elif roll < 0.8:
-            if (run := reader.find_inline_run(driver.stat(source).inode, len(now[source]))) is not None:
+            if (run := reader.find_compactable_inline_bytes(driver.stat(source).inode, len(now[source]))) is not None:
                 assert driver.do(CompactAppends(run.content, run.offset, files.store_chunk(run.data))).code is Code.OK
         elif roll < 0.9:
             if left := sorted(content for content in patched if reader.patched_content(content)):

@@ -66,7 +66,7 @@ def leave_free(driver: Driver, size: int) -> None:
 
 
 def reclaim(driver: Driver) -> None:
-    while driver.machine.reclaim(free_bytes(driver.path.parent), DiskPressure.FULL) is not ReclaimResult.ALL:
+    while driver.machine.reclaim_disk_space(free_bytes(driver.path.parent), DiskPressure.FULL) is not ReclaimResult.ALL:
         pass
 
 
@@ -114,7 +114,7 @@ def test_dead_packs_are_deleted_before_anything_is_copied(tmp_path: Path) -> Non
         remove_files(driver, [*range(3), *range(10, 17), *range(20, 30)])
         prune(driver)
         deleted = list[str]()
-        while driver.machine.reclaim(2**30, DiskPressure.FULL) is ReclaimResult.PART:
+        while driver.machine.reclaim_disk_space(2**30, DiskPressure.FULL) is ReclaimResult.PART:
             driver.machine.empty_wal()
             if (gone := sorted(before.keys() - pack_sizes(driver).keys() - set(deleted))) == ["3.pack"]:
                 assert pack_sizes(driver) == {name: size for name, size in before.items() if name != "3.pack"}
@@ -132,7 +132,7 @@ def test_power_failure_after_any_step_loses_nothing(tmp_path: Path) -> None:
         prune(driver)
         driver.machine.checkpoint()
         steps = 0
-        while driver.machine.reclaim(256 * KIB, DiskPressure.FULL) is ReclaimResult.PART:
+        while driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL) is ReclaimResult.PART:
             steps += 1
             for lost in (["*-shm"], ["*-shm", "*-wal"]):
                 dead = shutil.copytree(live, tmp_path / f"{steps}.{len(lost)}", ignore=shutil.ignore_patterns(*lost))
@@ -149,7 +149,7 @@ def test_pack_is_not_truncated_while_a_reader_may_need_it(tmp_path: Path) -> Non
         driver.machine.empty_wal()
         with driver.reader.transaction():
             driver.reader.applied_position()
-            while (result := driver.machine.reclaim(256 * KIB, DiskPressure.FULL)) is ReclaimResult.PART:
+            while (result := driver.machine.reclaim_disk_space(256 * KIB, DiskPressure.FULL)) is ReclaimResult.PART:
                 pass
             assert result is ReclaimResult.BLOCKED
             assert sum(pack_sizes(driver).values()) < 50 * 5_000, "nothing more is copied meanwhile"
@@ -189,7 +189,7 @@ def test_pruning_appended_bytes_needs_less_free_space_than_their_size(disk: Path
             driver.do(Append(f"/{number}", 30_000, data=file_data(number, 30_000)))
         remove_files(driver, [*range(100)])
         leave_free(driver, MIB)
-        driver.machine.reclaim(free_bytes(disk), DiskPressure.FULL)
+        driver.machine.reclaim_disk_space(free_bytes(disk), DiskPressure.FULL)
         prune(driver)
         reclaim(driver)
         assert free_bytes(disk) > 3.5 * MIB
