@@ -61,13 +61,13 @@ class SiteNetwork:
     def netns_exec_prefix(self, name):
         return self._network.netns_exec_prefix(self._names[name])
 
-    def drop(self, drops):
+    def add_drop_rules(self, drops):
         self._network.add_drop_rules([(self._names[one], self._names[other]) for one, other in drops])
 
-    def restore(self, drops):
+    def remove_drop_rules(self, drops):
         self._network.remove_drop_rules([(self._names[one], self._names[other]) for one, other in drops])
 
-    def lose(self, name, percent):
+    def add_packet_loss(self, name, percent):
         self._network.add_packet_loss(self._names[name], percent)
 
     def break_connections(self, name):

@@ -83,7 +83,6 @@ def test_lowest_bandwidth_limit_applies(network, fetch, host):
     assert fetch(1_100_000) >= 1
     network.limit_rate(host, 8_000, on=False)
     network.limit_rate(host, 100_000, on=False)
-    queues = subprocess.run(
-        [*network.netns_exec_prefix(host), "tc", "qdisc"], capture_output=True, text=True, check=True
-    ).stdout
+    command = [*network.netns_exec_prefix(host), "tc", "qdisc"]
+    queues = subprocess.run(command, capture_output=True, text=True, check=True).stdout
     assert "tbf" not in queues
