@@ -8,7 +8,7 @@ had, or data that only one cluster has is overwritten.
 
 from raftfs.follow.bandwidth_limit import Rate
 from raftfs.follow.lag import measure_lag
-from raftfs.follow.roles import detach, fail_back, follow, forget_target, promote, switch_over
+from raftfs.follow.replication_and_failover import detach, fail_back, follow, forget_target, promote, switch_over
 from raftfs.follow.target import read_status
 from raftfs.models.replication import FailedPath, FollowStatus, Lag, Marker
 

@@ -22,7 +22,7 @@ from raftfs.client.options import Options
 from raftfs.errors import BadAnswer, ConfigError
 from raftfs.models import LeaderStatus, MemberAddress
 from raftfs.net.addresses import in_the_clear
-from raftfs.outgoing.backoff import Backoff
+from raftfs.outgoing.node_backoff import Backoff
 from raftfs.outgoing.sessions import NodeResponse
 
 LeaderQuery = Callable[[str], Awaitable[LeaderStatus | None]]

@@ -22,7 +22,7 @@ from raftfs.net.addresses import in_the_clear
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.net.resolver import RESOLVER
-from raftfs.outgoing.backoff import Backoff
+from raftfs.outgoing.node_backoff import Backoff
 from raftfs.outgoing.sessions import ATTEMPT_ERRORS
 from raftfs.server.frontend.upstream import Upstream
 
