@@ -53,7 +53,7 @@ class ChunkRequestHandlers:
         digest = bytes(payload[:DIGEST_BYTES])
 
         def read() -> bytes:
-            part = self._store.get(digest)[start:stop]
+            part = self._store.read_range(digest, start, stop) or self._store.get_for_ranges(digest)[start:stop]
             return hash_chunk(part) + part
 
         try:

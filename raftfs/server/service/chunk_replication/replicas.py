@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 
 from raftfs import limits
 from raftfs.errors import ChunkUnavailable, RaftfsError, StorageFull
@@ -51,10 +52,21 @@ class Replicas(CorruptChunkTracker):
     async def get(self, ref: ChunkRef) -> bytes:
         """Return the verified bytes of a chunk, from a peer if the local replica is missing, corrupt or unreadable.
         Raise ChunkUnavailable if no member provides it."""
+        return await self._read_or_fetch(ref, partial(self.store.get, ref.digest))
+
+    async def get_range_or_chunk(self, ref: ChunkRef, start: int, stop: int) -> bytes:
+        """Like ``get``, but return only the bytes [start, stop) if the local replica can verify them on their own."""
+        if stop - start > min(limits.READ_BLOCKS_BYTES_MAX, ref.length - 1):
+            return await self.get(ref)
+        return await self._read_or_fetch(
+            ref, lambda: self.store.read_range(ref.digest, start, stop) or self.store.get_for_ranges(ref.digest)
+        )
+
+    async def _read_or_fetch(self, ref: ChunkRef, read_local: Callable[[], bytes]) -> bytes:
         if (recent := self._chunk_cache.get(ref.digest)) is not None:
             return recent
         try:
-            return await self._workers.run(self.store.get, ref.digest)
+            return await self._workers.run(read_local)
         except ChunkMissing:
             if self._is_assigned_here(ref.digest):
                 _log.info("chunk %s is missing on this node; fetching it from another member", ref.digest.hex())

@@ -114,7 +114,7 @@ class DownloadMemoryLimits:
         self.read_ahead = WeightedSemaphore(limits.READ_AHEAD_BYTES_MAX)
         self.patches = WeightedSemaphore(limits.READ_PATCH_BYTES_MAX)  # for patches, which a download loads first
         self.wait_timeout_s = limits.READ_WAIT_S_MAX  # how long a download waits for memory
-        # LRU cache of partially read chunks, by digest, so that small range reads do not each verify a whole chunk
+        # LRU cache of chunks that were read whole for a range, by digest; essential without block checksums
         self.chunk_cache: dict[bytes, bytes] = {}
 
 
@@ -273,8 +273,8 @@ class OpenFile:
             and (partial_data := await self._replicas.try_fetch_range(chunk, part.start, part.stop)) is not None
         ):
             return partial_data
-        data = data or await self._replicas.get(chunk)
-        if part.stop < part.piece.length:
+        data = data or await self._replicas.get_range_or_chunk(chunk, part.start, part.stop)
+        if part.stop < part.piece.length <= len(data):
             lru_put(self._memory.chunk_cache, chunk.digest, data, limits.READ_RECENT_CHUNKS_MAX)
         return data
 

@@ -1,0 +1,70 @@
+"""A CRC32C for each 64 KiB block of a chunk, so that a range can be verified without reading the whole chunk.
+
+The checksums are computed from data that has just matched the chunk's digest, and stored in an extended attribute of
+the chunk's file. A match proves a block intact. Anything else proves nothing, and the caller falls back to the digest.
+The attribute is therefore only a cache: it is never synced, and failing to store it is harmless.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import struct
+import sys
+from contextlib import suppress
+from typing import Final
+
+import google_crc32c
+
+from raftfs.net.file_parts import Descriptor
+
+BLOCK_BYTES: Final = 64 * 1024
+ATTRIBUTE: Final = "user.raftfs.crc32c"
+
+_CHECKSUM: Final = struct.Struct("<I")
+
+
+def read_verified(path: str, digest: bytes, start: int, stop: int) -> bytes | None:
+    """Return the non-empty range [start, stop) of a chunk's file, or None unless its blocks match their checksums."""
+    first, end = start // BLOCK_BYTES, -(-stop // BLOCK_BYTES)
+    offset = first * BLOCK_BYTES
+    try:
+        file = Descriptor(os.open(path, os.O_RDONLY))
+        stored = _get_attribute(file.fd)[first * _CHECKSUM.size : end * _CHECKSUM.size]
+        data = os.pread(file.fd, (end - first) * BLOCK_BYTES, offset)
+    except OSError:
+        return None
+    if offset + len(data) < stop or _compute(digest, offset, data) != stored:
+        return None
+    return data[start - offset : stop - offset]
+
+
+def store(path: str, digest: bytes, data: bytes) -> None:
+    """Try to store the checksums of a whole chunk. The caller must have verified ``data`` against ``digest``."""
+    if sys.platform == "linux" and len(data) > BLOCK_BYTES and _supports_attributes(path):
+        with suppress(OSError):
+            os.setxattr(path, ATTRIBUTE, _compute(digest, 0, data))
+
+
+def _compute(digest: bytes, offset: int, data: bytes) -> bytes:
+    """Return the checksums of the blocks in ``data``, which starts at ``offset`` in its chunk. Each one also covers the
+    digest and the block's offset, so that another chunk's file does not pass with its own checksums."""
+    checksums = []
+    for start in range(0, len(data), BLOCK_BYTES):
+        seed = google_crc32c.value(digest + (offset + start).to_bytes(4, "little"))
+        checksums.append(_CHECKSUM.pack(google_crc32c.extend(seed, data[start : start + BLOCK_BYTES])))
+    return b"".join(checksums)
+
+
+def _get_attribute(file: str | int) -> bytes:
+    if sys.platform == "linux":
+        return os.getxattr(file, ATTRIBUTE)
+    raise OSError(errno.ENOTSUP, "Python supports extended attributes only on Linux")
+
+
+def _supports_attributes(path: str) -> bool:
+    try:
+        _get_attribute(path)
+    except OSError as error:
+        return error.errno != errno.ENOTSUP
+    return True
