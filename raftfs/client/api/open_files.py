@@ -108,7 +108,7 @@ class AsyncReader(_OpenFile):
             self._unread = self._unread[step:]
         elif step:
             await self._close_download()
-            self._readahead = limits.CLIENT_BLOCK_BYTES
+            self._readahead = limits.CLIENT_SEEK_BYTES
         self._position = base + offset
         return self._position
 

@@ -251,7 +251,7 @@ class Client(Configured):
         thread = self._get_runtime().thread
         if kind == "r":
             raw = RawReader(thread, self._run_on_loop(lambda c: c.open_reader(path)), str(path))
-            file: io.BufferedReader = io.BufferedReader(raw, limits.CLIENT_BLOCK_BYTES)
+            file: io.BufferedReader = io.BufferedReader(raw, limits.CLIENT_SEEK_BYTES)
             if "b" in mode:
                 return file
             return io.TextIOWrapper(file, encoding=encoding, errors=errors, newline=newline)

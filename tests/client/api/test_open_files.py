@@ -88,6 +88,19 @@ async def test_reads_across_readahead_windows_are_contiguous(scripted: ScriptedS
         await file.read()
 
 
+async def test_short_read_after_a_seek_downloads_only_256_kib(scripted: ScriptedServer) -> None:
+    data = os.urandom(3_000_000)
+    scripted.play(content(data))
+
+    def read() -> bytes:
+        with Client(scripted.url) as fs, fs.open("/f", "rb") as file:
+            file.seek(1_000_000)
+            return file.read(10)
+
+    assert await asyncio.to_thread(read) == data[1_000_000:1_000_010]
+    assert scripted.seen[-1].headers["Range"] == f"bytes=1000000-{1_000_000 + 256 * 1024 - 1}"
+
+
 def test_open_files_work_with_zipfile_csv_and_shutil(blocking: Client, folder: str) -> None:
     blocking.mkdir(folder)
     with blocking.open(f"{folder}/z.zip", "wb") as out, zipfile.ZipFile(out, "w") as archive:
