@@ -33,6 +33,7 @@ would run every few dozen requests and scan the requests in flight."""
 
 _M_TRIM_THRESHOLD: Final = -1
 _M_MMAP_THRESHOLD: Final = -3
+_M_ARENA_MAX: Final = -8
 
 
 class ManagedServer(Protocol):
@@ -87,8 +88,9 @@ def _tune_malloc() -> None:
     """Make glibc retain some freed memory for reuse. By default it returns each large buffer to the kernel, which takes
     longer to zero new pages than the server takes to fill them."""
     if sys.platform == "linux" and (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
-        set_option(_M_MMAP_THRESHOLD, 1024 * 1024)
+        set_option(_M_MMAP_THRESHOLD, limits.CHUNK_BYTES + 1024 * 1024)  # a chunk and any header stay below it
         set_option(_M_TRIM_THRESHOLD, 16 * 1024 * 1024)
+        set_option(_M_ARENA_MAX, 2)  # by default, each thread retains freed chunks in its own arena
 
 
 async def collect_garbage_periodically(period_s: float = _GC_PERIOD_S) -> None:
