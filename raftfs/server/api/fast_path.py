@@ -18,10 +18,9 @@ from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.interned_headers import InternedHeaders
-from raftfs.http.request import QueryParameters
 from raftfs.http.response import Response
 from raftfs.server.api.files.reading import file_response
-from raftfs.server.api.files.writing import WriteRoutes, entry_response, put_file_command, revision_headers
+from raftfs.server.api.files.writing import put_file_command, put_response, revision_headers
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response
 from raftfs.server.service.authorization import Caller
@@ -64,9 +63,6 @@ class NodeFastPath:
 
     def __init__(self, app: SlowPathApp, service: Service) -> None:
         self._app, self._service = app, service
-        self._default_parents = QueryParameters("", WriteRoutes(service).handlers()["files", "PUT"].query_schemas).get(
-            "parents"
-        )
         self._allows_anonymous = lru_cache(256)(app.allows_anonymous)
         self._queued_gets: list[tuple[FastPathCall, Caller | None]] = []  # waiting for the next read barrier
         self._is_serving_gets = False
@@ -86,32 +82,36 @@ class NodeFastPath:
         resume: Continuation = partial(self._app.resume_on_slow_path, request, caller)
         try:
             if auth is None or caller is None:
-                proposal = self._propose_put(request) if request.write else None
+                pending = self._propose_put(call) if request.write else None
             else:
                 auth.admit_known_caller(request, caller)
                 with self._service.access.acting_as(caller):
-                    proposal = self._propose_put(request) if request.write else None
+                    pending = self._propose_put(call) if request.write else None
         except RaftfsError as error:
             if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
                 resume = partial(return_or_raise, error)
             asyncio.get_running_loop().call_soon(call.fall_back)  # nothing was proposed
             return resume
-        if proposal is not None:
-            proposal.add_done_callback(partial(self._on_put_done, call))
-            return partial(self._app.resume_on_slow_path, request, caller, partial(_await_put_response, proposal))
+        if pending is not None:
+            return partial(self._app.resume_on_slow_path, request, caller, pending)
         self._queued_gets.append((call, caller))
         if not self._is_serving_gets:
             self._is_serving_gets = True
             self._service.context.background.spawn(self._serve_queued_gets(), "gets in the lane")
         return resume
 
-    def _propose_put(self, request: Request) -> asyncio.Future[Result]:
+    def _propose_put(self, call: FastPathCall) -> PreparedWrite:
+        """Propose the write, and return a function with which the slow path can wait for its response."""
+        request = call.request
         data = request.body.bytes_or_stream()
         assert isinstance(data, bytes), "the lane takes complete bodies"
         assert isinstance(request.headers, InternedHeaders), "the lane takes no others"
-        command, key = _parse_put_headers(request.headers, self._default_parents)
+        command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
         command = replace(command, path=request.path, size=len(data), data=data)
-        return self._service.proposer.submit_nowait(command, WriteOptions(key or request.spare_key, request.timeout_s))
+        write = WriteOptions(key or request.spare_key, request.timeout_s)
+        proposal = self._service.proposer.submit_nowait(command, write)
+        proposal.add_done_callback(partial(self._on_put_done, call))
+        return partial(put_response, command, proposal)
 
     def _on_put_done(self, call: FastPathCall, proposal: asyncio.Future[Result]) -> None:
         try:
@@ -163,7 +163,3 @@ class NodeFastPath:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""
         with nullcontext() if caller is None else self._service.access.acting_as(caller, counted=False):
             return self._service.read_gate.build_read_info(self._service.reader, _READ_OPTIONS, None)
-
-
-async def _await_put_response(proposal: asyncio.Future[Result]) -> Response:
-    return entry_response(raise_if_rejected(await proposal))

@@ -32,16 +32,19 @@ if TYPE_CHECKING:
     from raftfs.http.connections.multiplexed_connection import FramedResponse
     from raftfs.outgoing.multiplexing import MultiplexedConnection
 
-_FORWARDED_HEADERS = ("Authorization", "Content-Type", header_names.IDEMPOTENCY_KEY)
+_FORWARDED_PREFIXES: Final = tuple(
+    map(str.lower, ("Authorization", "Content-Type", "If-", header_names.IDEMPOTENCY_KEY, header_names.META_PREFIX))
+)
 _HEADER_CACHE_SIZE: Final = 1024
 
 
 @lru_cache(_HEADER_CACHE_SIZE)
 def _encode_node_headers(sent: InternedHeaders, address: str, timeout_s: float, requires_auth: bool) -> msgspec.Raw:
     """Return the headers to send to a node for a request that came directly from the client at ``address``. No client
-    header outside ``_FORWARDED_HEADERS`` affects a node's response to a fast-path request."""
+    header outside ``_FORWARDED_PREFIXES`` affects a node's response to a fast-path request."""
     hop = next_hop_headers(ClientInfo(address), 0, timeout_s=timeout_s, requires_auth=requires_auth)
-    return encode_headers([*hop.items(), *((name, sent[name]) for name in _FORWARDED_HEADERS if name in sent)])
+    forwarded = [(str(name), value) for name, value in sent.items() if name.lower().startswith(_FORWARDED_PREFIXES)]
+    return encode_headers([*hop.items(), *forwarded])
 
 
 class FrontendFastPath:
@@ -61,6 +64,8 @@ class FrontendFastPath:
     def take(self, call: FastPathCall) -> Continuation | None:
         request, forwarder = call.request, self.forwarder
         if request.client.certificate is not None or not self._is_eligible(request.headers):
+            return None
+        if request.query_contains("forward=never"):  # the slow path redirects it
             return None
         directory = forwarder.directory
         node = directory.known_leader() if request.write else directory.pick_read_node(set(), prefer_leader=True)

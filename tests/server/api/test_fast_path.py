@@ -14,6 +14,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from raftfs import AsyncClient
+from raftfs.client.gateway_client import GatewayClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpServer
 from raftfs.http.fast_path import FAST_PATH_VARIABLE, Continuation, FastPath, FastPathCall
@@ -133,7 +135,43 @@ async def test_pipelined_fast_path_requests_get_responses_in_order(tmp_path: Pat
         assert re.findall(rb"\r\n\r\n(\d+)(?=HTTP|\Z)", received) == [b"%d" % n for n in range(20)]
 
 
+PUT_VARIANTS: list[tuple[str, dict[str, str], int]] = [
+    ("d/e/f", {}, 404),
+    ("d/e/f?parents=true", {"Raftfs_Meta_colour": "r%C3%B6t", "raftfs_meta_B": "2"}, 201),
+    ("d/e/f/g?parents=true", {}, 409),
+    ("d/e/f", {"If_None_Match": "*"}, 412),
+    ("d/e/f", {"If_Match": '"r999"'}, 412),
+    ("d/e/f", {"If_Match": "*"}, 400),
+    ("d/e/f", {"Raftfs_Meta_a": "%zz"}, 400),
+    ("d/e/g", {"If_None_Match": "*"}, 201),
+]
+"""A sequence of PUTs that the fast path accepts: the target, the headers and the expected status."""
+
+
+async def test_puts_with_parameters_metadata_and_conditions_get_identical_responses(tmp_path: Path) -> None:
+    puts = [*PUT_VARIANTS, ("h/i?forward=never", {}, 404), ("h/i?parents=true&forward=never", {}, 201)]
+    async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
+        for target, headers, status in puts:
+            sent = request("PUT", f"/v1/files/{target}", b"x", **headers)
+            fast, slow = [await exchange(url, sent) for url in (first.fast_url, second.slow_url)]
+            assert fast.startswith(b"HTTP/1.1 %d " % status), fast
+            assert _TIME_DEPENDENT_PARTS.sub(b"", fast) == _TIME_DEPENDENT_PARTS.sub(b"", slow)
+        assert first.counter.accepted == len(puts)
+
+
+@pytest.mark.parametrize("client", [AsyncClient, GatewayClient])
+async def test_small_writes_of_the_library_take_the_fast_path(tmp_path: Path, client: type[AsyncClient]) -> None:
+    (local := tmp_path / "script").write_bytes(b"x")
+    local.chmod(0o755)
+    async with server_pair(tmp_path / "cluster") as both, client(both.fast_url, direct=False) as fs:
+        entry = await fs.write("/a/b", b"x", parents=True, if_absent=True, metadata={"s3:sums": "1 ö"})
+        await fs.write("/a/b", b"y", if_match=entry.revision)
+        await fs.put(local, "/a/c")
+        assert (both.counter.accepted, entry.metadata) == (3, {"s3:sums": "1 ö"})
+
+
 _NAMES = st.sampled_from(["a", "b", "a/b", ".", "..", "a/../b", "a//b", "a/", "", "%61", "A~=+,@-", "x" * 256, "a?b=c"])
+_QUERIES = st.sampled_from(["", "", "?", "?parents=true", "?parents=false", "?forward=never", "?parents=true&ack=all"])
 _HEADERS = st.sampled_from(
     [
         "Accept: */*",
@@ -159,9 +197,17 @@ _HEADERS = st.sampled_from(
         "If-Match: \"r1\"",
         "Origin: http://elsewhere.example",
         "Cookie: a=b",
+        "Raftfs-Meta-a: 1",
+        "Raftfs-Meta-%61: 2",
+        "Raftfs-Meta-: 3",
     ]
 )  # fmt: skip
-_REQUESTS = st.tuples(st.sampled_from(["GET", "PUT"]), _NAMES, st.lists(_HEADERS, max_size=3), st.binary(max_size=9))
+_REQUESTS = st.tuples(
+    st.sampled_from(["GET", "PUT"]),
+    st.tuples(_NAMES, _QUERIES).map("".join),
+    st.lists(_HEADERS, max_size=3),
+    st.binary(max_size=9),
+)
 
 
 @settings(max_examples=25)

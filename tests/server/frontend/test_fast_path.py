@@ -9,12 +9,13 @@ from contextlib import asynccontextmanager
 
 import aiohttp
 
+from raftfs import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
 from raftfs.http import HttpMetrics, HttpServer, Request, Response
 from raftfs.server.frontend import Forwarder, NodeDirectory
 from raftfs.server.frontend.app import FrontendApp
 from raftfs.server.frontend.upstream import Upstream
-from tests.server.api.test_fast_path import CountingFastPath, requires_fast_path
+from tests.server.api.test_fast_path import PUT_VARIANTS, CountingFastPath, requires_fast_path
 
 pytestmark = requires_fast_path
 
@@ -137,3 +138,20 @@ async def test_get_responses_through_a_frontend_are_identical_on_both_paths(
                     found.append((response.status, stable, await response.read()))
             assert found[0] == found[1]
             assert counter.accepted == before + 1
+
+
+async def test_puts_keep_their_parameters_metadata_and_conditions(
+    cluster: InProcessCluster, http: aiohttp.ClientSession
+) -> None:
+    async with counting_frontend(cluster.urls) as (url, counter):
+        await warm_up_fast_path(http, url, counter)
+        before = counter.accepted
+        for target, headers, status in PUT_VARIANTS:
+            sent = {name.replace("_", "-"): value for name, value in headers.items()}
+            async with http.put(f"{url}/v1/files/{target}", data=b"x", headers=sent) as response:
+                assert response.status == status, await response.text()
+        async with http.put(f"{url}/v1/files/a?forward=never", data=b"x", allow_redirects=False) as response:
+            assert response.status == 307
+        assert counter.accepted == before + len(PUT_VARIANTS)
+        async with AsyncClient(url) as fs:
+            assert (await fs.stat("/d/e/f")).metadata == {"colour": "röt", "b": "2"}

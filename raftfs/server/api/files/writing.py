@@ -5,7 +5,7 @@ A handler that receives file data validates what it can without the body, then r
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Awaitable, Iterator
 from contextlib import contextmanager
 from typing import Final
 
@@ -46,6 +46,7 @@ from raftfs.server.api.protocol.parameters import (
 )
 from raftfs.server.service import WriteOptions
 from raftfs.server.service.files.body import UploadBody
+from raftfs.server.service.proposals import raise_if_rejected
 from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
 
 ENTRY_CREATED: Final = ResponseSpec("The entry was created.", models.Entry, WRITE_HEADERS)
@@ -99,17 +100,10 @@ class WriteRoutes(RouteGroup):
             command = replace(template, path=normalize(request.path))
             size_max = limits.FILE_BYTES_MAX if size is None else size
             body = UploadBody(request.body.bytes_or_stream(), request.body.size, start=offset, size_max=size_max)
-            try:
-                result = await self.service.uploads.put(
-                    command, body, write_options(request), sha256=sha256, name=upload, more=more, size=size
-                )
-            except errors.AlreadyExists as error:
-                if not command.if_absent:
-                    raise
-                return problem_response(error, write=True, status=412)
-            if result.upload is not None:
-                return Response(status=204, headers={"Upload-Offset": str(result.upload.offset)})
-            return entry_response(result)
+            put = self.service.uploads.put(
+                command, body, write_options(request), sha256=sha256, name=upload, more=more, size=size
+            )
+            return await put_response(command, put)
 
         return run
 
@@ -226,6 +220,19 @@ def put_file_command(headers: Headers, parents: bool) -> CommitFile:
         "", 0, content_type=check_content_type(headers.get("Content-Type")), metadata=parse_metadata(headers),
         if_match=if_match, if_absent=parse_if_absent(headers), parents=parents,
     )  # fmt: skip
+
+
+async def put_response(command: CommitFile, put: Awaitable[Result]) -> Response:
+    """Wait for a PUT and return its response. Raises its rejection, except for a failed If-None-Match."""
+    try:
+        result = raise_if_rejected(await put)
+    except errors.AlreadyExists as error:
+        if not command.if_absent:
+            raise
+        return problem_response(error, write=True, status=412)
+    if result.upload is not None:
+        return Response(status=204, headers={"Upload-Offset": str(result.upload.offset)})
+    return entry_response(result)
 
 
 def metadata_command(path: str, patch: models.MetadataPatch, if_match: int | None) -> SetMetadata:
