@@ -16,7 +16,8 @@ from raftfs.client.http.download import Download, open_download_with_entry
 from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.request import Request
-from raftfs.client.http.responses import read_response
+from raftfs.client.http.responses import parse_entry, read_response
+from raftfs.http import header_names
 from raftfs.models import Entry, EntryList, UploadList, VersionList
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
@@ -31,7 +32,7 @@ class _AnonymousTransport(MultiplexedTransport):
     async def send(self, request: Request, consume: Callable[[NodeResponse], Awaitable[T]]) -> T:
         return await super().send(replace(request, query={**request.query, "public": "true"}), consume)
 
-    def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
+    def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
         return None  # the request would lack the "public" parameter
 
 
@@ -58,10 +59,30 @@ class GatewayClient(AsyncClient):
         query = encoding.query_for_read("linearizable", None, revision)
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
-    def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
-        """Send a GET for ``target`` (see ``encoding.file_url_path``) to the leader, or return None if that would
-        require waiting. ``on_response`` receives the response, unless ``open_version`` takes over the read first."""
-        return self._transport.start_read(target, on_response)
+    def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
+        """Send a GET or HEAD for ``target`` (see ``encoding.file_url_path``) to the leader, or return None if that would
+        require waiting. ``on_response`` receives the response, unless ``open_version`` (GET) or ``finish_stat`` (HEAD)
+        takes over the read first."""
+        return self._transport.start_read(method, target, on_response)
+
+    async def finish_stat(self, path: str, pending: PendingRead) -> Entry:
+        """Like ``stat``, for a normalized path whose HEAD was sent by ``start_read``."""
+
+        async def consume(response: NodeResponse) -> Entry:
+            return parse_entry(path, response.headers, str(response.url))
+
+        return await self._transport.send(Request("HEAD", encoding.file_url_path(path), pending_read=pending), consume)
+
+    async def remove_file(self, path: StorePath, *, if_match: int | None = None) -> bool:
+        """Like ``remove``. Return False if the parent directory is known to have other entries."""
+
+        async def consume(response: NodeResponse) -> bool:
+            await read_response(response)
+            return response.headers.get(header_names.PARENT_EMPTY) != "false"
+
+        headers = encoding.condition_headers(if_match)
+        request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)
+        return await self._transport.send(request, consume)
 
     async def list_keys_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, recursive: bool = False, prefix: str = "",

@@ -1,4 +1,4 @@
-"""The fast path through a server, for the GET and PUT of a small file.
+"""The fast path through a server, for GET and PUT of a small file, and for HEAD and DELETE of any file.
 
 On the slow path (``dispatcher``), each request gets its own task and passes every check. The fast path starts a request
 as soon as it is received, and responds from a callback. It has no policy of its own: it calls the same functions, and

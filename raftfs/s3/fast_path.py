@@ -1,7 +1,7 @@
-"""The S3 gateway's fast path: forwards the GET of a small object to the leader in one frame, and adds S3 headers.
+"""The S3 gateway's fast path: forwards a HEAD, or the GET of a small object, in one frame, and adds S3 headers.
 
 See ``raftfs.http.fast_path``. Only correctly signed requests are accepted. Signatures and headers are handled by the
-slow path's own functions, and the slow path takes over any leader response other than a complete small file.
+slow path's own functions, and the slow path takes over any leader response other than a file's complete response.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, TypeAlias
 from raftfs import http, limits
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_read import PendingRead
-from raftfs.client.http.responses import parse_entry
+from raftfs.client.http.responses import parse_entry, parse_int_header
 from raftfs.errors import BadAnswer, RaftfsError
 from raftfs.http import Response
 from raftfs.http.connections.multiplexed_connection import FramedResponse
@@ -43,13 +43,13 @@ _KNOWN_HEADERS: Final = frozenset({
     "amz-sdk-invocation-id", "amz-sdk-request",
     "authorization", "date", "x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode",
 })  # fmt: skip
-_KNOWN_QUERIES: Final = ("", "x-id=GetObject")  # some SDKs name the operation in each request
+_OPERATIONS: Final = {"GET": "GetObject", "HEAD": "HeadObject"}
 _REQUEST_ID: Final = "x-amz-request-id"
 _CACHED_URLS_MAX: Final = 1024
 
 
 class _VerifiedGet(NamedTuple):
-    """A GetObject request whose signature has been verified, with the signature's validity period."""
+    """A GetObject or HeadObject request whose signature has been verified, with the signature's validity period."""
 
     access_key: str
     secret: str
@@ -62,7 +62,7 @@ class _VerifiedGet(NamedTuple):
 
 
 class S3FastPath:
-    """The fast path for GetObject requests whose access key and bucket settings are cached."""
+    """The fast path for GetObject and HeadObject requests whose access key and bucket settings are cached."""
 
     def __init__(
         self, keys: AccessKeys, buckets: BucketSettingsCache, domains: Sequence[str], slow_path: SlowPath
@@ -70,7 +70,7 @@ class S3FastPath:
         self._keys, self.bucket_cache, self._domains, self._slow_path = keys, buckets, domains, slow_path
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         self.slow_call_timer = SlowCallTimer(self.adaptive_timeout)
-        self._presigned_cache: dict[tuple[str, Headers], _VerifiedGet] = {}  # by URL and headers
+        self._presigned_cache: dict[tuple[str, str, Headers], _VerifiedGet] = {}  # by method, URL and headers
 
     def __repr__(self) -> str:
         return f"<S3FastPath, {self.slow_call_timer!r}>"
@@ -78,18 +78,20 @@ class S3FastPath:
     def take(self, call: FastPathCall) -> Continuation | None:
         request, now = call.request, datetime.now(UTC)
         if (
-            request.method != "GET"
+            request.method not in _OPERATIONS
             or request.body.size != 0
             or len(self.slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
         ):
             return None
-        verified = self._presigned_cache.get((request.target, request.headers))
+        verified = self._presigned_cache.get((request.method, request.target, request.headers))
         if verified is None or not verified.valid_from <= now <= verified.valid_until:
             verified = self._verify_request(request, now)
         if verified is None or self._keys.cached_secret(verified.access_key) != verified.secret:
             return None
         get = _PendingGet(self, call, verified)
-        read = self._keys.client_for_secret(verified.secret).start_read(verified.node_target, get.on_response)
+        read = self._keys.client_for_secret(verified.secret).start_read(
+            request.method, verified.node_target, get.on_response
+        )
         if read is None:
             return None
         get.sent_s = read.sent_s
@@ -100,18 +102,19 @@ class S3FastPath:
 
     def _verify_request(self, raw: http.Request, now: datetime) -> _VerifiedGet | None:
         """Return the verified request, or None if it is not eligible for the fast path or its signature is wrong."""
-        if not _are_headers_eligible(tuple(raw.headers)):
+        operation = _OPERATIONS[raw.method]
+        if not _are_headers_eligible(operation, tuple(raw.headers)):
             return None
         try:
             request = S3Request(raw, self._domains)
-            if not _is_request_eligible(request):
+            if not _is_request_eligible(request, operation):
                 return None
             path, claim = object_path(request.bucket, request.key), signature_v4.parse_signature(request, now)
             secret = self._keys.cached_secret(claim.credential.access_key)
             if secret is None:
                 return None
             claim.verify(request, secret)
-            parameters.check_request(request, "GetObject")  # logs the ignored names
+            parameters.check_request(request, operation)  # logs the ignored names
         except S3Error:  # the slow path reports it
             return None
         found = _VerifiedGet(
@@ -121,12 +124,12 @@ class S3FastPath:
         if claim.is_presigned:
             if len(self._presigned_cache) >= _CACHED_URLS_MAX:
                 self._presigned_cache.clear()
-            self._presigned_cache[raw.target, raw.headers] = found
+            self._presigned_cache[raw.method, raw.target, raw.headers] = found
         return found
 
 
 class _PendingGet:
-    """A fast-path GET that is waiting for the leader's response."""
+    """A fast-path GET or HEAD that is waiting for the leader's response."""
 
     __slots__ = ("_call", "_fast_path", "_verified", "secret_read", "sent_s")
 
@@ -163,28 +166,29 @@ class _PendingGet:
             return None
         headers, _, body = split_raw_response(payload)
         try:
-            head = _head_before_request_id(verified.path, headers, len(body), settings, verified.with_sums)
+            size = (
+                parse_int_header(headers, "Content-Length", verified.path) if self._call.request.is_head else len(body)
+            )
+            head = _head_before_request_id(verified.path, headers, size, settings, verified.with_sums)
         except (RaftfsError, ValueError):  # the slow path reports it
             return None
         return b"".join((head, new_request_id().encode(), _head_after_request_id(int(time.time())), body))
 
 
 @lru_cache(1024)
-def _are_headers_eligible(headers: tuple[str, ...]) -> bool:
+def _are_headers_eligible(operation: str, headers: tuple[str, ...]) -> bool:
     """Return True if every header is known or ignored, and none is repeated."""
     found = set(map(str.lower, headers))
-    are_ignored = all(
-        parameters.classify_header("GetObject", name, True) == "ignore" for name in found - _KNOWN_HEADERS
-    )
+    are_ignored = all(parameters.classify_header(operation, name, True) == "ignore" for name in found - _KNOWN_HEADERS)
     return are_ignored and len(found) == len(headers)
 
 
-def _is_request_eligible(request: S3Request) -> bool:
+def _is_request_eligible(request: S3Request, operation: str) -> bool:
     """Return True if the request reads a whole object and its query has at most a signature or the operation name."""
     if not request.key or request.key.endswith("/") or request.header("x-amz-checksum-mode") not in ("", "ENABLED"):
         return False
     if "Authorization" in request.headers:
-        return request.query_text in _KNOWN_QUERIES
+        return request.query_text in ("", f"x-id={operation}")  # some SDKs name the operation in each request
     return signature_v4.has_only_presign_parameters(request.query)
 
 

@@ -1,4 +1,4 @@
-"""GetObject gets the same response on the fast path and on the slow path."""
+"""GetObject and HeadObject get the same response on the fast path and on the slow path."""
 
 from __future__ import annotations
 
@@ -69,13 +69,13 @@ class GatewayPair(NamedTuple):
     slow: S3Server
     token: str
 
-    def node_request_count(self) -> int:
-        """Return the number of file requests that the node has served. Reading the metrics does not count."""
+    def node_request_count(self, route: str = "files") -> int:
+        """Return the number of requests that the node has served. Reading the metrics does not count."""
         url = f"{self.endpoint.fs.options.endpoints[0]}/metrics"
         request = urllib.request.Request(url, headers={"Authorization": f"Bearer {self.token}"})
         with urllib.request.urlopen(request) as response:
             found = re.findall(
-                r'raftfs_http_request_seconds_count\{.*route="files".*\} (\S+)', response.read().decode()
+                rf'raftfs_http_request_seconds_count\{{.*route="{route}".*\}} (\S+)', response.read().decode()
             )
         return sum(map(int, map(float, found)))
 
@@ -171,17 +171,18 @@ def same_response(ways: GatewayPair, request: bytes) -> bytes:
     return found
 
 
-def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled: str) -> None:
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+def test_fast_path_serves_the_requests_that_sdks_send(ways: GatewayPair, filled: str, method: str) -> None:
     sdk = {"User_Agent": "Boto3/1", "amz_sdk_invocation_id": "1", "amz_sdk_request": "attempt=1"}
     variants: list[dict[str, Any]] = [
         {}, sdk, sdk | {"x_amz_checksum_mode": "ENABLED"}, {"url": True}, {"host": f"{filled}.localhost"},
-        {"query": "?x-id=GetObject"}, {"x_amz_api_version": "2006-03-01"}, {"x_amz_acl": "ignored"},
+        {"query": f"?x-id={method.title()}Object"}, {"x_amz_api_version": "2006-03-01"}, {"x_amz_acl": "ignored"},
     ]  # fmt: skip
-    for key in KEYS:
+    for key in KEYS if method == "GET" else (*KEYS, "long", "appended"):
         for variant in variants:
             target = f"/{key}" if "host" in variant else f"/{filled}/{key}{variant.get('query', '')}"
             headers = {name: value for name, value in variant.items() if name != "query"}
-            request = signed(ways.endpoint, target, **headers)
+            request = signed(ways.endpoint, target, method=method, **headers)
             response = ways.via_fast_path(partial(bytes, request))
             assert response.startswith(b"HTTP/1.1 200 ")
             assert response == exchange(ways.slow.url, request), (key, variant)
@@ -219,12 +220,13 @@ def test_other_requests_get_the_same_response_on_both_paths(ways: GatewayPair, f
         same_response(ways, data)
 
 
-@pytest.mark.parametrize("key", ["plain", "long", "missing"])
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+@pytest.mark.parametrize("key", ["plain", "long", "missing", "a"])
 def test_fallback_to_the_slow_path_sends_no_second_request_to_the_node(
-    ways: GatewayPair, filled: str, key: str
+    ways: GatewayPair, filled: str, key: str, method: str
 ) -> None:
     """Every request to the node counts against the key's rate limit."""
-    request, counts = signed(ways.endpoint, f"/{filled}/{key}"), []
+    request, counts = signed(ways.endpoint, f"/{filled}/{key}", method=method), []
     for server in (ways.slow, ways.fast):
         samples = []
         for _ in range(5):  # a gateway occasionally also reads the bucket settings
@@ -246,6 +248,31 @@ def test_fast_path_sees_changes_to_objects_and_bucket_settings(ways: GatewayPair
     assert f"x-amz-version-id: {version}\r\n".encode() in response
     s3.delete_object(Bucket=filled, Key="plain")
     assert b"x-amz-delete-marker: true" in same_response(ways, get())
+
+
+def test_url_presigned_for_get_is_not_valid_for_head(ways: GatewayPair, filled: str) -> None:
+    get = signed(ways.endpoint, f"/{filled}/plain", url=True)
+    ways.via_fast_path(partial(bytes, get))
+    assert same_response(ways, get.replace(b"GET", b"HEAD", 1)).startswith(b"HTTP/1.1 403 ")
+
+
+def test_delete_lists_the_directory_only_after_its_last_key(ways: GatewayPair, s3: Any, bucket: str) -> None:
+    for key in ("d/1", "d/2"):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"")
+    before = ways.node_request_count("dirs")
+    s3.delete_object(Bucket=bucket, Key="d/1")
+    assert ways.node_request_count("dirs") == before
+    s3.delete_object(Bucket=bucket, Key="d/2")
+    assert not ways.endpoint.fs.exists(f"/{bucket}/d")
+
+
+def test_delete_reveals_nothing_about_an_unreadable_directory(endpoint: Endpoint, bucket: str) -> None:
+    endpoint.fs.write(f"/{bucket}/own", b"")
+    token = endpoint.fs.token_create(f"writer-of-{bucket}", [f"writer:/{bucket}/own"])
+    url = f"{endpoint.fs.options.endpoints[0]}/v1/files/{bucket}/own"
+    request = urllib.request.Request(url, method="DELETE", headers={"Authorization": f"Bearer {token}"})
+    with urllib.request.urlopen(request) as response:
+        assert (response.status, response.headers["Raftfs-Parent-Empty"]) == (204, None)
 
 
 def test_fast_path_enforces_permissions_and_revocation(ways: GatewayPair, filled: str) -> None:

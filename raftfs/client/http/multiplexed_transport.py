@@ -42,15 +42,15 @@ class MultiplexedTransport(Transport):
         self._pool = MultiplexedPool(partial(end_when_unacked, after_s=limits.CLIENT_UNACKED_S))
         self._cached_headers: msgspec.Raw | None = None  # for a read with the full default deadline
 
-    def start_read(self, target: str, on_response: ResponseCallback) -> PendingRead | None:
-        """Send a GET for a file to the leader immediately, for use as ``Request.pending_read``. Return None if that
+    def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
+        """Send a GET or HEAD to the leader immediately, for use as ``Request.pending_read``. Return None if that
         would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
         leader = self._router.cached_read_member_url
         connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
         return (
             None
             if connection is None or not connection.supports_raw
-            else PendingRead(connection, target, self._default_read_headers(), on_response)
+            else PendingRead(connection, method, target, self._default_read_headers(), on_response)
         )
 
     def _default_read_headers(self) -> msgspec.Raw:

@@ -16,20 +16,26 @@ ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]
 
 
 class PendingRead:
-    """A GET in flight on a multiplexed connection, sent at ``sent_s`` (event loop time). ``on_response`` receives the
-    response or aiohttp.ClientConnectionError, unless ``wait`` takes over first."""
+    """A GET or HEAD in flight on a multiplexed connection, sent at ``sent_s`` (event loop time). ``on_response``
+    receives the response or aiohttp.ClientConnectionError, unless ``wait`` takes over first."""
 
-    __slots__ = ("_connection", "_on_response", "_request_id", "_result", "_target", "is_claimed", "sent_s")
+    __slots__ = ("_connection", "_method", "_on_response", "_request_id", "_result", "_target", "is_claimed", "sent_s")
 
     def __init__(
-        self, connection: MultiplexedConnection, target: str, headers: msgspec.Raw, on_response: ResponseCallback
+        self,
+        connection: MultiplexedConnection,
+        method: str,
+        target: str,
+        headers: msgspec.Raw,
+        on_response: ResponseCallback,
     ) -> None:
         self._connection, self._target, self._on_response = connection, target, on_response
+        self._method = method
         self._result: FramedResponse | Exception | None = None
         self.sent_s = asyncio.get_running_loop().time()
         self.is_claimed = False  # True once ``wait`` has been called
-        request_id = connection.start_request("GET", target, headers, b"", self._deliver)
-        assert request_id is not None, "a GET fits into a frame"
+        request_id = connection.start_request(method, target, headers, b"", self._deliver)
+        assert request_id is not None, "a read fits into a frame"
         self._request_id = request_id
 
     def __repr__(self) -> str:
@@ -50,4 +56,4 @@ class PendingRead:
             result = await self._connection.response_future(self._request_id, self.sent_s, deadline)
         if isinstance(result, Exception):
             raise result
-        return BufferedResponse.from_frame(self._connection.node, "GET", self._target, result)
+        return BufferedResponse.from_frame(self._connection.node, self._method, self._target, result)

@@ -27,12 +27,20 @@ _CONCURRENCY: Final = 16
 _OBJECTS_MAX: Final = limits.S3_OBJECTS_DELETED_MAX
 
 
+class _Deletion(NamedTuple):
+    """The id of the delete marker that a delete created, if any, and whether the key's directory may now be empty."""
+
+    marker: str | None = None
+    may_be_empty: bool = True
+
+
 async def delete_object(call: S3Call) -> Response:
     version = call.request.query.get("versionId")
     if version is not None and (version != NULL_ID or (await call.bucket_settings_for(call.bucket_path)).versioning):
         return await _delete_version(call, version)
-    marker = await _delete_conditionally(call, call.key, _condition_from_headers(call))
-    await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
+    marker, may_be_empty = await _delete_conditionally(call, call.key, _condition_from_headers(call))
+    if may_be_empty:
+        await writing.remove_empty_directories(call.store, call.bucket_path, [_parent_directory(call, call.key)])
     return Response(status=204, headers={} if marker is None else delete_marker_headers(marker))
 
 
@@ -100,7 +108,7 @@ async def _find_revisions(call: S3Call, path: str, versions: Sequence[str]) -> t
     return found, current
 
 
-async def _delete_conditionally(call: S3Call, key: str, condition: DeleteCondition) -> str | None:
+async def _delete_conditionally(call: S3Call, key: str, condition: DeleteCondition) -> _Deletion:
     """Delete an object like ``_delete_key``, provided that it meets ``condition``."""
 
     async def check() -> int | None:
@@ -109,32 +117,32 @@ async def _delete_conditionally(call: S3Call, key: str, condition: DeleteConditi
     return await write_conditionally(await check(), check, lambda revision: _delete_key(call, key, revision))
 
 
-async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> str | None:
-    """Delete an object and return the id of its delete marker, if any. A missing object is not an error. ``if_match``
-    is the required revision; 0 means that the object was already found missing."""
+async def _delete_key(call: S3Call, key: str, if_match: int | None = None) -> _Deletion:
+    """Delete an object. A missing object is not an error. ``if_match`` is the required revision; 0 means that the
+    object was already found missing."""
     if if_match == 0:
-        return None
+        return _Deletion()
     try:
         path = object_path(call.bucket, key)
     except S3Error as error:
         if error.code != "InvalidArgument":
             raise
         await call.require_bucket()
-        return None  # no object can have such a key
+        return _Deletion()  # no object can have such a key
     settings = await call.bucket_settings_for(call.bucket_path)
     with translate_errors(key):
         try:
             if key.endswith("/"):
                 await _delete_directory_key(call, path, if_match)
             elif not settings.versioning:
-                await call.store.remove(path, if_match=if_match)
+                return _Deletion(may_be_empty=await call.store.remove_file(path, if_match=if_match))
             elif (revision := await _create_delete_marker(call, path, if_match)) is not None:
-                return settings.version_id_at(revision)
+                return _Deletion(settings.version_id_at(revision))
         except (errors.NotFound, errors.NotADirectory):
             await call.require_bucket()
         except errors.IsADirectory:
             pass
-    return None
+    return _Deletion()
 
 
 async def _create_delete_marker(call: S3Call, path: str, if_match: int | None) -> int | None:
@@ -225,7 +233,7 @@ async def _delete_items_of_key(
                 await _check_version_preconditions(call, one)
                 versions[number] = one.version
             else:
-                outcomes[number] = await _delete_conditionally(call, one.key, one.condition)
+                outcomes[number] = (await _delete_conditionally(call, one.key, one.condition)).marker
         except S3Error as error:
             outcomes[number] = error
     if versions:

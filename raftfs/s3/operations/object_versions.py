@@ -144,7 +144,8 @@ async def stat_version(call: S3Call, path: str | None = None, version: str | Non
     bucket = path.split("/")[1]
     if version is None or (version == NULL_ID and not (await call.bucket_settings_for(path)).versioning):
         try:
-            entry = await call.store.stat(path)
+            pending = call.request.pending_read if call.request.method == "HEAD" else None
+            entry = await (call.store.stat(path) if pending is None else call.store.finish_stat(path, pending))
         except (errors.NotFound, errors.NotADirectory):
             raise await _missing_key_error(call, path, bucket) from None
         except RaftfsError as error:

@@ -1,7 +1,7 @@
-"""The fast path of a node (see ``raftfs.http.fast_path``): PUTs that need no task, and GETs that share a read barrier.
+"""The fast path of a node (see ``raftfs.http.fast_path``): writes that need no task, and reads that share a barrier.
 
-The leader proposes a PUT immediately. GETs that arrive in the same event loop iteration wait for one read barrier; GETs
-that arrive during that wait share the next.
+The leader proposes a PUT or DELETE immediately. GETs and HEADs that arrive in the same event loop iteration wait for
+one read barrier; those that arrive during that wait share the next.
 """
 
 from __future__ import annotations
@@ -14,18 +14,19 @@ from typing import TYPE_CHECKING, Final, Protocol
 from msgspec.structs import replace
 
 from raftfs import limits
-from raftfs.errors import Overloaded, RaftfsError, TooManyRequests
+from raftfs.errors import NotFound, Overloaded, RaftfsError, TooManyRequests
 from raftfs.http.fast_path import Continuation, FastPathCall, return_or_raise
 from raftfs.http.http11 import encode_response
 from raftfs.http.interned_headers import InternedHeaders
 from raftfs.http.response import Response
-from raftfs.server.api.files.reading import file_response
-from raftfs.server.api.files.writing import put_file_command, put_response, revision_headers
+from raftfs.server.api.files.reading import file_response, head_response
+from raftfs.server.api.files.writing import file_deleted_response, put_file_command, put_response, revision_headers
 from raftfs.server.api.protocol.entry_fields import parse_idempotency_key
 from raftfs.server.api.write_response import encode_entry_response
 from raftfs.server.service.authorization import Caller
 from raftfs.server.service.options import ReadInfo, ReadOptions, WriteOptions
 from raftfs.server.service.proposals import raise_if_rejected
+from raftfs.server.state import Remove
 
 if TYPE_CHECKING:
     from raftfs.http import Request
@@ -59,7 +60,7 @@ class SlowPathApp(Protocol):
 
 
 class NodeFastPath:
-    """Serves small-file GETs on any node and PUTs on the leader, if this node already knows the caller's token."""
+    """Serves reads on any node and writes on the leader, if this node already knows the caller's token."""
 
     def __init__(self, app: SlowPathApp, service: Service) -> None:
         self._app, self._service = app, service
@@ -82,11 +83,11 @@ class NodeFastPath:
         resume: Continuation = partial(self._app.resume_on_slow_path, request, caller)
         try:
             if auth is None or caller is None:
-                pending = self._propose_put(call) if request.write else None
+                pending = self._propose(call, caller) if request.write else None
             else:
                 auth.admit_known_caller(request, caller)
                 with self._service.access.acting_as(caller):
-                    pending = self._propose_put(call) if request.write else None
+                    pending = self._propose(call, caller) if request.write else None
         except RaftfsError as error:
             if isinstance(error, TooManyRequests | Overloaded):  # the slow path must not count or check it again
                 resume = partial(return_or_raise, error)
@@ -100,8 +101,32 @@ class NodeFastPath:
             self._service.context.background.spawn(self._serve_queued_gets(), "gets in the lane")
         return resume
 
-    def _propose_put(self, call: FastPathCall) -> PreparedWrite:
+    def _propose(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
         """Propose the write, and return a function with which the slow path can wait for its response."""
+        return self._propose_put(call) if call.request.method == "PUT" else self._propose_delete(call, caller)
+
+    def _propose_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
+        request = call.request
+        write = WriteOptions(parse_idempotency_key(request.headers) or request.spare_key, request.timeout_s)
+        proposal = self._service.proposer.submit_nowait(Remove(request.path, "file", False, None), write)
+
+        def respond(result: Result) -> Response:
+            return file_deleted_response(self._service.reader, request.path, raise_if_rejected(result), caller)
+
+        def on_done(_: asyncio.Future[Result]) -> None:
+            try:
+                response = respond(proposal.result())
+                call.respond(response, encode_response(response))
+            except (Exception, asyncio.CancelledError):  # the slow path sees the same error and handles it
+                call.fall_back()
+
+        async def wait() -> Response:
+            return respond(await proposal)
+
+        proposal.add_done_callback(on_done)
+        return wait
+
+    def _propose_put(self, call: FastPathCall) -> PreparedWrite:
         request = call.request
         data = request.body.bytes_or_stream()
         assert isinstance(data, bytes), "the lane takes complete bodies"
@@ -140,7 +165,7 @@ class NodeFastPath:
             self._is_serving_gets = False
 
     def _respond_to_gets(self, gets: list[tuple[FastPathCall, Caller | None]]) -> None:
-        """Serve GETs from the current state. A read barrier must have completed."""
+        """Serve GETs and HEADs from the current state. A read barrier must have completed."""
         infos: dict[int, ReadInfo] = {}  # by the caller's token
         responses: dict[str, tuple[Response, bytes]] = {}  # by path; no fast-path header affects the response
         with self._service.reader.transaction():
@@ -149,6 +174,9 @@ class NodeFastPath:
                 try:
                     if (info := infos.get(token)) is None:
                         info = infos[token] = self._read_revision_and_freshness(caller)
+                    if call.request.is_head:
+                        self._respond_to_head(call, info)
+                        continue
                     if path not in responses:
                         response = file_response(self._service.files.open_unchecked(path, info), call.request)
                         if not isinstance(response.body, bytes):
@@ -158,6 +186,15 @@ class NodeFastPath:
                     call.respond(*responses[path])
                 except Exception as error:
                     call.fall_back(partial(return_or_raise, error))
+
+    def _respond_to_head(self, call: FastPathCall, info: ReadInfo) -> None:
+        if (stat := self._service.reader.stat(call.request.path)) is None:
+            raise NotFound(f"{call.request.path} does not exist")
+        response = head_response(stat, info, call.request)
+        if stat.is_directory:  # without a Content-Length, the framing depends on the kind of connection
+            call.fall_back(partial(return_or_raise, response))
+        else:
+            call.respond(response, encode_response(response))
 
     def _read_revision_and_freshness(self, caller: Caller | None) -> ReadInfo:
         """Return the revision and freshness of a caller's read. Raises Unauthorized if its token is no longer valid."""

@@ -68,12 +68,13 @@ async def exchange(url: str, data: bytes, count: int = 1) -> bytes:
         for _ in range(count):
             head = await reader.readuntil(b"\r\n\r\n")
             length = re.search(rb"\r\nContent-Length: (\d+)", head)
-            received += head + await reader.readexactly(int(length[1]) if length else 0)
+            received += head + await reader.readexactly(int(length[1]) if length and data[:4] != b"HEAD" else 0)
     writer.close()
     return received
 
 
-async def test_get_responses_are_identical_on_both_paths(tmp_path: Path) -> None:
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+async def test_read_responses_are_identical_on_both_paths(tmp_path: Path, method: str) -> None:
     files: dict[str, tuple[bytes, dict[str, str]]] = {
         "empty": (b"", {}),
         "typed": (b"<p>", {"Content_Type": "text/html; charset=utf-8"}),
@@ -89,12 +90,31 @@ async def test_get_responses_are_identical_on_both_paths(tmp_path: Path) -> None
         assert b" 200 " in await exchange(both.fast_url, request("PUT", "/v1/files/replaced", b"second"))
         patch = request("PATCH", "/v1/files/changed", b'{"metadata": {"a": null, "c": "3"}}')
         assert b" 200 " in await exchange(both.slow_url, patch)
+        assert b" 201 " in await exchange(both.slow_url, request("PUT", "/v1/dirs/directory"))
         before = both.counter.accepted
-        for name in (*files, "missing", "small/below-a-file"):
-            sent = request("GET", f"/v1/files/{name}")
+        for name in (*files, "directory", "missing", "small/below-a-file"):
+            sent = request(method, f"/v1/files/{name}")
             found = [re.sub(rb"Date: [^\r]*", b"", await exchange(url, sent)) for url in (both.fast_url, both.slow_url)]
             assert found[0] == found[1], name
-        assert both.counter.accepted == before + len(files) + 2
+        assert both.counter.accepted == before + len(files) + 3
+
+
+async def test_delete_responses_are_identical_on_both_paths(tmp_path: Path) -> None:
+    deletes = [
+        ("d", "1", b" 409 "), ("d/a/b", "2", b"HTTP/1.1 4"), ("d/a", "3", b"Parent-Empty: false"),
+        ("d/a", "3", b"Replayed: true"), ("d/b", "3", b"idempotency_key_reused"), ("d/a", "4", b" 404 "),
+        ("d/b?forward=never", "5", b"Parent-Empty: true"),
+    ]  # fmt: skip
+    async with server_pair(tmp_path / "1") as first, server_pair(tmp_path / "2") as second:
+        for url in (first.slow_url, second.slow_url):
+            for name in "ab":
+                await exchange(url, request("PUT", f"/v1/files/d/{name}?parents=true", b"x"))
+        for name, key, expected in deletes:
+            sent = request("DELETE", f"/v1/files/{name}", Idempotency_Key=key)
+            fast, slow = [await exchange(url, sent) for url in (first.fast_url, second.slow_url)]
+            assert expected in fast
+            assert _TIME_DEPENDENT_PARTS.sub(b"", fast) == _TIME_DEPENDENT_PARTS.sub(b"", slow)
+        assert first.counter.accepted == len(deletes)
 
 
 @pytest.mark.parametrize("headers", [{}, {"Idempotency_Key": "k"}])
@@ -203,7 +223,7 @@ _HEADERS = st.sampled_from(
     ]
 )  # fmt: skip
 _REQUESTS = st.tuples(
-    st.sampled_from(["GET", "PUT"]),
+    st.sampled_from(["GET", "HEAD", "PUT", "PUT", "DELETE"]),
     st.tuples(_NAMES, _QUERIES).map("".join),
     st.lists(_HEADERS, max_size=3),
     st.binary(max_size=9),

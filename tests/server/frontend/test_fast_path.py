@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 import aiohttp
+import pytest
 
 from raftfs import AsyncClient
 from raftfs.fault_injection.in_memory.cluster import InProcessCluster
@@ -122,8 +123,9 @@ async def test_write_outcome_stays_unknown_if_the_leader_dies(http: aiohttp.Clie
             assert counter.accepted == before + 1
 
 
-async def test_get_responses_through_a_frontend_are_identical_on_both_paths(
-    cluster: InProcessCluster, http: aiohttp.ClientSession
+@pytest.mark.parametrize("method", ["GET", "HEAD"])
+async def test_read_responses_through_a_frontend_are_identical_on_both_paths(
+    cluster: InProcessCluster, http: aiohttp.ClientSession, method: str
 ) -> None:
     async with counting_frontend(cluster.urls) as (url, counter):
         await warm_up_fast_path(http, url, counter)
@@ -133,7 +135,7 @@ async def test_get_responses_through_a_frontend_are_identical_on_both_paths(
         for name in ("empty", "small", "long", "missing"):
             before, found = counter.accepted, []
             for headers in ({}, {"Cookie": "a=b"}):  # a cookie forces the slow path
-                async with http.get(f"{url}/v1/files/{name}", headers=headers) as response:
+                async with http.request(method, f"{url}/v1/files/{name}", headers=headers) as response:
                     stable = {key: value for key, value in response.headers.items() if key != "Date"}
                     found.append((response.status, stable, await response.read()))
             assert found[0] == found[1]
@@ -155,3 +157,15 @@ async def test_puts_keep_their_parameters_metadata_and_conditions(
         assert counter.accepted == before + len(PUT_VARIANTS)
         async with AsyncClient(url) as fs:
             assert (await fs.stat("/d/e/f")).metadata == {"colour": "röt", "b": "2"}
+
+
+async def test_delete_whose_result_is_lost_is_applied_once(
+    cluster: InProcessCluster, http: aiohttp.ClientSession
+) -> None:
+    async with counting_frontend(cluster.urls) as (url, counter):
+        await warm_up_fast_path(http, url, counter)
+        before, cluster.log.responses_to_drop = counter.accepted, 1
+        for status in (204, 404):
+            async with http.delete(f"{url}/v1/files/there") as response:
+                assert (response.status, response.headers.get("Idempotent-Replayed")) == (status, None)
+        assert counter.accepted == before + 2

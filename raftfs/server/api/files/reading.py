@@ -97,14 +97,7 @@ class ReadRoutes(RouteGroup):
         raises=(*_LOOKUP_ERRORS, errors.PreconditionFailed),
     )
     async def head_file(self, request: Request) -> Response:
-        stat, info = await self.service.files.stat(request.path, read_options(request))
-        headers = _read_response_headers(stat, info)
-        if stat.is_directory:
-            return Response(headers=headers)  # lets a client stat a path of unknown type in one request
-        if not should_send_content(request.headers, stat):
-            return _not_modified_response(headers)
-        headers["Content-Length"] = str(stat.size)
-        return Response(headers=headers)
+        return head_response(*await self.service.files.stat(request.path, read_options(request)), request)
 
     @operation(
         "HEAD /v1/dirs/{path}", "Check whether a directory exists.", query=(*READ_QUERY, PUBLIC),
@@ -216,6 +209,17 @@ class ReadRoutes(RouteGroup):
             lambda reader: reader.changed_small_files(path, since, reader.revision() if until is None else until),
         )  # fmt: skip
         return await asyncio.to_thread(_export_response, page, info)
+
+
+def head_response(stat: Stat, info: ReadInfo, request: Request) -> Response:
+    """Return an entry's attributes, honouring the request's conditions. Raises PreconditionFailed."""
+    headers = _read_response_headers(stat, info)
+    if stat.is_directory:
+        return Response(headers=headers)  # lets a client stat a path of unknown type in one request
+    if not should_send_content(request.headers, stat):
+        return _not_modified_response(headers)
+    headers["Content-Length"] = str(stat.size)
+    return Response(headers=headers)
 
 
 def file_response(opened: OpenFile, request: Request) -> Response:

@@ -6,7 +6,7 @@ A handler that receives file data validates what it can without the body, then r
 from __future__ import annotations
 
 from collections.abc import Awaitable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from msgspec.structs import replace
@@ -16,7 +16,7 @@ from raftfs.errors import InvalidRequest
 from raftfs.http import Request, Response, header_names, json_response, problem_response
 from raftfs.http.proxies import Headers
 from raftfs.http.request import is_digits
-from raftfs.paths import normalize
+from raftfs.paths import normalize, split
 from raftfs.server.api.protocol.conditions import parse_if_absent, parse_write_if_match, reject_date_conditions
 from raftfs.server.api.protocol.entry_fields import (
     check_content_type,
@@ -45,14 +45,21 @@ from raftfs.server.api.protocol.parameters import (
     int_schema,
 )
 from raftfs.server.service import WriteOptions
+from raftfs.server.service.authorization import Caller, current_caller
 from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.proposals import raise_if_rejected
-from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Result, SetMetadata
+from raftfs.server.state import Append, Code, CommitFile, MakeDirectory, Reader, Result, SetMetadata
 
 ENTRY_CREATED: Final = ResponseSpec("The entry was created.", models.Entry, WRITE_HEADERS)
 ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", models.Entry, WRITE_HEADERS)
 ENTRY_UPDATED: Final = ResponseSpec("The updated entry.", models.Entry, WRITE_HEADERS)
 _ENTRY_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED))
+_PARENT_EMPTY: Final = Parameter(
+    header_names.PARENT_EMPTY,
+    "`false` if the parent directory still had entries after the deletion, otherwise `true`. Omitted if the node "
+    "cannot tell, or if the caller has no read permission for that directory.",
+)
+_FILE_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED, _PARENT_EMPTY))
 _CONDITION_HEADERS: Final = (IDEMPOTENCY_KEY, IF_MATCH)
 _UPLOAD_PARAMETERS: Final = (
     Parameter(
@@ -127,25 +134,25 @@ class WriteRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS,
-        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
+        responses={204: _FILE_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
-        return await self._remove(request, "file", write)
+        result = await self._remove(request, "file", write)
+        return file_deleted_response(self.service.reader, normalize(request.path), result, current_caller())
 
     @json_write_endpoint(
         "DELETE /v1/dirs/{path}", "Delete a directory.", query=(ACK, RECURSIVE), headers=_CONDITION_HEADERS,
         responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.DirectoryNotEmpty),
     )  # fmt: skip
     async def delete_directory(self, request: Request, write: WriteOptions) -> Response:
-        return await self._remove(request, "directory", write)
+        return Response(status=204, headers=revision_headers(await self._remove(request, "directory", write)))
 
-    async def _remove(self, request: Request, kind: str, write: WriteOptions) -> Response:
+    async def _remove(self, request: Request, kind: str, write: WriteOptions) -> Result:
         must_exist, if_match = _parse_if_match_only(request)
         with _not_found_as_412(must_exist):
-            result = await self.service.files.remove(
+            return await self.service.files.remove(
                 request.path, kind=kind, recursive=bool(request.query.get("recursive")), if_match=if_match, write=write
             )
-        return Response(status=204, headers=revision_headers(result))
 
     @operation(
         "PATCH /v1/files/{path}",
@@ -249,6 +256,18 @@ def entry_response(result: Result, *, status: int | None = None) -> Response:
     headers = {"ETag": header_names.etag(result.stat.revision), **revision_headers(result)}
     status = status or (201 if result.code is Code.CREATED else 200)
     return json_response(entry_json(result.stat), status=status, headers=headers)
+
+
+def file_deleted_response(reader: Reader, path: str, result: Result, caller: Caller | None) -> Response:
+    """Return the response to a file's deletion. It reports whether the parent directory is now empty, which saves the
+    S3 gateway a listing."""
+    headers, parent = revision_headers(result), split(path)[0]
+    if caller is None or caller.has_role("reader", parent):
+        # The file is already deleted, so a failure to read the hint must not be reported as a failure of the write.
+        with suppress(errors.RaftfsError), reader.transaction():
+            if reader.revision() >= result.revision:
+                headers[header_names.PARENT_EMPTY] = "false" if reader.has_entries(parent) else "true"
+    return Response(status=204, headers=headers)
 
 
 def revision_headers(result: Result) -> dict[str, str]:
