@@ -7,6 +7,8 @@ from dataclasses import replace
 from functools import cached_property
 from typing import Final, TypeVar
 
+import msgspec
+
 from raftfs import limits, paths
 from raftfs.client.api.staging import delete_upload
 from raftfs.client.async_client import AsyncClient
@@ -17,8 +19,10 @@ from raftfs.client.http.multiplexed_transport import MultiplexedTransport
 from raftfs.client.http.pending_read import PendingRead, ResponseCallback
 from raftfs.client.http.request import Request
 from raftfs.client.http.responses import parse_entry, read_response
+from raftfs.errors import BadAnswer
 from raftfs.http import header_names
-from raftfs.models import Entry, EntryList, UploadList, VersionList
+from raftfs.models import Entry, EntryList, EntryType, UploadList, VersionList
+from raftfs.net.decoding import UNDECODABLE
 from raftfs.outgoing.sessions import NodeResponse
 from raftfs.paths import StorePath
 
@@ -26,6 +30,33 @@ T = TypeVar("T")
 
 _CREATED: Final = frozenset({201})
 _NO_CONTENT: Final = frozenset({204})
+
+
+class ListedEntry(msgspec.Struct, gc=False):
+    """The fields of an ``Entry`` that a listing of keys needs. Decoding it costs a fraction of the model's CPU time."""
+
+    path: str
+    type: EntryType
+    size: int
+    revision: int
+    modified_ms: int
+    metadata: dict[str, str] = {}
+    contents_revision: int = 0  # missing in responses of older servers
+
+
+class KeyPage(msgspec.Struct):
+    """An ``EntryList`` of ``ListedEntry``."""
+
+    entries: list[ListedEntry]
+    next: str | None
+    revision: int
+
+
+async def _read_key_page(response: NodeResponse) -> KeyPage:
+    try:
+        return msgspec.json.decode(await read_response(response), type=KeyPage)
+    except UNDECODABLE as error:
+        raise BadAnswer(f"the response from {response.url} is not a valid listing ({error})") from None
 
 
 class _AnonymousTransport(MultiplexedTransport):
@@ -84,10 +115,15 @@ class GatewayClient(AsyncClient):
         request = Request("DELETE", encoding.file_url_path(path), headers=headers, mutation=True)
         return await self._transport.send(request, consume)
 
+    async def first_key(self, path: StorePath) -> Entry | None:
+        """Return a directory's first entry in S3 key order: the directory itself if it is empty or has metadata."""
+        request = Request("GET", encoding.directory_url_path(path), query={"order": "keys", "limit": "1"})
+        return next(iter((await self._fetch_json(request, EntryList)).entries), None)
+
     async def list_keys_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, recursive: bool = False, prefix: str = "",
         after: str | None = None,
-    ) -> EntryList:  # fmt: skip
+    ) -> KeyPage:  # fmt: skip
         """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
         query = {
             "order": "keys",
@@ -96,7 +132,9 @@ class GatewayClient(AsyncClient):
             **encoding.query_from_flags(recursive=recursive),
         }
         query |= {} if after is None else {"after": after}
-        return await self._fetch_json(Request("GET", encoding.directory_url_path(path), query=query), EntryList)
+        return await self._transport.send(
+            Request("GET", encoding.directory_url_path(path), query=query), _read_key_page
+        )
 
     async def list_versions_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",

@@ -3,28 +3,32 @@
 from __future__ import annotations
 
 import binascii
+import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Final, NamedTuple
 from urllib.parse import quote
 
 from raftfs import errors, limits
+from raftfs.client.gateway_client import ListedEntry
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.models import Entry
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, prefix_directory, xml_response
 from raftfs.s3.protocol import attributes
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import ListedKey, Value, time_from_ms
+from raftfs.s3.protocol.xml import ListedKey, Markup, escape, format_time_ms, render_children
 
 KEYS_MAX: Final = limits.S3_KEYS_MAX
 MAX_CHAR: Final = "\U0010ffff"
 """The highest code point, which no key contains. ``prefix + MAX_CHAR`` sorts after all keys with that prefix."""
+_OWNER_XML: Final = render_children({"Owner": OWNER_ELEMENT})
+_UNRESERVED_KEY: Final = re.compile(r"[A-Za-z0-9/_.~-]*")
 
 
 class ObjectPage(NamedTuple):
     """One page of a listing. The next page starts after ``last_key`` (a key or common prefix; None at the end)."""
 
-    objects: list[tuple[str, Entry]]
+    objects: list[tuple[str, ListedEntry]]
     prefixes: list[str]
     last_key: str | None
 
@@ -36,9 +40,10 @@ class _KeyPager:
         self._call, self._recursive = call, recursive
         directory, slash, self._name_prefix = prefix.rpartition("/")
         self._dir_prefix = directory + slash
+        self._key_start = len(call.bucket) + 2  # in a path, after the bucket's name and its slashes
         self._path = prefix_directory(call.bucket, prefix)
 
-    async def read_page(self, after: str, limit: int) -> tuple[list[tuple[str, Entry]], str | None]:
+    async def read_page(self, after: str, limit: int) -> tuple[list[tuple[str, ListedEntry]], str | None]:
         """Return up to ``limit`` objects after the key ``after``, and the last key if more follow."""
         start: str | None = None if self._dir_prefix else ""  # the bucket itself is not a key
         if after.startswith(self._dir_prefix):
@@ -59,10 +64,10 @@ class _KeyPager:
         found = [(self._key_of(entry), entry) for entry in page.entries]
         return found, None if page.next is None else self._dir_prefix + page.next
 
-    def _key_of(self, entry: Entry) -> str:
+    def _key_of(self, entry: ListedEntry) -> str:
         if entry.path == self._path:
             return self._dir_prefix
-        return entry.path[len(self._call.bucket_path) + 1 :] + ("/" if entry.type == "directory" else "")
+        return entry.path[self._key_start :] + ("/" if entry.type == "directory" else "")
 
 
 async def list_page(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
@@ -80,7 +85,7 @@ async def list_page(call: S3Call, prefix: str, delimiter: str, after: str, limit
 async def _list_custom_delimiter(call: S3Call, prefix: str, delimiter: str, after: str, limit: int) -> ObjectPage:
     """Return a page for a delimiter other than ``/``. The store cannot group by it, so the listing skips to the end of
     each group after reading the group's first key."""
-    keys, objects, prefixes = _KeyPager(call, prefix, recursive=True), list[tuple[str, Entry]](), list[str]()
+    keys, objects, prefixes = _KeyPager(call, prefix, recursive=True), list[tuple[str, ListedEntry]](), list[str]()
     last: str | None = after
 
     def common_prefix(key: str) -> str | None:
@@ -117,18 +122,22 @@ class KeyEncoder:
             raise S3Error("InvalidArgument", "Invalid Encoding Method specified in Request")
 
     def encode(self, text: str) -> str:
+        if _UNRESERVED_KEY.fullmatch(text):
+            return text
         return quote(text, safe="/-_.~") if self.encoding else self._as_xml_text(text)
 
 
-def object_element(key: str, entry: Entry, with_owner: bool) -> dict[str, Value]:
-    """Return the XML elements that describe an object in a listing. ``key`` must already be encoded."""
+def object_xml(key: str, entry: Entry | ListedEntry, with_owner: bool) -> str:
+    """Return the XML elements that describe an object in a listing. ``key`` must come from ``KeyEncoder``. They are
+    formatted directly, because a tree of values for each of 1,000 objects costs several times the CPU time."""
     sums = attributes.stored_checksums(entry)
-    content: dict[str, Value] = {
-        "Key": key, "LastModified": time_from_ms(entry.modified_ms), "ETag": f'"{sums.etag}"',
-        "ChecksumAlgorithm": sums.algorithm.upper() or None, "ChecksumType": sums.checksum_type or None,
-        "Size": entry.size, "StorageClass": "STANDARD",
-    }  # fmt: skip
-    return content | ({"Owner": OWNER_ELEMENT} if with_owner else {})
+    algorithm = sums.algorithm and f"<ChecksumAlgorithm>{escape(sums.algorithm.upper())}</ChecksumAlgorithm>"
+    checksum_type = sums.checksum_type and f"<ChecksumType>{escape(sums.checksum_type)}</ChecksumType>"
+    return (
+        f"<Key>{escape(key)}</Key><LastModified>{format_time_ms(entry.modified_ms)}</LastModified>"
+        f'<ETag>"{escape(sums.etag)}"</ETag>{algorithm}{checksum_type}<Size>{entry.size}</Size>'
+        f"<StorageClass>STANDARD</StorageClass>{_OWNER_XML if with_owner else ''}"
+    )
 
 
 async def list_objects(call: S3Call) -> Response:
@@ -142,7 +151,7 @@ async def list_objects(call: S3Call) -> Response:
         "Delimiter": encoder.encode(delimiter) or None, "IsTruncated": found.last_key is not None,
         "EncodingType": encoder.encoding or None,
         "NextMarker": None if found.last_key is None or not delimiter else encoder.encode(found.last_key),
-        "Contents": [object_element(encoder.encode(key), entry, True) for key, entry in found.objects],
+        "Contents": [Markup(object_xml(encoder.encode(key), entry, True)) for key, entry in found.objects],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
     })  # fmt: skip
 
@@ -162,7 +171,7 @@ async def list_objects_v2(call: S3Call) -> Response:
         "EncodingType": encoder.encoding or None, "ContinuationToken": token,
         "NextContinuationToken": None if found.last_key is None else encode_token(found.last_key),
         "StartAfter": None if start is None else encoder.encode(start),
-        "Contents": [object_element(encoder.encode(key), entry, owner) for key, entry in found.objects],
+        "Contents": [Markup(object_xml(encoder.encode(key), entry, owner)) for key, entry in found.objects],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in found.prefixes],
     })  # fmt: skip
 

@@ -147,14 +147,14 @@ async def stat_object(
     if version not in (None, NULL_ID):
         raise S3Error("NoSuchVersion", Key=key)
     try:
-        found = (await call.store.list_keys_page(path, limit=1)).entries
+        found = await call.store.first_key(path)
     except (errors.NotFound, errors.NotADirectory):
-        found = []
+        found = None
     except RaftfsError as error:
         raise to_s3_error(error) from None
-    if not found or found[0].path != path or found[0].type != "directory":
+    if found is None or found.path != path or found.type != "directory":
         raise await call.not_found_error(bucket=bucket)
-    return found[0]
+    return found
 
 
 async def _find_requested_part(call: S3Call) -> _RequestedPart:

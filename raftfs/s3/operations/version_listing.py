@@ -7,21 +7,21 @@ from itertools import groupby
 from typing import Final, NamedTuple
 
 from raftfs import errors, paths
+from raftfs.client.gateway_client import ListedEntry
 from raftfs.errors import RaftfsError
 from raftfs.http import Response
-from raftfs.models import Removal, Version, VersionList
+from raftfs.models import Entry, Removal, Version, VersionList
 from raftfs.s3.bucket_settings import NULL_ID
 from raftfs.s3.call import OWNER_ELEMENT, S3Call, prefix_directory, xml_response
-from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_element
+from raftfs.s3.operations.listing import KEYS_MAX, MAX_CHAR, KeyEncoder, list_page, object_xml
 from raftfs.s3.operations.object_versions import (
-    HistoryEntry,
     assign_version_ids,
     iter_history,
     parse_version_id,
     sorted_history,
 )
 from raftfs.s3.protocol.errors import S3Error, to_s3_error
-from raftfs.s3.protocol.xml import time_from_ms
+from raftfs.s3.protocol.xml import Markup, render_children, time_from_ms
 
 _MARKER_PATTERN: Final = re.compile(r"([0-9]{1,16})(-null)?")
 _HISTORY_PAGES_MAX: Final = 20
@@ -41,9 +41,13 @@ class _Cursor(NamedTuple):
 
 
 class _ListedVersion(NamedTuple):
+    """A version, or a delete marker if ``entry`` is None."""
+
     key: str
-    version: HistoryEntry
+    id: str
+    entry: Entry | ListedEntry | None
     is_latest: bool
+    removed_ms: int = 0
 
 
 class _VersionPage(NamedTuple):
@@ -65,12 +69,7 @@ async def list_versions(call: S3Call) -> Response:
         page = await _list_page(call, prefix, delimiter, await _parse_cursor(call, marker), limit)
     else:
         found = await list_page(call, prefix, delimiter, marker, limit)
-        versions = [
-            _ListedVersion(
-                key, HistoryEntry(NULL_ID, entry.revision, entry.revision, entry.revision, True, entry), True
-            )
-            for key, entry in found.objects
-        ]
+        versions = [_ListedVersion(key, NULL_ID, entry, True) for key, entry in found.objects]
         page = _VersionPage(versions, found.prefixes, None if found.last_key is None else _Cursor(found.last_key))
     return xml_response("ListVersionsResult", {
         "Name": call.bucket, "Prefix": encoder.encode(prefix), "KeyMarker": encoder.encode(marker),
@@ -80,14 +79,16 @@ async def list_versions(call: S3Call) -> Response:
         "NextKeyMarker": None if page.next_cursor is None else encoder.encode(page.next_cursor.key),
         "NextVersionIdMarker": None if page.next_cursor is None else page.next_cursor.version_id_marker,
         "Version": [
-            {**object_element(encoder.encode(one.key), one.version.entry, True), "VersionId": one.version.id,
-             "IsLatest": one.is_latest}
-            for one in page.versions if one.version.entry is not None
+            Markup(
+                object_xml(encoder.encode(one.key), one.entry, True)
+                + render_children({"VersionId": one.id, "IsLatest": one.is_latest})
+            )
+            for one in page.versions if one.entry is not None
         ],
         "DeleteMarker": [
-            {"Key": encoder.encode(one.key), "VersionId": one.version.id, "IsLatest": one.is_latest,
-             "LastModified": time_from_ms(one.version.removed_ms), "Owner": OWNER_ELEMENT}
-            for one in page.versions if one.version.entry is None
+            {"Key": encoder.encode(one.key), "VersionId": one.id, "IsLatest": one.is_latest,
+             "LastModified": time_from_ms(one.removed_ms), "Owner": OWNER_ELEMENT}
+            for one in page.versions if one.entry is None
         ],
         "CommonPrefixes": [{"Prefix": encoder.encode(each)} for each in page.prefixes],
     })  # fmt: skip
@@ -163,7 +164,8 @@ async def _list_page(call: S3Call, prefix: str, delimiter: str, last: _Cursor, l
                 if one.id and len(versions) + len(prefixes) >= limit:
                     return _VersionPage(versions, prefixes, last)
                 if one.id:
-                    versions.append(_ListedVersion(key, one, one.is_current if one.entry else not is_continued))
+                    is_latest = one.is_current if one.entry else not is_continued
+                    versions.append(_ListedVersion(key, one.id, one.entry, is_latest, one.removed_ms))
                 had_null = had_null or one.is_null
                 is_continued, last = True, _Cursor(key, one.start_revision, had_null)
         else:
@@ -178,10 +180,7 @@ async def _directory_key_listing_entry(call: S3Call, prefix: str) -> _ListedVers
     found = (await list_page(call, prefix, "/", "", 1)).objects
     if not found or found[0][0] != prefix:
         return None
-    entry = found[0][1]
-    return _ListedVersion(
-        prefix, HistoryEntry(NULL_ID, entry.revision, entry.revision, entry.revision, True, entry), True
-    )
+    return _ListedVersion(prefix, NULL_ID, found[0][1], True)
 
 
 def key_of(call: S3Call, item: Version | Removal) -> str:

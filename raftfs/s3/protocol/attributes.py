@@ -18,6 +18,7 @@ from multidict import CIMultiDict
 
 from raftfs import limits
 from raftfs.client.checksums import CHECKSUMS_KEY, PART_CHECKSUMS_KEY, PARTS_KEY, UPLOAD_KEY, without_checksums
+from raftfs.client.gateway_client import ListedEntry
 from raftfs.limits import METADATA_BYTES_MAX
 from raftfs.models import Entry
 from raftfs.s3.protocol import checksums
@@ -181,7 +182,7 @@ def upload_id_of(entry: Entry) -> str | None:
     return entry.metadata.get(UPLOAD_KEY)
 
 
-def stored_checksums(entry: Entry) -> Checksums:
+def stored_checksums(entry: Entry | ListedEntry) -> Checksums:
     """Return an object's ETag and checksum. The MD5 of a file written or changed through another interface is unknown,
     so its ETag has a form that S3 clients do not mistake for an MD5."""
     if entry.type == "directory":
@@ -189,7 +190,7 @@ def stored_checksums(entry: Entry) -> Checksums:
     size, *found = entry.metadata.get(CHECKSUMS_KEY, "").split(" ")
     if size == str(entry.size) and len(found) in (1, 4):
         return Checksums(*found)
-    return Checksums(f"{entry.contents_revision:032x}-0")
+    return Checksums(f"{entry.contents_revision or entry.revision:032x}-0")
 
 
 def part_sizes(entry: Entry) -> list[int]:

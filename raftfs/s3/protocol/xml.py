@@ -7,6 +7,7 @@ element. None omits the element.
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Final, TypeAlias
@@ -37,6 +38,20 @@ class ListedKey(str):
     replacement character would turn the key into that of another object."""
 
 
+class Markup(str):
+    """The content of an element that is already XML."""
+
+    __slots__ = ()
+
+
+def render_children(content: Mapping[str, Value]) -> str:
+    """Return the elements of a tree, without an enclosing element."""
+    pieces: list[str] = []
+    for name, value in content.items():
+        _append_element(name, value, pieces)
+    return "".join(pieces)
+
+
 def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
     """Return an XML document with the root element ``name``, in the S3 namespace if ``namespace`` is True."""
     pieces: list[str] = []
@@ -47,7 +62,7 @@ def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
 
 
 def _append_element(name: str, value: Value, pieces: list[str]) -> None:
-    """Append an element to ``pieces``. Cheap type checks come first, because listings have thousands of values."""
+    """Append an element to ``pieces``."""
     if value is None:
         return
     if isinstance(value, (str, int, datetime)):
@@ -63,18 +78,32 @@ def _append_element(name: str, value: Value, pieces: list[str]) -> None:
 
 
 def _format_scalar(value: str | int | datetime) -> str:
+    if isinstance(value, Markup):
+        return value
     if isinstance(value, bool):
         return "true" if value else "false"
     if isinstance(value, datetime):
         return format_time(value)
-    if isinstance(value, ListedKey):
-        return _NEEDS_ESCAPE.sub(lambda found: _ESCAPES.get(found[0]) or f"&#x{ord(found[0]):x};", value)
-    return _NEEDS_ESCAPE.sub(lambda found: _ESCAPES.get(found[0], "\ufffd"), str(value))
+    return escape(value if isinstance(value, str) else str(value))
+
+
+def escape(text: str) -> str:
+    """Return text as XML. Characters that XML 1.0 forbids are replaced, except in a ``ListedKey``."""
+    if _NEEDS_ESCAPE.search(text) is None:
+        return text
+    if isinstance(text, ListedKey):
+        return _NEEDS_ESCAPE.sub(lambda found: _ESCAPES.get(found[0]) or f"&#x{ord(found[0]):x};", text)
+    return _NEEDS_ESCAPE.sub(lambda found: _ESCAPES.get(found[0], "\ufffd"), text)
 
 
 def format_time(when: datetime) -> str:
     """Format a time as ISO 8601 in UTC with milliseconds, as S3 does."""
     return when.astimezone(UTC).replace(tzinfo=None).isoformat(timespec="milliseconds") + "Z"
+
+
+def format_time_ms(ms: int) -> str:
+    """Like ``format_time``, for milliseconds since the Unix epoch."""
+    return f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(ms // 1000))}.{ms % 1000:03}Z"
 
 
 def time_from_ms(ms: int) -> datetime:
