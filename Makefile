@@ -2,7 +2,7 @@
 
 PYTHON ?= python3
 
-# Arguments of `make bench`, for example `make bench BENCH="small --clients 16"` (bench/README.md lists the sets).
+# Arguments of `make bench`, for example `make bench BENCH="s3 --clients 16"` (bench/README.md lists the sets).
 BENCH ?=
 
 # The cluster of `make run`, for example `make run PORT=8400 NODES=5 DIR=/tmp/demo`. A directory that holds a cluster
@@ -81,8 +81,12 @@ package:  ## build dist/raftfs_VERSION_ARCHITECTURE.deb, for the release of Debi
 	@$(ENVIRONMENT) package
 	@$(BIN)/python scripts/debian.py
 
-bench:  ## raftfs beside etcd, nginx, dd and aiohttp, as far as they are installed (under 12 minutes)
-	@environment=$$($(PYTHON) scripts/quickest.py) && "$$environment/bin/python" -m bench $(BENCH)
+# The benchmark has its own environment, so that `make bench PYTHON=...` leaves .venv alone.
+bench: export RAFTFS_VENV := .venv-bench
+bench:  ## compare raftfs with MinIO, SeaweedFS and etcd: about 15 minutes (bench/README.md)
+	@$(ENVIRONMENT) bench
+	@scripts/clients.sh --bench
+	@$(RAFTFS_VENV)/bin/python -m bench $(BENCH)
 
 clean:  ## remove environments, caches and built documentation (not the data of `make run`)
 	rm -rf .venv .venv-bench .tox build dist docs/_build .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache

@@ -1,1 +1,1 @@
-"""Measurements of raftfs, each beside what the machine itself can do, measured in the same run. See README.md."""
+"""Benchmarks that compare raftfs with other stores on one machine. See README.md, and start reading at ``sets``."""

@@ -1,142 +1,95 @@
-"""Compares raftfs with etcd, nginx, GlusterFS, dd, plain PySyncObj and aiohttp in one run.
-
-The programs of a set run on this machine at the same time and are measured in turns, so that each sees the same good
-and bad moments. Compare the ratios. If a program is not installed, the figures of raftfs stand alone.
-"""
+"""Compare raftfs with MinIO, SeaweedFS, etcd and GlusterFS on this machine."""
 
 from __future__ import annotations
 
 import argparse
-import inspect
+import importlib
+import math
 import shlex
 import signal
 import sys
+import tempfile
 import time
 import traceback
-from collections.abc import Callable, Iterator
-from datetime import date
 from pathlib import Path
-from typing import Final
 
-from bench import (
-    bounds,
-    elsewhere,
-    engine,
-    gluster,
-    growth,
-    library,
-    members,
-    mount,
-    operations,
-    peers,
-    recovery,
-    report,
-    s3,
-    sites,
-    sizes,
-    starts,
-    targets,
+from bench import machine, namespace, results, sets, tables
+from bench.run import Run
+
+_REQUEST_SETS = ("s3", "library", "etcd")
+_OPTIONS = (  # flag, type, default, description, and the sets whose results depend on it
+    ("--rounds", int, 3, "measurements of each workload", (*_REQUEST_SETS, "programs", "mount", "growth")),
+    ("--seconds", float, 3.0, "duration of one measurement", (*_REQUEST_SETS, "mount", "growth")),
+    ("--clients", int, 32, "concurrent requests", (*_REQUEST_SETS, "growth")),
+    ("--objects", int, 2000, "distinct small objects that are read", _REQUEST_SETS),
+    ("--large-mib", int, 64, "size of a large object in MiB", ("s3", "library", "programs", "mount")),
+    ("--tree-files", int, 500, "files in the tree that programs copy", ("programs", "mount")),
+    ("--failovers", int, 10, "how often the leader is killed, and how often it is frozen", ("failover",)),
+    ("--files", int, 100_000, "number of files to which the store grows", ("growth",)),
+    ("--time-limit", float, math.inf, "seconds for the whole run; rounds after the first are skipped to meet it", ()),
 )
-from bench.figures import Figure
-from bench.machine import describe, print_header, scratch
-from bench.plots import Plot
-
-_DEFAULT: Final = ("small", "alone", "large", "failover")
-_SETS: Final[dict[str, Callable[[argparse.Namespace, Path], Iterator[Figure | Plot]]]] = {
-    "small": targets.small, "alone": targets.alone, "large": targets.large, "failover": targets.failover,
-    "mixed": operations.mixed, "operations": operations.operations, "followers": operations.followers,
-    "sizes": sizes.sizes, "members": members.members, "engine": engine.engine, "gluster": gluster.gluster,
-    "library": library.library, "recovery": recovery.recovery, "growth": growth.growth,
-    "starts": starts.starts, "s3": s3.s3, "mount": mount.mount, "elsewhere": elsewhere.elsewhere,
-    "sites": sites.sites, "large-site": sites.large_site,
-}  # fmt: skip
-_OWN: Final = {"kills": ["failover"], "missed": ["recovery"], "files": ["growth", "large-site"], "gb": ["large-site"]}
-"""Options that mean something only to some sets."""
 
 
 def main() -> None:
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit("stopped before the end"))  # so that no server is left running
-    parser = _parser()
-    options = parser.parse_args()
-    if options.check:
-        if options != parser.parse_args(["--check"], argparse.Namespace(dir=options.dir)):
-            parser.error("--check has sets and options of its own, in bench/bounds.toml; only --dir goes with it")
-        options = parser.parse_args([*bounds.arguments(), "--check"], argparse.Namespace(dir=options.dir))
-    if unknown := set(options.sets) - {*_SETS, "all"}:
-        parser.error(f"there is no set {', '.join(sorted(unknown))}; there are {', '.join(_SETS)}, and all")
-    print_header()
-    for program, package in (("etcd", "etcd-server"), ("nginx", "nginx-light"), ("glusterd", "glusterfs-server")):
-        if peers.lacks(program):
-            print(f"{program} is not installed, so nothing is compared with it (Debian: apt install {package})")
-    machine = {"date": date.today().isoformat()} | describe()
-    results, failed = [], []
-    for name in _SETS if "all" in options.sets else options.sets or _DEFAULT:
-        try:
-            results.append(_run(name, options, machine, _command(parser, options, name)))
-        except Exception:  # the others are worth having, and this one is told at the end, too
-            traceback.print_exc()
-            failed.append(name)
-            continue
-        if options.save is not None:
-            report.save(results[-1], options.save, list(_SETS))
-            print(f"written to {options.save}", flush=True)
-    if options.check:
-        print(bounds.compare([figure for result in results for figure in result.figures]))
+    options = _parse_arguments()
+    namespace.enter()
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))  # unwinds the stack, which stops the servers
+    deadline = time.monotonic() + options.time_limit
+    failed = []
+    # Data is deleted only at the end: on a disk with online discard, deletions slow down the fsyncs that follow.
+    with tempfile.TemporaryDirectory(prefix="raftfs-bench-", dir=options.dir) as scratch:
+        for position, name in enumerate(options.sets):
+            share = sets.TIME_SHARES[name] / sum(sets.TIME_SHARES[later] for later in options.sets[position:])
+            try:
+                _run_set(name, options, Path(scratch).resolve() / name, (deadline - time.monotonic()) * share)
+            except Exception:
+                traceback.print_exc()
+                failed.append(name)
+        print("Finished measuring; deleting the data.", flush=True)
     if failed:
-        sys.exit(f"NOT MEASURED, for the reasons above: {', '.join(failed)}")
+        sys.exit(f"These sets failed: {', '.join(failed)}")
 
 
-def _parser() -> argparse.ArgumentParser:
+def _run_set(name: str, options: argparse.Namespace, directory: Path, time_limit_s: float) -> None:
+    started = time.monotonic()
+    directory.mkdir()
+    result = results.Result(name, _command(name, options), machine.describe(directory))
+    print(f"Measuring {name} (load average {result.machine.load_average:.1f})", flush=True)
+    importlib.import_module(f"bench.sets.{name}").measure(Run(options, directory, result, started + time_limit_s))
+    if options.save:
+        results.save(result, options.save)
+    print(f"\n{tables.render(result)}\n\n{name} took {time.monotonic() - started:.0f} s.\n", flush=True)
+
+
+def _parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
-    parser.add_argument(
-        "sets",
-        nargs="*",
-        metavar="SET",
-        help=f"workloads to measure: {', '.join(_SETS)}, or all (default: {' '.join(_DEFAULT)})",
-    )
-    parser.add_argument("--rounds", type=int, default=3, help="how often each set is measured (default 3)")
-    parser.add_argument("--seconds", type=float, default=5, help="length of each load of small requests (default 5)")
-    parser.add_argument(
-        "--clients", type=int, default=64, help="number of clients that send small requests (default 64)"
-    )
-    parser.add_argument("--mib", type=int, default=1024, help="size of the large file in MiB (default 1024)")
-    parser.add_argument(
-        "--kills", type=int, default=10, help="how often the leader is killed; it is frozen half as often (default 10)"
-    )
-    parser.add_argument(
-        "--files", type=int, default=100_000, help="number of files to which the store grows (default 100000)"
-    )
-    parser.add_argument(
-        "--missed", type=int, default=20_000, help="number of files put while a node was away (default 20000)"
-    )
-    parser.add_argument("--gb", type=int, default=4, help="size of the file that a large site has, in GB (default 4)")
-    parser.add_argument("--dir", type=Path, help="a directory on the disk to use")
-    parser.add_argument("--save", type=Path, help="directory for the figures, such as docs/performance")
-    parser.add_argument(
-        "--check", action="store_true", help="a short run, compared with the ratios in bench/bounds.toml; only a report"
-    )
-    return parser
+    known = ", ".join(sets.TIME_SHARES)
+    parser.add_argument("sets", nargs="*", metavar="SET", help=f"{known} (default: {' '.join(sets.DEFAULT)})")
+    for flag, kind, default, description, _ in _OPTIONS:
+        parser.add_argument(flag, type=kind, default=default, metavar="N", help=f"{description} (default: {default})")
+    parser.add_argument("--dir", type=Path, help="a directory on the disk to measure (default: the temporary one)")
+    parser.add_argument("--save", type=Path, metavar="DIR", help="save each set's results as DIR/SET.json")
+    options = parser.parse_args()
+    options.sets = list(dict.fromkeys(options.sets or sets.DEFAULT))
+    if unknown := [name for name in options.sets if name not in sets.TIME_SHARES]:
+        parser.error(f"unknown set {unknown[0]}; choose from {known}")
+    for flag, *_ in _OPTIONS:
+        if not _value(options, flag) > 0:
+            parser.error(f"{flag} must be positive")
+    return options
 
 
-def _run(name: str, options: argparse.Namespace, machine: dict[str, str], command: str) -> report.Result:
-    with scratch(options.dir) as dir:
-        begun = time.monotonic()
-        found = list(_SETS[name](options, dir))
-        seconds = time.monotonic() - begun
-    about = inspect.getdoc(_SETS[name]) or name
-    result = report.Result(name, about, command, machine, seconds, found)
-    print(f"\n{name}, {seconds:.0f} s:\n\n{result.markdown(with_targets=True)}", flush=True)
-    return result
+def _value(options: argparse.Namespace, flag: str) -> float:
+    return getattr(options, flag.removeprefix("--").replace("-", "_"))
 
 
-def _command(parser: argparse.ArgumentParser, options: argparse.Namespace, name: str) -> str:
-    """Return the command that measures this set in the same way."""
-    words = ["python", "-m", "bench", name]
-    for option in ("rounds", "seconds", "clients", "mib", *_OWN):
-        value = getattr(options, option)
-        if name in _OWN.get(option, [name]) and value != parser.get_default(option):
-            words += [f"--{option}", str(value)]
-    return shlex.join(words)
+def _command(name: str, options: argparse.Namespace) -> str:
+    """Return the command that repeats this set."""
+    words = [name]
+    for flag, _, default, _, affected_sets in _OPTIONS:
+        if name in affected_sets and _value(options, flag) != default:
+            words += [flag, str(_value(options, flag)).removesuffix(".0")]
+    return f"make bench BENCH={shlex.quote(' '.join(words))}"
 
 
 if __name__ == "__main__":

@@ -1,60 +1,38 @@
-"""Measures trees of small files: how many files per second `put -r`, `get -r` and `backup create` handle, and a second
-backup that finds nothing new."""
+"""Directory trees of random files, for the programs that copy them."""
 
 from __future__ import annotations
 
-import argparse
+import hashlib
 import os
 import random
-import subprocess
-import sys
-import time
+from collections.abc import Sequence
 from pathlib import Path
 
-from bench.machine import print_header, scratch
-from raftfs.testing import LocalCluster
-
-_DIRECTORY_FILES = 100
+from bench.workloads import KIB, MIB
 
 
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--files", type=int, default=20_000, help="number of files, of 1 to 4 KiB (default 20000)")
-    parser.add_argument("--rounds", type=int, default=3, help="how often all of it is measured (default 3)")
-    parser.add_argument("--dir", type=Path, help="a directory on the disk to use")
-    options = parser.parse_args()
-    print_header()
-    with scratch(options.dir) as dir, LocalCluster(nodes=3, dir=dir / "cluster") as cluster:
-        make_tree(dir / "tree", options.files)
-        ways = {"through the frontend": cluster.url, "to the leader itself": cluster.url_of(cluster.leader())}
-        for number in range(options.rounds):
-            for whose, url in ways.items():
-                top = f"/{number}-{len(whose)}"
-                report(f"put -r {whose}", options.files, url, "put", "-q", "-r", dir / "tree", top)
-                report(f"get -r {whose}", options.files, url, "get", "-q", "-r", top, dir / f"back{top[1:]}")
-            stored = options.files * len(ways) * (number + 1)
-            report("backup create", stored, cluster.url, "backup", "create", dir / f"backups-{number}")
-            report("backup create again", stored, cluster.url, "backup", "create", dir / f"backups-{number}")
+def small_sizes(files: int) -> list[int]:
+    draw = random.Random(1)
+    return [draw.randint(100, 4 * KIB) for _ in range(files)]
 
 
-def make_tree(top: Path, files: int) -> None:
-    dice = random.Random(1)
-    for number in range(files):
-        folder = top / str(number // _DIRECTORY_FILES)
-        folder.mkdir(parents=True, exist_ok=True)
-        (folder / str(number)).write_bytes(dice.randbytes(dice.randint(1024, 4096)))
+def mixed_sizes(files: int) -> list[int]:
+    """Return the same sizes in every run: one file in 250 has 16 MiB, one in ten up to 1 MiB, the rest up to 32 KiB."""
+    draw = random.Random(1)
+    large = [16 * MIB] * (files // 250)
+    medium = [draw.randint(32 * KIB, MIB) for _ in range(files // 10)]
+    sizes = large + medium + [draw.randint(100, 32 * KIB) for _ in range(files - len(large) - len(medium))]
+    return draw.sample(sizes, files)
 
 
-def report(what: str, files: int, url: str, *words: object) -> None:
-    """Run a raftfs command, and print how long it took, its start included."""
-    begun = time.perf_counter()
-    subprocess.run(
-        [sys.executable, "-m", "raftfs_cli", *map(str, words)],
-        env={**os.environ, "RAFTFS_ENDPOINTS": url}, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, check=True,
-    )  # fmt: skip
-    took_s = time.perf_counter() - begun
-    print(f"{what}: {files} files in {took_s:.1f} s, {files / took_s:.0f}/s", flush=True)
+def create(root: Path, sizes: Sequence[int]) -> Path:
+    for number, size in enumerate(sizes):
+        directory = root / str(number // 50)
+        directory.mkdir(parents=True, exist_ok=True)
+        (directory / str(number)).write_bytes(os.urandom(size))
+    return root
 
 
-if __name__ == "__main__":
-    main()
+def digests(root: Path) -> dict[Path, bytes]:
+    files = (path for path in root.rglob("*") if path.is_file())
+    return {path.relative_to(root): hashlib.sha256(path.read_bytes()).digest() for path in files}

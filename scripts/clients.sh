@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Install the S3 clients and servers of tests/system/s3_clients that come from npm and conda-forge into .venv/clients; with --deep,
 # also SeaweedFS. If npm or micromamba is missing, the tests that need it are skipped with a message, or fail with
-# RAFTFS_TEST_ALL=1.
+# RAFTFS_TEST_ALL=1. With --bench, install the servers and programs that bench/ needs instead.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 folder="${RAFTFS_VENV:-.venv}/clients"
@@ -21,11 +21,22 @@ install() {
     echo "$*" >"$stamp"
 }
 
+# conda NAME PACKAGE
+conda() {
+    install "$1" micromamba create --yes --quiet --prefix "$folder/$1" --override-channels --channel conda-forge "$2"
+}
+
 mkdir -p "$folder"
+conda minio minio-server
+if [ "${1:-}" = --bench ]; then
+    for package in seaweedfs etcd rclone restic; do
+        conda "$package" "$package"
+    done
+    exit
+fi
 install javascript npm install --loglevel error --no-save --ignore-scripts --no-audit --no-fund --no-update-notifier \
     --prefix "$folder/javascript" @aws-sdk/{client-s3,lib-storage,s3-request-presigner}@3
-install mc micromamba create --yes --quiet --prefix "$folder/mc" --override-channels --channel conda-forge minio-client
-install minio micromamba create --yes --quiet --prefix "$folder/minio" --override-channels --channel conda-forge minio-server
+conda mc minio-client
 if [ "${1:-}" = --deep ]; then
-    install seaweedfs micromamba create --yes --quiet --prefix "$folder/seaweedfs" --override-channels --channel conda-forge seaweedfs
+    conda seaweedfs seaweedfs
 fi

@@ -12,8 +12,8 @@ from functools import partial
 from pathlib import Path
 
 import raftfs.backup
-from bench import report
-from docs.references import alerts, commands, http, limits, python, settings
+from bench import sets
+from docs.references import alerts, commands, http, limits, performance, python, settings
 from raftfs.config import FrontendConfig, NodeConfig
 
 DOCS = Path(__file__).parents[1]
@@ -40,17 +40,20 @@ PARTS: dict[str, Callable[[], str]] = {
     "backups": partial(python.render_module, raftfs.backup),
     "servers": partial(python.render_names, "Node", "NodeConfig", "LocalCluster"),
     "errors of the library": python.render_errors,
-    "figures": lambda: report.page(DOCS / "performance").strip(),
+    **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES},
+    "benchmark machine": performance.render_machine,
 }  # fmt: skip
-_PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
+_PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9 ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
 
 
 def generated_pages() -> Iterator[tuple[Path, str, str]]:
-    """Yield (path, current text, regenerated text) for each page that has generated parts."""
+    """Yield (path, current text, regenerated text) for each page that has generated parts, and each chart."""
     for path in sorted(DOCS.rglob("*.md")):
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):
             yield path, text, regenerate(text)
+    for path, svg in performance.charts():
+        yield path, path.read_text(encoding="utf-8") if path.exists() else "", svg
 
 
 def regenerate(text: str) -> str:

@@ -1,0 +1,147 @@
+"""Starts the clusters that are compared. Each one's stored objects survive the loss of one storage server."""
+
+from __future__ import annotations
+
+import json
+import urllib.request
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+from bench import namespace, processes
+from bench.results import RAFTFS
+from bench.run import Run
+from bench.signing import BUCKET, Signer
+from raftfs.testing import LocalCluster
+
+_HOST: Final = "127.0.0.1"
+_ACCESS_KEY, _SECRET_KEY = "benchmark", "benchmark-secret"
+_MINIO_PORT, _SEAWEEDFS_PORT, _ETCD_PORT = 9100, 9200, 9300
+_OPENER: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+
+
+@dataclass(frozen=True)
+class Endpoint:
+    """The URL of a system, and the processes whose CPU time counts as its cost."""
+
+    url: str
+    pids: list[int]
+    access_key: str = _ACCESS_KEY
+    secret_key: str = _SECRET_KEY
+
+    def signer(self) -> Signer:
+        return Signer(self.url.removeprefix("http://"), self.access_key, self.secret_key)
+
+
+def pids_of(cluster: LocalCluster) -> list[int]:
+    return [pid for name in cluster.servers if (pid := cluster.pid(name))]
+
+
+@contextmanager
+def s3_systems(run: Run) -> Iterator[dict[str, Endpoint]]:
+    """Run raftfs, MinIO and SeaweedFS, each with an empty bucket."""
+    run.result.peers = ["MinIO", "SeaweedFS"]
+    run.result.versions |= {"MinIO": processes.version("minio"), "SeaweedFS": processes.version("weed", "version")}
+    with ExitStack() as stack:
+        # The peers start first, so that raftfs does not choose one of their fixed ports.
+        minio = stack.enter_context(_minio(run.subdirectory("minio")))
+        seaweedfs = stack.enter_context(_seaweedfs(run.subdirectory("seaweedfs")))
+        raftfs = stack.enter_context(raftfs_s3(run.directory / "raftfs"))
+        yield {RAFTFS: raftfs, "MinIO": minio, "SeaweedFS": seaweedfs}
+
+
+@contextmanager
+def raftfs_s3(directory: Path) -> Iterator[Endpoint]:
+    with LocalCluster(nodes=3, dir=directory, s3=True) as cluster:
+        variables = cluster.s3_environment
+        keys = variables["AWS_ACCESS_KEY_ID"], variables["AWS_SECRET_ACCESS_KEY"]
+        yield _with_bucket(Endpoint(variables["AWS_ENDPOINT_URL"], pids_of(cluster), *keys))
+
+
+@contextmanager
+def _minio(directory: Path) -> Iterator[Endpoint]:
+    """Three servers with one drive each, which gives two data shards and one parity shard per object."""
+    ports = range(_MINIO_PORT, _MINIO_PORT + 3)
+    drives = [f"http://{namespace.ADDRESS}:{port}{directory}/drive{port}" for port in ports]
+    environment = {
+        "MINIO_ROOT_USER": _ACCESS_KEY,
+        "MINIO_ROOT_PASSWORD": _SECRET_KEY,
+        "MINIO_CI_CD": "1",  # allows drives on the root file system
+        "MINIO_BROWSER": "off",
+        "MINIO_UPDATE": "off",
+        "MINIO_CALLHOME_ENABLE": "off",
+    }
+    commands = [["minio", "server", "--quiet", "--address", f":{port}", *drives] for port in ports]
+    with processes.running(commands, directory, environment) as pids:
+        for port in ports:  # succeeds only if the cluster could lose this server, so all drives are online
+            health = f"http://{_HOST}:{port}/minio/health/cluster?maintenance=true"
+            processes.wait_for(partial(_succeeds, urllib.request.Request(health)), "MinIO")
+        yield _with_bucket(Endpoint(f"http://{_HOST}:{_MINIO_PORT}", pids))
+
+
+@contextmanager
+def _seaweedfs(directory: Path) -> Iterator[Endpoint]:
+    """One master, three volume servers that each store and fsync a replica, and one filer with the S3 gateway."""
+    master_port, filer_port, s3_port, *volume_ports = range(_SEAWEEDFS_PORT, _SEAWEEDFS_PORT + 6)
+    master, listen = f"{_HOST}:{master_port}", [f"-ip={_HOST}", f"-ip.bind={_HOST}"]
+    credentials = [{"accessKey": _ACCESS_KEY, "secretKey": _SECRET_KEY}]
+    identity = {"name": _ACCESS_KEY, "credentials": credentials, "actions": ["Admin"]}
+    (directory / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    for port in (master_port, *volume_ports):
+        (directory / str(port)).mkdir()
+    commands = [
+        ["weed", "master", *listen, f"-port={master_port}", f"-mdir={master_port}", "-peers=none",
+         "-defaultReplication=002", "-volumeSizeLimitMB=1024", "-telemetry=false"],
+        *(["weed", "volume", *listen, f"-port={port}", f"-dir={port}", "-max=30", f"-mserver={master}"]
+          for port in volume_ports),
+        ["weed", "filer", *listen, f"-port={filer_port}", f"-master={master}", f"-localSocket={directory}/filer.sock",
+         "-s3", f"-s3.port={s3_port}", "-s3.port.iceberg=0", "-s3.config=s3.json",
+         f"-s3.localSocket={directory}/s3.sock"],
+    ]  # fmt: skip
+    shell = ["weed", "shell", f"-master={master}", f"-filer={_HOST}:{filer_port}"]
+    enable_fsync = "fs.configure -locationPrefix=/buckets/ -fsync -apply\n"
+    with processes.running(commands, directory) as pids:
+        processes.wait_for(partial(_succeeds, urllib.request.Request(f"http://{_HOST}:{filer_port}/")), "SeaweedFS")
+        home = {"HOME": str(directory)}
+        processes.wait_for(lambda: '"fsync":' in processes.output(shell, home, enable_fsync), "SeaweedFS")
+        yield _with_bucket(Endpoint(f"http://{_HOST}:{s3_port}", pids))
+
+
+def _with_bucket(endpoint: Endpoint) -> Endpoint:
+    """Create the bucket, and wait until it accepts an object."""
+    for path, body in ((f"/{BUCKET}", b""), (f"/{BUCKET}/ready", bytes(4096))):
+        headers = endpoint.signer().headers("PUT", path, payload_sha256="UNSIGNED-PAYLOAD")
+        headers["Content-Type"] = "application/octet-stream"
+        request = urllib.request.Request(endpoint.url + path, body, headers, method="PUT")
+        processes.wait_for(partial(_succeeds, request), endpoint.url)
+    return endpoint
+
+
+def _succeeds(request: urllib.request.Request) -> bool:
+    with _OPENER.open(request, timeout=30):
+        return True
+
+
+@contextmanager
+def etcd(directory: Path) -> Iterator[Endpoint]:
+    """Run three etcd members, which fsync every commit, and yield the leader."""
+    client_urls = [f"http://{_HOST}:{_ETCD_PORT + number}" for number in range(3)]
+    peer_urls = {f"member{number}": f"http://{_HOST}:{_ETCD_PORT + 3 + number}" for number in range(3)}
+    members = ",".join(f"{name}={url}" for name, url in peer_urls.items())
+    commands = [
+        ["etcd", f"--name={name}", f"--listen-client-urls={client}", f"--advertise-client-urls={client}",
+         f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={members}",
+         "--log-level=error"]
+        for client, (name, peer) in zip(client_urls, peer_urls.items(), strict=True)
+    ]  # fmt: skip
+    with processes.running(commands, directory) as pids:
+        yield Endpoint(processes.wait_for(lambda: next(filter(_is_etcd_leader, client_urls), None), "etcd"), pids)
+
+
+def _is_etcd_leader(url: str) -> bool:
+    with _OPENER.open(f"{url}/v3/maintenance/status", b"{}", timeout=5) as response:
+        status: dict[str, Any] = json.load(response)
+    return bool(status.get("leader") == status["header"]["member_id"])

@@ -1,0 +1,8 @@
+"""The benchmark sets. Each module has a function ``measure(run)`` that records its samples in the ``Run``."""
+
+from typing import Final
+
+TIME_SHARES: Final = {"s3": 44, "library": 24, "programs": 20, "etcd": 6, "failover": 6, "mount": 40, "growth": 20}
+"""All sets, each with its relative share of ``--time-limit``."""
+
+DEFAULT: Final = ("s3", "library", "programs", "etcd", "failover")

@@ -1,0 +1,134 @@
+"""Ordinary programs on a FUSE mount, compared with GlusterFS if it is installed and the benchmark runs as root."""
+
+from __future__ import annotations
+
+import os
+import random
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Final
+
+from bench import gluster, processes, trees
+from bench.results import RAFTFS, Sample
+from bench.run import Run, verify
+from bench.workloads import MIB
+from raftfs.testing import LocalCluster
+
+_BLOCK_BYTES: Final = 4096
+_GLUSTERFS: Final = "GlusterFS"
+
+
+def measure(run: Run) -> None:
+    with ExitStack() as stack:
+        cluster = stack.enter_context(LocalCluster(nodes=3, dir=run.directory / "raftfs"))
+        mount_point, volume = run.subdirectory("mount"), None
+        if gluster.is_available():
+            run.result.peers = [_GLUSTERFS]
+            run.result.versions[_GLUSTERFS] = processes.version("glusterfs")
+            volume = stack.enter_context(gluster.mounted_volume(run.subdirectory("gluster")))
+        for number in run.rounds():
+            programs = _Programs(run, f"round{number}")
+            with _mounted(cluster, mount_point):
+                programs.write(RAFTFS, mount_point)
+            for read in (programs.read_sequentially, programs.access_randomly):
+                with _mounted(cluster, mount_point):  # a new mount has nothing cached
+                    read(RAFTFS, mount_point)
+            with _mounted(cluster, mount_point, "-o", "writeback"):
+                programs.extract("raftfs, `-o writeback`", mount_point / f"writeback{number}")
+            if volume:
+                for step in (programs.write, programs.read_sequentially, programs.access_randomly):
+                    step(_GLUSTERFS, volume)
+
+
+@contextmanager
+def _mounted(cluster: LocalCluster, mount_point: Path, *options: str) -> Iterator[None]:
+    command = [sys.executable, "-m", "raftfs_cli", "mount", "--foreground", cluster.url, str(mount_point), *options]
+    with subprocess.Popen(command) as process:
+        try:
+            processes.wait_for(lambda: process.poll() is not None or os.path.ismount(mount_point), "the mount")
+            verify(os.path.ismount(mount_point), "raftfs mount failed")
+            yield
+        finally:
+            process.terminate()
+
+
+class _Programs:
+    """The workloads of one round, which use the directory ``name`` on each mount."""
+
+    def __init__(self, run: Run, name: str) -> None:
+        self._run, self._name, self._local = run, name, run.subdirectory(name)
+        self._tree = trees.create(self._local / "tree", trees.small_sizes(run.options.tree_files))
+        processes.output(["tar", "--create", "--file", self._local / "tree.tar", "--directory", self._tree, "."])
+        self._large = os.urandom(run.options.large_mib * MIB)
+        (self._local / "large").write_bytes(self._large)
+
+    def extract(self, system: str, target: Path) -> None:
+        target.mkdir(parents=True)
+        files = self._run.options.tree_files
+        seconds = _time_command("tar", "--extract", "--file", self._local / "tree.tar", "--directory", target)
+        self._run.record(f"`tar x` of {files:,} small files", "files/s", system, Sample(files / seconds))
+        verify(trees.digests(target) == trees.digests(self._tree), "tar extracted a different tree")
+
+    def write(self, system: str, mount_point: Path) -> None:
+        directory = mount_point / self._name
+        self.extract(system, directory / "tree")
+        git = ["git", f"--git-dir={self._local / system}.git", f"--work-tree={directory / 'tree'}"]
+        processes.output([*git, "init", "--quiet"])
+        processes.output([*git, "add", "."])
+        self._run.record("`git status` of them", "s", system, Sample(_time_command(*git, "status", "--short")))
+        seconds = _time_command("dd", f"if={self._local / 'large'}", f"of={directory / 'large'}", "bs=1M", "conv=fsync")
+        self._record_transfer("Sequential write", system, seconds)
+
+    def read_sequentially(self, system: str, mount_point: Path) -> None:
+        path = mount_point / self._name / "large"
+        _drop_cached_pages(path)
+        started = time.perf_counter()
+        subprocess.run(["cat", path], stdout=subprocess.DEVNULL, check=True)
+        self._record_transfer("Sequential read", system, time.perf_counter() - started)
+        verify(path.read_bytes() == self._large, "the large file has different content")
+
+    def access_randomly(self, system: str, mount_point: Path) -> None:
+        path = mount_point / self._name / "large"
+        _drop_cached_pages(path)
+        with path.open("rb", buffering=0) as file:
+
+            def read(offset: int) -> None:
+                data = os.pread(file.fileno(), _BLOCK_BYTES, offset)
+                verify(data == self._large[offset : offset + _BLOCK_BYTES], "a block has different content")
+
+            self._record_blocks("Random 4 KiB reads", system, read)
+        with path.open("r+b", buffering=0) as file:
+
+            def write(offset: int) -> None:
+                os.pwrite(file.fileno(), os.urandom(_BLOCK_BYTES), offset)
+                os.fsync(file.fileno())
+
+            self._record_blocks("Random 4 KiB writes with fsync", system, write)
+
+    def _record_transfer(self, workload: str, system: str, seconds: float) -> None:
+        name = f"{workload} of {self._run.options.large_mib} MiB"
+        self._run.record(name, "MB/s", system, Sample(len(self._large) / 1e6 / seconds))
+
+    def _record_blocks(self, workload: str, system: str, access: Callable[[int], None]) -> None:
+        """Access distinct blocks in random order, until the blocks or the time run out."""
+        offsets = range(0, len(self._large), _BLOCK_BYTES)
+        shuffled, count, started = random.sample(offsets, len(offsets)), 0, time.perf_counter()
+        while shuffled and time.perf_counter() - started < self._run.options.seconds:
+            access(shuffled.pop())
+            count += 1
+        self._run.record(workload, "/s", system, Sample(count / (time.perf_counter() - started)))
+
+
+def _time_command(*command: object) -> float:
+    started = time.perf_counter()
+    processes.output(command)
+    return time.perf_counter() - started
+
+
+def _drop_cached_pages(path: Path) -> None:
+    with path.open("rb") as file:
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)

@@ -1,0 +1,104 @@
+"""The benchmark verifies responses and reports results correctly. No test asserts how fast anything is."""
+
+from __future__ import annotations
+
+import argparse
+import math
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from bench import chart, results, tables, workloads
+from bench.objects import ObjectFactory, Payload
+from bench.results import Machine, Result, Row, Sample
+from bench.run import Run, VerificationError
+from bench.stores import PAGE_KEYS, Store
+
+MACHINE = Machine("2026-01-01", "a CPU", 2, 8, "6.1", "3.11.2", 0.5, 0.0)
+OPTIONS = argparse.Namespace(rounds=2, seconds=0.002, clients=2, objects=20, large_mib=1)
+
+
+class MemoryStore(Store):
+    """A store in a dictionary, with at most one ``defect``."""
+
+    def __init__(self, defect: str = "") -> None:
+        super().__init__([])
+        self.defect, self.objects = defect, dict[str, bytes]()
+
+    async def put(self, key: str, payload: Payload) -> None:
+        corrupt = self.defect == "corrupts large objects" and key.startswith("large/")
+        self.objects[key] = payload.data[:-1] + bytes([payload.data[-1] ^ corrupt])
+
+    async def get(self, key: str, span: range | None = None) -> bytes:
+        if span is None:
+            return self.objects[key]
+        return self.objects[key][span.start : span.stop - (self.defect == "truncates ranges")]
+
+    async def size(self, key: str) -> int | None:
+        return len(self.objects[key]) + (self.defect == "reports wrong sizes") if key in self.objects else None
+
+    async def list(self, directory: str) -> list[str]:
+        keys = sorted(key for key in self.objects if key.startswith(f"{directory}/"))
+        return keys[self.defect == "omits a key" : PAGE_KEYS]
+
+    async def delete(self, key: str) -> None:
+        if self.defect != "ignores deletes":
+            del self.objects[key]
+
+
+async def compare(store: Store, directory: Path, deadline: float = math.inf) -> Result:
+    run = Run(OPTIONS, directory, Result("s3", "a command", MACHINE), deadline)
+    await workloads.compare(run, {"memory": store}, workloads.all_workloads(OPTIONS))
+    return run.result
+
+
+def row(unit: str, **values: list[float]) -> Row:
+    return Row(unit, {name: [Sample(value, 20.0, 1.5) for value in found] for name, found in values.items()})
+
+
+@pytest.mark.parametrize(("deadline", "rounds"), [(math.inf, 2), (0.0, 1)])
+async def test_each_workload_has_a_sample_for_each_round_that_fits(
+    tmp_path: Path, deadline: float, rounds: int
+) -> None:
+    result = await compare(MemoryStore(), tmp_path, deadline)
+    assert result.rounds == rounds
+    assert [len(found.samples["memory"]) for found in result.rows.values()] == [rounds] * 11
+
+
+@pytest.mark.parametrize(
+    "defect", ["corrupts large objects", "truncates ranges", "reports wrong sizes", "omits a key", "ignores deletes"]
+)
+async def test_wrong_response_fails_the_run(tmp_path: Path, defect: str) -> None:
+    with pytest.raises((VerificationError, ExceptionGroup)) as raised:
+        await compare(MemoryStore(defect), tmp_path)
+    assert raised.type is VerificationError or raised.group_contains(VerificationError)
+
+
+def test_objects_have_distinct_content() -> None:
+    factory = ObjectFactory(16)
+    assert len({factory.payload(factory.new("directory", 16)).data for _ in range(10_000)}) == 10_000
+
+
+def test_speedup_is_relative_to_the_best_peer_for_rates_and_durations() -> None:
+    values = {"raftfs": [2.0, 4.0, 8.0], "low": [1.0, 1.0, 1.0], "high": [8.0, 8.0, 8.0]}
+    assert row("/s", **values).speedups(["low", "high"]) == (0.5, 0.25, 1.0)
+    assert row("s", **values).speedups(["low", "high"]) == (0.25, 0.125, 0.5)
+    assert row("s", raftfs=[1.0]).speedups(["low"]) is None
+
+
+def test_saved_results_render_as_tables_and_a_chart(tmp_path: Path) -> None:
+    rows = {"Put <4 KiB>": row("/s", raftfs=[1000.0, 2000.0], peer=[3000.0, 3000.0])}
+    results.save(Result("s3", "a command", MACHINE, rounds=2, peers=["peer"], rows=rows), tmp_path)
+    assert results.load(tmp_path, "library") is None
+    saved = results.load(tmp_path, "s3")
+    assert saved is not None
+
+    lines = tables.render(saved).splitlines()
+    assert "| Put <4 KiB> | 1,500/s | 3,000/s | **0.50** (0.33–0.67) |" in lines
+    assert "| Put <4 KiB> | 20.0 / 1.50 | 20.0 / 1.50 |" in lines
+
+    svg = ElementTree.fromstring(chart.render(saved, "A & B"))
+    ours, theirs = svg.findall("{*}rect")[-2:]
+    assert 2 * int(ours.attrib["width"]) == int(theirs.attrib["width"])
+    assert int(theirs.attrib["x"]) + int(theirs.attrib["width"]) < int(svg.attrib["width"])
