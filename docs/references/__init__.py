@@ -41,6 +41,7 @@ PARTS: dict[str, Callable[[], str]] = {
     "servers": partial(python.render_names, "Node", "NodeConfig", "LocalCluster"),
     "errors of the library": python.render_errors,
     **{f"{name} results": partial(performance.render_set, name) for name in sets.TIME_SHARES},
+    "headline results": performance.render_headline,
     "benchmark machine": performance.render_machine,
 }  # fmt: skip
 _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9 ]+) -->\n).*?(<!-- end of (?P=name) -->)", re.DOTALL)
@@ -48,7 +49,7 @@ _PART = re.compile(r"(<!-- made by [^:]+: (?P<name>[a-z0-9 ]+) -->\n).*?(<!-- en
 
 def generated_pages() -> Iterator[tuple[Path, str, str]]:
     """Yield (path, current text, regenerated text) for each page that has generated parts, and each chart."""
-    for path in sorted(DOCS.rglob("*.md")):
+    for path in [DOCS.parent / "README.md", *sorted(DOCS.rglob("*.md"))]:
         text = path.read_text(encoding="utf-8")
         if _PART.search(text):
             yield path, text, regenerate(text)

@@ -91,9 +91,9 @@ class GatewayClient(AsyncClient):
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
     def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
-        """Send a GET or HEAD for ``target`` (see ``encoding.file_url_path``) to the leader, or return None if that would
-        require waiting. ``on_response`` receives the response, unless ``open_version`` (GET) or ``finish_stat`` (HEAD)
-        takes over the read first."""
+        """Send a GET or HEAD for ``target`` (see ``encoding.file_url_path``) to the leader, or return None if that
+        would require waiting. ``on_response`` receives the response, unless ``open_version`` (GET) or ``finish_stat``
+        (HEAD) takes over the read first."""
         return self._transport.start_read(method, target, on_response)
 
     async def finish_stat(self, path: str, pending: PendingRead) -> Entry:
