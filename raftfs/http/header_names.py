@@ -26,7 +26,7 @@ LEASE: Final = "Raftfs-Lease"
 META_PREFIX: Final = "Raftfs-Meta-"
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 REPLAYED: Final = "Idempotent-Replayed"
-PARENT_EMPTY: Final = "Raftfs-Parent-Empty"
+PARENT_EMPTY: Final = "Raftfs-Parent-Empty"  # a hint for the S3 gateway, not part of the public API
 REPR_DIGEST: Final = "Repr-Digest"
 CERTIFICATE: Final = "Raftfs-Certificate"
 """Set by a forwarder: the common name in the client's certificate. Trusted only if the node recognises the forwarder's

@@ -54,12 +54,6 @@ ENTRY_CREATED: Final = ResponseSpec("The entry was created.", models.Entry, WRIT
 ENTRY_REPLACED: Final = ResponseSpec("An existing entry was replaced.", models.Entry, WRITE_HEADERS)
 ENTRY_UPDATED: Final = ResponseSpec("The updated entry.", models.Entry, WRITE_HEADERS)
 _ENTRY_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED))
-_PARENT_EMPTY: Final = Parameter(
-    header_names.PARENT_EMPTY,
-    "`false` if the parent directory still had entries after the deletion, otherwise `true`. Omitted if the node "
-    "cannot tell, or if the caller has no read permission for that directory.",
-)
-_FILE_DELETED: Final = ResponseSpec("The entry was deleted.", headers=(REVISION, REPLAYED, _PARENT_EMPTY))
 _CONDITION_HEADERS: Final = (IDEMPOTENCY_KEY, IF_MATCH)
 _UPLOAD_PARAMETERS: Final = (
     Parameter(
@@ -134,7 +128,7 @@ class WriteRoutes(RouteGroup):
 
     @json_write_endpoint(
         "DELETE /v1/files/{path}", "Delete a file.", query=(ACK,), headers=_CONDITION_HEADERS,
-        responses={204: _FILE_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
+        responses={204: _ENTRY_DELETED}, raises=(*_WRITE_ERRORS, errors.IsADirectory),
     )  # fmt: skip
     async def delete_file(self, request: Request, write: WriteOptions) -> Response:
         result = await self._remove(request, "file", write)
