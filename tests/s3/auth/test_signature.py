@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -24,6 +25,17 @@ DATA = 66560 * b"a"
 SUM = "x-amz-checksum-crc32c:sOO8/Q=="
 
 
+_bodies: list[http.RequestBody] = []
+
+
+@pytest.fixture(autouse=True)
+def release_bodies() -> Iterator[None]:
+    """Release each body as a server would. Until then it counts towards the limit for the whole process."""
+    yield
+    while _bodies:
+        _bodies.pop().release()
+
+
 async def get_secret(access_key: str) -> str | None:
     return SECRET if access_key == KEY else None
 
@@ -32,6 +44,7 @@ def request(method: str, target: str, headers: dict[str, str], body: bytes = b""
     """Build a request. In header names, ``_`` stands for ``-``."""
     given = CIMultiDict({name.replace("_", "-"): value for name, value in headers.items()})
     sent = http.RequestBody(len(body), data=body)
+    _bodies.append(sent)
     call = http.Request(method, target, given, sent, timeout_s=5, clock=time.monotonic)
     return S3Request(call, ["s3.amazonaws.com"])
 
