@@ -179,6 +179,16 @@ class TlsListener:
         log.log(level, "%s port: rejected a connection from %s: %s", self._name, address, reason)
 
 
+async def stop_listening(listener: asyncio.Server | TlsListener) -> None:
+    """Close a listener without leaking a connection that it has just accepted. asyncio sets up each connection in a
+    new task, which abandons the socket if the listener is closed before the task starts."""
+    try:
+        await asyncio.sleep(1e-9)  # unlike sleep(0), a timer resumes after those tasks and before the next accept
+    finally:
+        listener.close()
+    await asyncio.sleep(0)  # let the new connections register with their server
+
+
 async def _peek(conn: socket.socket) -> bytes:
     """Return the first bytes of a connection without consuming them, or empty bytes at the end of the stream."""
     loop = asyncio.get_running_loop()

@@ -24,7 +24,7 @@ from raftfs.limits import PEER_CONNECTIONS_MAX, PEER_FRAME_BYTES_MAX, PEER_HELLO
 from raftfs.net.addresses import split_address
 from raftfs.net.decoding import UNDECODABLE
 from raftfs.net.frames import Connection
-from raftfs.net.listener import TlsListener
+from raftfs.net.listener import TlsListener, stop_listening
 from raftfs.net.paced_connection import PacedConnection
 from raftfs.net.resolver import RESOLVER, Resolver
 from raftfs.net.sockets import SupportsSetsockopt, end_when_unacked
@@ -240,7 +240,7 @@ class PeerTransport:
                 self._cancelled_tasks.add(task)
         await asyncio.gather(*self._cancelled_tasks, return_exceptions=True)
         if self._server is not None:
-            self._server.close()
+            await stop_listening(self._server)
         for connection in list(self._incoming):
             connection.abort()
         for task in self._handshake_tasks.values():
