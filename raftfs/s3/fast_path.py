@@ -17,20 +17,17 @@ from raftfs import http, limits
 from raftfs.client.http.encoding import file_url_path
 from raftfs.client.http.pending_read import PendingRead
 from raftfs.client.http.responses import parse_entry, parse_int_header
-from raftfs.errors import BadAnswer, RaftfsError
+from raftfs.errors import RaftfsError
 from raftfs.http import Response
 from raftfs.http.connections.multiplexed_connection import FramedResponse
 from raftfs.http.fast_path import Continuation, FastPathCall
-from raftfs.http.http11 import SERVER_NAME, encode_response_head
-from raftfs.http.interned_headers import InternedHeaders
-from raftfs.http.proxies import Headers
-from raftfs.http.response import http_date
+from raftfs.http.http11 import encode_response_head
 from raftfs.http.slow_call_timer import SlowCallTimer
 from raftfs.net.overload import AdaptiveTimeout
 from raftfs.outgoing.buffered_response import split_raw_response
 from raftfs.s3.auth import signature_v4
 from raftfs.s3.auth.access_keys import AccessKeys
-from raftfs.s3.bucket_settings import BucketSettings, BucketSettingsCache
+from raftfs.s3.bucket_settings import BucketSettingsCache
 from raftfs.s3.call import bucket_path, object_path
 from raftfs.s3.operations.objects import object_headers, wants_checksum
 from raftfs.s3.protocol import parameters
@@ -44,19 +41,14 @@ _KNOWN_HEADERS: Final = frozenset({
     "authorization", "date", "x-amz-date", "x-amz-content-sha256", "x-amz-checksum-mode",
 })  # fmt: skip
 _OPERATIONS: Final = {"GET": "GetObject", "HEAD": "HeadObject"}
-_REQUEST_ID: Final = "x-amz-request-id"
-_CACHED_URLS_MAX: Final = 1024
 
 
 class _VerifiedGet(NamedTuple):
-    """A GetObject or HeadObject request whose signature has been verified, with the signature's validity period."""
+    """A GetObject or HeadObject request whose signature has been verified."""
 
     access_key: str
     secret: str
-    valid_from: datetime
-    valid_until: datetime
     path: str
-    node_target: str
     bucket_path: str
     with_sums: bool
 
@@ -70,28 +62,22 @@ class S3FastPath:
         self._keys, self.bucket_cache, self._domains, self._slow_path = keys, buckets, domains, slow_path
         self.adaptive_timeout = AdaptiveTimeout(time.monotonic)
         self.slow_call_timer = SlowCallTimer(self.adaptive_timeout)
-        self._presigned_cache: dict[tuple[str, str, Headers], _VerifiedGet] = {}  # by method, URL and headers
 
     def __repr__(self) -> str:
         return f"<S3FastPath, {self.slow_call_timer!r}>"
 
     def take(self, call: FastPathCall) -> Continuation | None:
-        request, now = call.request, datetime.now(UTC)
+        request = call.request
         if (
             request.method not in _OPERATIONS
             or request.body.size != 0
             or len(self.slow_call_timer) >= limits.UPSTREAM_REQUESTS_MAX
         ):
             return None
-        verified = self._presigned_cache.get((request.method, request.target, request.headers))
-        if verified is None or not verified.valid_from <= now <= verified.valid_until:
-            verified = self._verify_request(request, now)
-        if verified is None or self._keys.cached_secret(verified.access_key) != verified.secret:
+        if (verified := self._verify_request(request)) is None:
             return None
-        get = _PendingGet(self, call, verified)
-        read = self._keys.client_for_secret(verified.secret).start_read(
-            request.method, verified.node_target, get.on_response
-        )
+        get, client = _PendingGet(self, call, verified), self._keys.client_for_secret(verified.secret)
+        read = client.start_read(request.method, file_url_path(verified.path), get.on_response)
         if read is None:
             return None
         get.sent_s = read.sent_s
@@ -100,7 +86,7 @@ class S3FastPath:
         self.slow_call_timer.add(call, read.sent_s)
         return partial(self._slow_path, request, read)
 
-    def _verify_request(self, raw: http.Request, now: datetime) -> _VerifiedGet | None:
+    def _verify_request(self, raw: http.Request) -> _VerifiedGet | None:
         """Return the verified request, or None if it is not eligible for the fast path or its signature is wrong."""
         operation = _OPERATIONS[raw.method]
         if not _are_headers_eligible(operation, tuple(raw.headers)):
@@ -109,23 +95,17 @@ class S3FastPath:
             request = S3Request(raw, self._domains)
             if not _is_request_eligible(request, operation):
                 return None
-            path, claim = object_path(request.bucket, request.key), signature_v4.parse_signature(request, now)
-            secret = self._keys.cached_secret(claim.credential.access_key)
+            path = object_path(request.bucket, request.key)
+            claim = signature_v4.parse_signature(request, datetime.now(UTC))
+            access_key = claim.credential.access_key
+            secret = self._keys.cached_secret(access_key)
             if secret is None:
                 return None
             claim.verify(request, secret)
             parameters.check_request(request, operation)  # logs the ignored names
         except S3Error:  # the slow path reports it
             return None
-        found = _VerifiedGet(
-            claim.credential.access_key, secret, claim.valid_from, claim.valid_until, path, file_url_path(path),
-            bucket_path(request.bucket), wants_checksum(request),
-        )  # fmt: skip
-        if claim.is_presigned:
-            if len(self._presigned_cache) >= _CACHED_URLS_MAX:
-                self._presigned_cache.clear()
-            self._presigned_cache[raw.method, raw.target, raw.headers] = found
-        return found
+        return _VerifiedGet(access_key, secret, path, bucket_path(request.bucket), wants_checksum(request))
 
 
 class _PendingGet:
@@ -160,19 +140,22 @@ class _PendingGet:
 
     def _build_response(self, payload: bytes) -> bytes | None:
         """Convert the leader's response into a serialized S3 response, or return None if the slow path must do it."""
-        verified = self._verified
+        verified, path = self._verified, self._verified.path
         settings = self._fast_path.bucket_cache.get_cached(verified.bucket_path)
         if settings is None:
             return None
-        headers, _, body = split_raw_response(payload)
+        stable, _, body = split_raw_response(payload)
         try:
-            size = (
-                parse_int_header(headers, "Content-Length", verified.path) if self._call.request.is_head else len(body)
-            )
-            head = _head_before_request_id(verified.path, headers, size, settings, verified.with_sums)
+            size = parse_int_header(stable, "Content-Length", path) if self._call.request.is_head else len(body)
+            if stable.get("Content-Length") != str(size):
+                return None
+            entry = parse_entry(path, stable, path, size)
+            headers = object_headers(entry, with_sums=verified.with_sums)
+            headers.update(settings.version_header(entry))
+            headers.update({"Content-Length": str(size), "x-amz-request-id": new_request_id()})
+            return encode_response_head(Response(headers=headers), length=size) + body
         except (RaftfsError, ValueError):  # the slow path reports it
             return None
-        return b"".join((head, new_request_id().encode(), _head_after_request_id(int(time.time())), body))
 
 
 @lru_cache(1024)
@@ -190,25 +173,3 @@ def _is_request_eligible(request: S3Request, operation: str) -> bool:
     if "Authorization" in request.headers:
         return request.query_text in ("", f"x-id={operation}")  # some SDKs name the operation in each request
     return signature_v4.has_only_presign_parameters(request.query)
-
-
-@lru_cache(1024)
-def _head_before_request_id(
-    path: str, stable: InternedHeaders, size: int, settings: BucketSettings, with_sums: bool
-) -> bytes:
-    """Return the serialized response head up to the value of the request id. ``stable`` comes from the leader's
-    response. Raise BadAnswer for a wrong length, and ValueError like ``encode_response_head``."""
-    if stable.get("Content-Length") != str(size):
-        raise BadAnswer("the length of the response does not match its Content-Length")
-    entry = parse_entry(path, stable, path, size)
-    headers = object_headers(entry, with_sums=with_sums)
-    headers.update({**settings.version_header(entry), "Content-Length": str(size), _REQUEST_ID: ""})
-    mark = f"{_REQUEST_ID}: ".encode()
-    before, found, _ = encode_response_head(Response(headers=headers), length=size).rpartition(mark)
-    return before + found
-
-
-@lru_cache(1)
-def _head_after_request_id(now_s: int) -> bytes:
-    """Return the part of the response head that follows the request id, formatted as ``encode_response_head`` does."""
-    return f"\r\nDate: {http_date(now_s)}\r\nServer: {SERVER_NAME}\r\n\r\n".encode()

@@ -31,9 +31,7 @@ _AUTHORIZATION_PATTERN: Final = re.compile(
     rf"{ALGORITHM}\s+Credential=([^,\s]+)\s*,\s*SignedHeaders=([^,\s]+)\s*,\s*Signature=([0-9a-f]+)\s*,?\s*"
 )
 _UNRESERVED_CHARS: Final = "-_.~"
-_uri_encode: Final = lru_cache(1024)(
-    partial(quote, safe=_UNRESERVED_CHARS)
-)  # names and credentials recur in most queries
+_uri_encode: Final = lru_cache(1024)(partial(quote, safe=_UNRESERVED_CHARS))  # names and credentials recur
 _PAYLOAD_HEADER: Final = "x-amz-content-sha256"
 _PRESIGN_PARAMETERS: Final = tuple(
     f"X-Amz-{name}" for name in ("Algorithm", "Credential", "Date", "Expires", "SignedHeaders", "Signature")
@@ -103,8 +101,6 @@ class UnverifiedSignature(NamedTuple):
     signature: str
     signed_headers: str
     payload: str
-    valid_from: datetime
-    valid_until: datetime
     is_presigned: bool = False
 
     def verify(self, request: S3Request, secret: str | None) -> Signer:
@@ -167,15 +163,7 @@ def _parse_header_signature(request: S3Request, now: datetime) -> UnverifiedSign
     payload = request.headers.get(_PAYLOAD_HEADER)
     if payload is None:
         raise S3Error("InvalidRequest", f"Missing required header for this request: {_PAYLOAD_HEADER}")
-    return UnverifiedSignature(
-        credential,
-        _strftime(time, _TIME_FORMAT),
-        match[3],
-        match[2],
-        payload,
-        time - CLOCK_SKEW_MAX,
-        time + CLOCK_SKEW_MAX,
-    )
+    return UnverifiedSignature(credential, _strftime(time, _TIME_FORMAT), match[3], match[2], payload)
 
 
 @lru_cache(256)
@@ -223,9 +211,7 @@ def _parse_query_signature(request: S3Request, now: datetime) -> UnverifiedSigna
     if now > expiry:
         raise S3Error("AccessDenied", "Request has expired", Expires=format_time(expiry), ServerTime=format_time(now))
     payload = request.headers.get(_PAYLOAD_HEADER) or request.query.get("X-Amz-Content-Sha256") or UNSIGNED_PAYLOAD
-    return UnverifiedSignature(
-        credential, date, seed, signed, payload, time - CLOCK_SKEW_MAX, expiry, is_presigned=True
-    )
+    return UnverifiedSignature(credential, date, seed, signed, payload, is_presigned=True)
 
 
 def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSignature) -> None:
@@ -234,12 +220,13 @@ def _verify_signature(request: S3Request, signer: Signer, claim: UnverifiedSigna
         raise S3Error(
             "AccessDenied", "There were headers present in the request which were not signed", HeadersNotSigned=unsigned
         )
-    lines = _canonical_headers(request.headers, claim.signed_headers)
-    parts = _SignedParts(request.method, request.raw_path, request.path, request.query, lines, claim.signed_headers)
-    # Only presigned URLs are cached: their signatures recur, those in headers do not.
-    if (_presigned_matches if claim.is_presigned else _signature_matches)(signer, parts, claim.payload):
-        return
-    canonical = parts.canonical_request(parts.raw_path, claim.payload)
+    payloads = dict.fromkeys((claim.payload, UNSIGNED_PAYLOAD)) if claim.is_presigned else (claim.payload,)
+    for path in _candidate_paths(request):
+        for payload in payloads:
+            text = _string_to_sign(signer, _canonical_request(request, path, claim.signed_headers, payload))
+            if hmac.compare_digest(_hmac(signer.signing_key, text).hex(), signer.seed_signature):
+                return
+    canonical = _canonical_request(request, request.raw_path, claim.signed_headers, claim.payload)
     raise S3Error(
         "SignatureDoesNotMatch", AWSAccessKeyId=signer.access_key, SignatureProvided=signer.seed_signature,
         StringToSign=_string_to_sign(signer, canonical), CanonicalRequest=canonical,
@@ -265,41 +252,16 @@ def _canonical_headers(headers: Headers, signed: str) -> str:
     return lines
 
 
-class _SignedParts(NamedTuple):
-    """The parts of a request that its signature covers, except for the payload hash."""
-
-    method: str
-    raw_path: str
-    path: str
-    query: S3Query
-    canonical_headers: str
-    signed_headers: str
-
-    def candidate_paths(self) -> Iterator[str]:
-        """Yield the paths that the client may have signed: as sent, or encoded as the API reference prescribes."""
-        yield self.raw_path
-        if (path := quote(self.path, safe=f"/{_UNRESERVED_CHARS}")) != self.raw_path:
-            yield path
-
-    def canonical_request(self, path: str, payload: str) -> str:
-        query = _canonical_query(self.query.pairs) if self.query.pairs else ""
-        return f"{self.method}\n{path}\n{query}\n{self.canonical_headers}\n{self.signed_headers}\n{payload}"
+def _candidate_paths(request: S3Request) -> Iterator[str]:
+    """Yield the paths that the client may have signed: as sent, or encoded as the API reference prescribes."""
+    yield request.raw_path
+    if (path := quote(request.path, safe=f"/{_UNRESERVED_CHARS}")) != request.raw_path:
+        yield path
 
 
-def _signature_matches(signer: Signer, parts: _SignedParts, *payloads: str) -> bool:
-    """Return True if the signer's seed signature is correct for the request with any of these payload hashes."""
-    for path in parts.candidate_paths():
-        for payload in payloads:
-            text = _string_to_sign(signer, parts.canonical_request(path, payload))
-            if hmac.compare_digest(_hmac(signer.signing_key, text).hex(), signer.seed_signature):
-                return True
-    return False
-
-
-@lru_cache(256)
-def _presigned_matches(signer: Signer, parts: _SignedParts, payload: str) -> bool:
-    """Return True if a presigned URL's signature is correct, whether or not it covers the payload hash."""
-    return _signature_matches(signer, parts, *dict.fromkeys((payload, UNSIGNED_PAYLOAD)))
+def _canonical_request(request: S3Request, path: str, signed: str, payload: str) -> str:
+    query = _canonical_query(request.query.pairs) if request.query.pairs else ""
+    return f"{request.method}\n{path}\n{query}\n{_canonical_headers(request.headers, signed)}\n{signed}\n{payload}"
 
 
 def _string_to_sign(signer: Signer, canonical: str) -> str:

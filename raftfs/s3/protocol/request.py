@@ -166,7 +166,7 @@ def _url_decode(raw: str) -> str:
 
 
 _cached_decode: Final = lru_cache(1024)(_url_decode)  # names and credentials recur in most queries
-_cached_query: Final = lru_cache(1024)(S3Query)  # presigned URLs are reused, and other queries vary little
+_cached_query: Final = lru_cache(1024)(S3Query)  # most queries, such as x-id=GetObject, recur
 
 
 def is_bucket_name(name: str) -> bool:

@@ -167,25 +167,25 @@ class NodeFastPath:
     def _respond_to_gets(self, gets: list[tuple[FastPathCall, Caller | None]]) -> None:
         """Serve GETs and HEADs from the current state. A read barrier must have completed."""
         infos: dict[int, ReadInfo] = {}  # by the caller's token
-        responses: dict[str, tuple[Response, bytes]] = {}  # by path; no fast-path header affects the response
         with self._service.reader.transaction():
             for call, caller in gets:
-                token, path = 0 if caller is None else caller.token, call.request.path
+                token = 0 if caller is None else caller.token
                 try:
                     if (info := infos.get(token)) is None:
                         info = infos[token] = self._read_revision_and_freshness(caller)
                     if call.request.is_head:
                         self._respond_to_head(call, info)
-                        continue
-                    if path not in responses:
-                        response = file_response(self._service.files.open_unchecked(path, info), call.request)
-                        if not isinstance(response.body, bytes):
-                            call.fall_back(partial(return_or_raise, response))
-                            continue
-                        responses[path] = response, encode_response(response)
-                    call.respond(*responses[path])
+                    else:
+                        self._respond_to_get(call, info)
                 except Exception as error:
                     call.fall_back(partial(return_or_raise, error))
+
+    def _respond_to_get(self, call: FastPathCall, info: ReadInfo) -> None:
+        response = file_response(self._service.files.open_unchecked(call.request.path, info), call.request)
+        if isinstance(response.body, bytes):
+            call.respond(response, encode_response(response))
+        else:
+            call.fall_back(partial(return_or_raise, response))
 
     def _respond_to_head(self, call: FastPathCall, info: ReadInfo) -> None:
         if (stat := self._service.reader.stat(call.request.path)) is None:
