@@ -76,9 +76,8 @@ class Volume:
         """Return the bytes that a file occupies on the disk; 0 if the file is missing or sparse."""
         try:
             found = path.stat()
-            return (
-                found.st_size if _is_not_sparse(found.st_blocks, found.st_size) or _ends_with_nonzero_data(path) else 0
-            )
+            is_allocated = _is_not_sparse(found.st_blocks, found.st_size) or _ends_with_nonzero_data(path)
+            return found.st_size if is_allocated else 0
         except FileNotFoundError:
             return 0
 

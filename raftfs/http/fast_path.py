@@ -56,9 +56,8 @@ class FastPathCall:
         self._resume: Continuation | None = None
 
     def __repr__(self) -> str:
-        return (
-            f"<FastPathCall {self.request.method} {self.request.target}, {'over' if self._writer is None else 'open'}>"
-        )
+        state = "finished" if self._writer is None else "open"
+        return f"<FastPathCall {self.request.method} {self.request.target}, {state}>"
 
     def begin(self, fast_path: FastPath) -> bool:
         """Offer the request to the fast path. Return False if it is declined."""

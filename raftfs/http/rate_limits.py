@@ -35,11 +35,8 @@ class RateLimiter:
             del self._paid_off_s[next(iter(self._paid_off_s))]
         self._paid_off_s[caller] = before_s if rejected else paid_off_s
         if rejected:
-            raise TooManyRequests(
-                f"rate limit exceeded: {name} is limited to {plural(per_s, 'request')} per second",
-                outcome="not_applied",
-                retry_after_s=paid_off_s - now_s - 1,
-            )
+            detail = f"rate limit exceeded: {name} is limited to {plural(per_s, 'request')} per second"
+            raise TooManyRequests(detail, outcome="not_applied", retry_after_s=paid_off_s - now_s - 1)
 
 
 class AddressRateLimiter:

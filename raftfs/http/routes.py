@@ -34,6 +34,11 @@ class Route(NamedTuple):
     endless: bool = False
 
 
+def _by_path(*methods: str) -> dict[str, RequiredAccess]:
+    return dict.fromkeys(methods, RequiredAccess.PATHS)
+
+
+_OPTIONS_PUBLIC: Final = {"OPTIONS": RequiredAccess.NOTHING}
 _READ_PATHS: Final = {"GET": RequiredAccess.PATHS, "HEAD": RequiredAccess.PATHS}
 _READ_PUBLIC: Final = {"GET": RequiredAccess.NOTHING, "HEAD": RequiredAccess.NOTHING}
 _READ_AUTHENTICATED: Final = {"GET": RequiredAccess.NAME, "HEAD": RequiredAccess.NAME}
@@ -41,36 +46,16 @@ _READ_ANY_GRANT: Final = {"GET": RequiredAccess.RIGHTS, "HEAD": RequiredAccess.R
 _POST_PATHS: Final = {"POST": RequiredAccess.PATHS}
 
 ROUTES: Final = {
-    "files": Route(
-        "/v1/files/{path}",
-        {**_READ_PATHS, "PUT": RequiredAccess.PATHS, "PATCH": RequiredAccess.PATHS, "DELETE": RequiredAccess.PATHS},
-    ),
-    "dirs": Route(
-        "/v1/dirs/{path}",
-        {**_READ_PATHS, "PUT": RequiredAccess.PATHS, "DELETE": RequiredAccess.PATHS},
-        "/v1/dirs(/.*|)",
-    ),
+    "files": Route("/v1/files/{path}", _READ_PATHS | _by_path("PUT", "PATCH", "DELETE")),
+    "dirs": Route("/v1/dirs/{path}", _READ_PATHS | _by_path("PUT", "DELETE"), "/v1/dirs(/.*|)"),
     "thumbnails": Route("/v1/thumbnails/{path}", _READ_PATHS),
     "archive": Route("/v1/archive/{path}", _READ_PATHS, "/v1/archive(/.*|)"),
     "export": Route("/v1/export", _READ_PATHS),
     "export/written": Route("/v1/export/written", _READ_PATHS),
-    "uploads": Route(
-        "/v1/uploads",
-        {
-            "OPTIONS": RequiredAccess.NOTHING,
-            "GET": RequiredAccess.PATHS,
-            "POST": RequiredAccess.PATHS,
-            "PUT": RequiredAccess.PATHS,
-        },
-    ),
+    "uploads": Route("/v1/uploads", _OPTIONS_PUBLIC | _by_path("GET", "POST", "PUT")),
     "upload": Route(
         "/v1/uploads/{upload}",
-        {
-            "OPTIONS": RequiredAccess.NOTHING,
-            "HEAD": RequiredAccess.PATHS,
-            "PATCH": RequiredAccess.PATHS,
-            "DELETE": RequiredAccess.PATHS,
-        },
+        _OPTIONS_PUBLIC | _by_path("HEAD", "PATCH", "DELETE"),
         f"/v1/uploads/({UPLOAD_NAME.pattern})",
     ),
     "rename": Route("/v1/rename", _POST_PATHS),
@@ -92,9 +77,7 @@ ROUTES: Final = {
     "shares": Route("/v1/shares", {**_READ_ANY_GRANT, "POST": RequiredAccess.PATHS}),
     "share": Route("/v1/shares/{name}", {"DELETE": RequiredAccess.PATHS}),
     "leases": Route("/v1/leases", {"GET": RequiredAccess.RIGHTS, "POST": RequiredAccess.PATHS}),
-    "lease": Route(
-        "/v1/leases/{name}", {"PATCH": RequiredAccess.PATHS, "DELETE": RequiredAccess.PATHS}, "/v1/leases/(.*)"
-    ),
+    "lease": Route("/v1/leases/{name}", _by_path("PATCH", "DELETE"), "/v1/leases/(.*)"),
     "locks": Route("/v1/locks", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
     "delegations": Route("/v1/delegations", {"GET": RequiredAccess.PATHS, "POST": RequiredAccess.PATHS}),
     "delegations/return": Route("/v1/delegations/return", _POST_PATHS),
@@ -112,9 +95,7 @@ ROUTES: Final = {
     "cluster/scrub": Route("/v1/cluster/scrub", {**_READ_ANY_GRANT, "POST": RequiredAccess.ADMIN}),
     "cluster/settings": Route("/v1/cluster/settings", {**_READ_ANY_GRANT, "PATCH": RequiredAccess.PATHS}),
     # The secret may be followed by a path below the shared directory.
-    "link": Route(
-        "/s/{secret}", {"GET": RequiredAccess.LINK, "HEAD": RequiredAccess.LINK, "POST": RequiredAccess.LINK}, "/s/(.+)"
-    ),
+    "link": Route("/s/{secret}", dict.fromkeys(("GET", "HEAD", "POST"), RequiredAccess.LINK), "/s/(.+)"),
     "livez": Route("/livez", _READ_PUBLIC),
     "readyz": Route("/readyz", _READ_PUBLIC),
     "metrics": Route("/metrics", _READ_AUTHENTICATED),

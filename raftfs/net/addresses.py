@@ -27,7 +27,7 @@ def wrong_address(address: str) -> str | None:
     host, _, port = address.rpartition(":")
     if not host or not port.isdecimal():
         return f"{address} must be host:port"
-    if ":" in host and not _is_ip(host.strip("[]")):
+    if ":" in host and not is_ip_address(host.strip("[]")):
         return f"{address} has no port: write an IPv6 address as [{address}]:PORT"
     return None
 
@@ -48,7 +48,7 @@ def is_loopback(address: str) -> bool:
     return names_this_machine(split_address(address)[0])
 
 
-def _is_ip(host: str) -> bool:
+def is_ip_address(host: str) -> bool:
     try:
         ipaddress.ip_address(host)
     except ValueError:
@@ -58,4 +58,4 @@ def _is_ip(host: str) -> bool:
 
 def names_this_machine(host: str) -> bool:
     """Return True if ``host`` is ``localhost`` or a loopback IP address."""
-    return host == "localhost" or (_is_ip(host) and ipaddress.ip_address(host).is_loopback)
+    return host == "localhost" or (is_ip_address(host) and ipaddress.ip_address(host).is_loopback)

@@ -182,10 +182,8 @@ class PacedConnection(Connection):
         if size == frame.size:
             head = LENGTH.pack(size)
         elif frame.unsent_bytes == frame.size:
-            head, frame.started_s = (
-                _record_header(_FRAME_START_RECORD[queue], frame.size) + _record_header(_SEGMENT_RECORD[queue], size),
-                now_s,
-            )
+            head = _record_header(_FRAME_START_RECORD[queue], frame.size) + _record_header(_SEGMENT_RECORD[queue], size)
+            frame.started_s = now_s
         else:
             head = _record_header(_SEGMENT_RECORD[queue], size)
         pieces = [head, *frame.take(size)]

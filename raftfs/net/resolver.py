@@ -8,7 +8,6 @@ failing.
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import logging
 import os
 import socket
@@ -17,6 +16,8 @@ import time
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from typing import Final, TypeVar
+
+from raftfs.net.addresses import is_ip_address
 
 log = logging.getLogger(__name__)
 
@@ -61,13 +62,13 @@ class Resolver:
 
     def prefetch(self, host: str) -> None:
         """Start resolving a name in the background."""
-        if not _is_ip_address(host):
+        if not is_ip_address(host):
             with self._lock:
                 self._refresh(host)
 
     async def resolve(self, host: str) -> list[str]:
         """Return the IP addresses of a host, at least one. Raises socket.gaierror."""
-        if _is_ip_address(host):
+        if is_ip_address(host):
             return [host]
         done = asyncio.get_running_loop().create_future()
         with self._lock:
@@ -142,14 +143,6 @@ class Resolver:
                     raise
                 log.warning("cannot resolve %s to listen on it, retrying: %s", host, error.strerror)
             await asyncio.sleep(_LISTEN_RETRY_S)
-
-
-def _is_ip_address(host: str) -> bool:
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return False
-    return True
 
 
 RESOLVER: Final = Resolver()

@@ -72,10 +72,8 @@ class SendWindow:
         """Return True if another segment may be sent. If not, an acknowledgement is still outstanding."""
         if self._marks:
             if now_s // _DRAIN_PERIOD_S != self._drain_period:
-                self._drain_period, self._probes_left = (
-                    int(now_s // _DRAIN_PERIOD_S),
-                    len(self._marks) + _LATENCY_PROBES,
-                )
+                self._drain_period = int(now_s // _DRAIN_PERIOD_S)
+                self._probes_left = len(self._marks) + _LATENCY_PROBES
             return self._flight_bytes < self.size_bytes and not self._probes_left
         if now_s - self._last_progress_s > _IDLE_RESET_S and self.size_bytes > _WINDOW_BYTES_INITIAL:
             self._resize(_WINDOW_BYTES_INITIAL)

@@ -28,7 +28,6 @@ from raftfs.s3.protocol.request import S3Request, is_bucket_name
 OWNER_ELEMENT: Final[xml.Value] = {"ID": OWNER_ID, "DisplayName": OWNER_ID}
 PARTS_MAX: Final = limits.S3_PARTS_MAX
 KEY_BYTES_MAX: Final = 1024
-XML_BYTES_MAX: Final = limits.S3_XML_BYTES_MAX
 _PATH_CONFLICT_HINT: Final = "raftfs stores keys as paths, and a path cannot be both a file and a directory"
 PUBLIC_READ: Final = "public-read"
 """The canned ACL that allows anonymous reads."""
@@ -122,8 +121,8 @@ class S3Call:
         content = VerifiedBody(request, self._signer, self._payload)
         if content.size is None:
             raise S3Error("MissingContentLength")
-        if content.size > XML_BYTES_MAX:
-            raise S3Error("MalformedXML", f"The request body exceeds the limit of {XML_BYTES_MAX} bytes")
+        if content.size > limits.S3_XML_BYTES_MAX:
+            raise S3Error("MalformedXML", f"The request body exceeds the limit of {limits.S3_XML_BYTES_MAX} bytes")
         if not content.size:
             raise S3Error("MissingRequestBodyError")
         # Parse in a thread, because a large document would block all other requests.

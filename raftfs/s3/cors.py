@@ -14,7 +14,6 @@ from raftfs.s3.protocol.request import S3Request
 from raftfs.s3.protocol.xml import Element, Value
 
 _ALLOWED_METHODS: Final = ("GET", "PUT", "POST", "DELETE", "HEAD")
-_RULES_MAX: Final = limits.S3_CORS_RULES_MAX
 _VARY: Final = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method"
 
 
@@ -31,7 +30,7 @@ class CorsRule(TypedDict):
 
 def parse_rules(document: Element) -> list[CorsRule]:
     rules = [_parse_rule(found) for found in document.find_all("CORSRule")]
-    if not 1 <= len(rules) <= _RULES_MAX:
+    if not 1 <= len(rules) <= limits.S3_CORS_RULES_MAX:
         raise S3Error("MalformedXML")
     return rules
 

@@ -33,22 +33,10 @@ log = logging.getLogger(__name__)
 _T = TypeVar("_T")
 _DEFERRED_TASKS_MAX: Final = 100
 _LIVENESS_PATHS: Final = ("/livez", "/minio/health/live")
-_HEALTH_PATHS: Final = (
-    *_LIVENESS_PATHS,
-    "/readyz",
-    "/minio/health/ready",
-    "/minio/health/cluster",
-    "/minio/health/cluster/read",
-)
+_READINESS_PATHS: Final = ("/readyz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
+_HEALTH_PATHS: Final = (*_LIVENESS_PATHS, *_READINESS_PATHS)
 _READINESS_TIMEOUT_S: Final = 1.0
-_ANONYMOUS_OPERATIONS: Final = (
-    "GetObject",
-    "HeadObject",
-    "ListObjects",
-    "ListObjectsV2",
-    "HeadBucket",
-    "GetBucketLocation",
-)
+_PUBLIC_READS: Final = ("GetObject", "HeadObject", "ListObjects", "ListObjectsV2", "HeadBucket", "GetBucketLocation")
 """The operations that need no signature on publicly readable paths."""
 
 
@@ -119,7 +107,7 @@ class S3Gateway:
         """Handle an unsigned request. The nodes decide whether its path is publicly readable."""
         request.copy_headers_from_query()
         operation = find_operation(request)
-        if operation.name not in _ANONYMOUS_OPERATIONS or "versionId" in request.query:
+        if operation.name not in _PUBLIC_READS or "versionId" in request.query:
             raise S3Error("AccessDenied", f"{operation.name} requires a signed request.")
         if any(name.lower().startswith("response-") for name in request.query):
             raise S3Error(
@@ -137,16 +125,9 @@ class S3Gateway:
     def _make_call(self, request: S3Request, signer: Signer, payload: str) -> S3Call:
         anonymous = self._keys.anonymous_store
         store = anonymous if signer is ANONYMOUS_SIGNER else self._keys.client_for_secret(signer.secret)
+        defer = self._run_cleanup_in_background
         return S3Call(
-            request,
-            store,
-            anonymous,
-            signer,
-            payload,
-            self._bucket_cache,
-            self._settings,
-            self._run_cleanup_in_background,
-            self._receivers,
+            request, store, anonymous, signer, payload, self._bucket_cache, self._settings, defer, self._receivers
         )
 
     async def _handle_health_check(self, path: str) -> Response:

@@ -83,27 +83,18 @@ class HttpMetrics(Collector):
         received = CounterMetricFamily(
             "raftfs_http_request_bytes", "Bytes received in request bodies", labels=["route"]
         )
-        sent = CounterMetricFamily(
-            "raftfs_http_response_bytes",
-            "Bytes sent in responses (for short responses, only the body is counted)",
-            labels=["route"],
-        )
+        text = "Bytes sent in responses (for short responses, only the body is counted)"
+        sent = CounterMetricFamily("raftfs_http_response_bytes", text, labels=["route"])
         for route, sizes in list(self._body_bytes.items()):
             received.add_metric([route], sizes[0])
             sent.add_metric([route], sizes[1])
         return [seconds, received, sent]
 
     def _collect_certificates(self) -> Iterable[Metric]:
-        expiry = GaugeMetricFamily(
-            "raftfs_certificate_expiry_timestamp_seconds",
-            "Expiry time of the TLS certificate presented to new connections, in seconds since the Unix epoch",
-            labels=["listener"],
-        )
-        failures = CounterMetricFamily(
-            "raftfs_certificate_reload_failures",
-            "Number of times that changed certificate files failed to load, leaving the previous certificate in use",
-            labels=["listener"],
-        )
+        text = "Expiry time of the TLS certificate presented to new connections, in seconds since the Unix epoch"
+        expiry = GaugeMetricFamily("raftfs_certificate_expiry_timestamp_seconds", text, labels=["listener"])
+        text = "Number of times that changed certificate files failed to load, leaving the previous certificate in use"
+        failures = CounterMetricFamily("raftfs_certificate_reload_failures", text, labels=["listener"])
         for each in self.certificates:
             if each.expires_ms is not None:
                 expiry.add_metric([each.name], each.expires_ms / 1000)

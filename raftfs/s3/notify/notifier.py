@@ -38,11 +38,8 @@ class Notifier:
                     async with self.store.lease(f"{STATE_DIRECTORY}/{self.name}") as lease:
                         await run_while_held(lease, self._deliver_pausing_if_forbidden(lease))
                 except errors.Diverged as error:
-                    log.error(
-                        "webhook %s was notified of changes that the cluster has since lost: %s",
-                        self.name,
-                        error.detail,
-                    )
+                    message = "webhook %s was notified of changes that the cluster has since lost: %s"
+                    log.error(message, self.name, error.detail)
                 except RaftfsError as error:
                     if error.detail != last_warning:
                         log.warning("notifications to webhook %s are delayed: %s", self.name, error.detail)
@@ -57,20 +54,14 @@ class Notifier:
         while True:
             try:
                 position = await self.position_file.load_or_create()
-                log.info(
-                    "this gateway is now notifying webhook %s of changes after revision %d",
-                    self.name,
-                    position.revision,
-                )
+                message = "this gateway is now notifying webhook %s of changes after revision %d"
+                log.info(message, self.name, position.revision)
                 is_waiting = False
                 await _DeliverySession(self, lease, position).run()
             except errors.Forbidden as error:  # for example on a standby cluster, whose changes the primary reports
                 if not is_waiting:
-                    log.info(
-                        "notifications to webhook %s are paused until its delivery position can be saved: %s",
-                        self.name,
-                        error.detail,
-                    )
+                    message = "notifications to webhook %s are paused until its delivery position can be saved: %s"
+                    log.info(message, self.name, error.detail)
                 is_waiting = True
                 await asyncio.sleep(limits.S3_NOTIFY_RETRY_S)
 

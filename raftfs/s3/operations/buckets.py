@@ -26,7 +26,6 @@ from raftfs.s3.protocol.xml import time_from_ms
 _NEW_NAME_PATTERN: Final = re.compile(r"[a-z0-9](?:[a-z0-9-]|\.(?!\.)){1,61}[a-z0-9]")
 _IPV4_PATTERN: Final = re.compile(r"[0-9]+\.[0-9]+\.[0-9]+\.[0-9]+")
 _BUCKETS_MAX: Final = 10_000
-_TAGS_MAX: Final = limits.S3_BUCKET_TAGS_MAX
 _OWNERSHIP_MODES: Final = ("BucketOwnerPreferred", "ObjectWriter", public_access.OWNER_ENFORCED)
 """The object ownership settings, starting with the default. The last one disables ACLs."""
 
@@ -70,7 +69,7 @@ async def create_bucket(call: S3Call) -> Response:
     if call.request.body.size != 0:  # any region in the document is ignored
         document = await call.read_xml("CreateBucketConfiguration")
         if (found := document.find("Tags")) is not None:
-            tags = parse_tag_set(found, _TAGS_MAX)
+            tags = parse_tag_set(found, limits.S3_BUCKET_TAGS_MAX)
     metadata = {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)} if tags else {}
     metadata |= {bucket_settings.OWNERSHIP_KEY: ownership} if ownership else {}
     changes = Transaction()
@@ -225,7 +224,7 @@ async def get_tagging(call: S3Call) -> Response:
 
 
 async def put_tagging(call: S3Call) -> Response:
-    tags = parse_tagging(await call.read_xml("Tagging"), _TAGS_MAX)
+    tags = parse_tagging(await call.read_xml("Tagging"), limits.S3_BUCKET_TAGS_MAX)
     return await _update_bucket(call, {bucket_settings.TAGS_KEY: json.dumps(tags, ensure_ascii=False)}, 204)
 
 

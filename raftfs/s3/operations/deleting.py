@@ -24,7 +24,6 @@ from raftfs.s3.protocol.errors import S3Error, to_s3_error
 from raftfs.s3.protocol.xml import Value
 
 _CONCURRENCY: Final = 16
-_OBJECTS_MAX: Final = limits.S3_OBJECTS_DELETED_MAX
 
 
 class _Deletion(NamedTuple):
@@ -187,7 +186,7 @@ class _DeleteItem(NamedTuple):
 async def delete_objects(call: S3Call) -> Response:
     document = await call.read_xml("Delete")
     objects, quiet = document.find_all("Object"), (document.stripped_text("Quiet") or "").lower() == "true"
-    if not 1 <= len(objects) <= _OBJECTS_MAX:
+    if not 1 <= len(objects) <= limits.S3_OBJECTS_DELETED_MAX:
         raise S3Error("MalformedXML")
     await call.require_bucket()
     by_key = defaultdict[str, list[_DeleteItem]](list)

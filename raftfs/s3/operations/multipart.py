@@ -223,11 +223,8 @@ async def copy_part(call: S3Call) -> Response:
     part = source.file_part(entry, start, stop)
     sums = await _copied_part_checksums(call, part, upload.algorithm)
     await _record_part(call, upload.id, number, stop - start, sums, part)
-    content: Value = {
-        "LastModified": time_from_ms(entry.modified_ms),
-        "ETag": f'"{sums.etag}"',
-        **sums.part_xml_elements,
-    }
+    modified = time_from_ms(entry.modified_ms)
+    content: Value = {"LastModified": modified, "ETag": f'"{sums.etag}"', **sums.part_xml_elements}
     return xml_response("CopyPartResult", content, headers=await source.version_header(call, entry))
 
 

@@ -25,7 +25,6 @@ from raftfs.s3.protocol.errors import S3Error
 from raftfs.s3.protocol.ignored_names import log_ignored
 from raftfs.s3.protocol.request import S3Request, decode_text
 
-_FIELDS_BYTES_MAX: Final = limits.S3_FORM_BYTES_MAX
 _POLICY_EXEMPT: Final = ("file", "policy", "x-amz-signature", "awsaccesskeyid", "signature")
 _HEADER_FIELDS: Final = (
     "cache-control", "content-disposition", "content-encoding", "content-language", "content-md5", "content-type",
@@ -58,7 +57,7 @@ class PostForm:
         await self._read_until(self._boundary, 2)
         size = 0
         while True:
-            head = await self._read_until(b"\r\n\r\n", _FIELDS_BYTES_MAX)
+            head = await self._read_until(b"\r\n\r\n", limits.S3_FORM_BYTES_MAX)
             if head.startswith(b"--"):
                 raise S3Error("InvalidArgument", "POST requires exactly one file upload per request.")
             name, filename = _parse_disposition(head)
@@ -68,9 +67,9 @@ class PostForm:
                     for name, value in self.fields.items()
                 }
                 return
-            value = await self._read_until(self._boundary, _FIELDS_BYTES_MAX)
+            value = await self._read_until(self._boundary, limits.S3_FORM_BYTES_MAX)
             size += len(head) + len(value)
-            if size > _FIELDS_BYTES_MAX:
+            if size > limits.S3_FORM_BYTES_MAX:
                 raise S3Error("MalformedPOSTRequest", "the fields of the form are too long")
             lower, text = name.lower(), decode_text(value.decode("utf-8", "surrogateescape"))
             if self.fields.setdefault(lower, text) != text and (_is_header_field(lower) or lower in _FORM_FIELDS):
@@ -222,9 +221,7 @@ def apply_form(request: S3Request, form: PostForm) -> S3Request:
     request.key = form.fields["key"]
     headers = CIMultiDict(request.headers)
     headers.popall("Content-Type", None)
-    if (
-        headers.get("x-amz-acl") == PUBLIC_READ
-    ):  # the policy covers only fields, so a header must not publish the object
+    if headers.get("x-amz-acl") == PUBLIC_READ:  # the policy covers only fields; a header must not publish the object
         del headers["x-amz-acl"]
         log_ignored("header", "x-amz-acl", "PostObject")
     for name, value in form.fields.items():

@@ -42,7 +42,6 @@ _AWS_CHUNKED_PATTERN: Final = re.compile(
 """Matches ``aws-chunked`` in a Content-Encoding header, where it describes the request and not the object."""
 _USER_META_PREFIX: Final = "x-amz-meta-"
 _USER_META_BYTES_MAX: Final = 2048
-_TAGS_MAX: Final = limits.S3_TAGS_MAX
 _HEADER_NAME_PATTERN: Final = re.compile(r"[a-z0-9!#$&'*+.^_`|~-]+")
 _TAG_PATTERN: Final = re.compile(r"[\w\s+\-=._:/@]*")
 _STORED_HEADERS: Final = (
@@ -207,11 +206,9 @@ def drop_part_checksums_if_too_big(
     """Return ``changes``, extended to remove the part checksums if the metadata would otherwise be too large."""
     after = {key: value for key, value in {**metadata, **changes}.items() if value is not None}
     size = sum(len(key.encode()) + len(value.encode()) for key, value in after.items())
-    return (
-        {**changes, PART_CHECKSUMS_KEY: None}
-        if PART_CHECKSUMS_KEY in after and size > METADATA_BYTES_MAX
-        else dict(changes)
-    )
+    if PART_CHECKSUMS_KEY in after and size > METADATA_BYTES_MAX:
+        return {**changes, PART_CHECKSUMS_KEY: None}
+    return dict(changes)
 
 
 def part_checksums(entry: Entry, number: int) -> Checksums | None:
@@ -220,12 +217,8 @@ def part_checksums(entry: Entry, number: int) -> Checksums | None:
     if not algorithm:
         return None
     digests, length = b64decode(text), len(checksums.new_hasher(algorithm).digest())
-    return Checksums(
-        "",
-        algorithm,
-        checksums.encode(digests[(number - 1) * length : number * length]),
-        stored_checksums(entry).checksum_type,
-    )
+    digest = digests[(number - 1) * length : number * length]
+    return Checksums("", algorithm, checksums.encode(digest), stored_checksums(entry).checksum_type)
 
 
 def stored_tags(entry: Entry) -> dict[str, str]:
@@ -247,7 +240,7 @@ def _parse_tagging_header(text: str) -> Iterator[tuple[str, str]]:
     yield from check_tags(seen).items()
 
 
-def check_tags(tags: dict[str, str], limit: int = _TAGS_MAX) -> dict[str, str]:
+def check_tags(tags: dict[str, str], limit: int = limits.S3_TAGS_MAX) -> dict[str, str]:
     """Return the tags if they are valid in S3; otherwise raise InvalidTag."""
     if len(tags) > limit:
         raise S3Error("InvalidTag", f"Object tags cannot be greater than {limit}")

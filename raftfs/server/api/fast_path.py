@@ -98,7 +98,7 @@ class NodeFastPath:
         self._queued_gets.append((call, caller))
         if not self._is_serving_gets:
             self._is_serving_gets = True
-            self._service.context.background.spawn(self._serve_queued_gets(), "gets in the lane")
+            self._service.context.background.spawn(self._serve_queued_gets(), "fast-path reads")
         return resume
 
     def _propose(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
@@ -129,8 +129,8 @@ class NodeFastPath:
     def _propose_put(self, call: FastPathCall) -> PreparedWrite:
         request = call.request
         data = request.body.bytes_or_stream()
-        assert isinstance(data, bytes), "the lane takes complete bodies"
-        assert isinstance(request.headers, InternedHeaders), "the lane takes no others"
+        assert isinstance(data, bytes), "fast-path requests have complete bodies"
+        assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
         command, key = _parse_put_headers(request.headers, request.query_contains("parents=true"))
         command = replace(command, path=request.path, size=len(data), data=data)
         write = WriteOptions(key or request.spare_key, request.timeout_s)

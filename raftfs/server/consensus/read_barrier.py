@@ -18,11 +18,8 @@ class ReadBarrier:
         applied_index: Callable[[], int], has_leader_contact: Callable[[], bool],
     ) -> None:  # fmt: skip
         self._protocol, self._leader_tracker = read_index, leader_tracker
-        self._request_tick, self._applied_index, self._has_leader_contact = (
-            request_tick,
-            applied_index,
-            has_leader_contact,
-        )
+        self._request_tick, self._applied_index = request_tick, applied_index
+        self._has_leader_contact = has_leader_contact
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []  # heap of (read index, number, waiter)
         self._tiebreaker = itertools.count()  # orders reads with equal read indexes in the heap
 

@@ -28,12 +28,8 @@ if TYPE_CHECKING:
 
 _AUTH_CHECK_S_MAX: Final = 2.0
 _CACHED_CALLERS_MAX: Final = 100
-_LOCAL_ROUTES: Final = {
-    "livez": {"verbose": FLAG_SCHEMA},
-    "readyz": {"verbose": FLAG_SCHEMA},
-    "metrics": {},
-    "page": {},
-}
+_HEALTH_QUERY: Final = {"verbose": FLAG_SCHEMA}
+_LOCAL_ROUTES: Final = {"livez": _HEALTH_QUERY, "readyz": _HEALTH_QUERY, "metrics": {}, "page": {}}
 """The routes that the frontend serves itself, with their query parameters."""
 
 

@@ -98,10 +98,10 @@ class _FastPathAttempt:
         request, forwarder = call.request, fast_path.forwarder
         self.sent_s = request.clock()
         data = request.body.bytes_or_stream()
-        assert isinstance(data, bytes), "the lane takes complete bodies"
+        assert isinstance(data, bytes), "fast-path requests have complete bodies"
         if request.write and header_names.IDEMPOTENCY_KEY not in request.headers:
             request.spare_key = make_key()
-        assert isinstance(request.headers, InternedHeaders), "the lane takes no others"
+        assert isinstance(request.headers, InternedHeaders), "fast-path requests have interned headers"
         headers = _encode_node_headers(
             request.headers, request.client.address, request.timeout_s, forwarder.requires_auth
         )

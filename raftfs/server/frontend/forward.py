@@ -65,10 +65,8 @@ class Forwarder:
         last: Response | None = None
         best: Response | None = None
         reason = "no node is known"
-        silence_s, backoff_s = (
-            self.directory.adaptive_timeout.load_adjusted_timeout_s(limits.READ_TRY_S),
-            limits.RETRY_PAUSE_S_MIN,
-        )
+        silence_s = self.directory.adaptive_timeout.load_adjusted_timeout_s(limits.READ_TRY_S)
+        backoff_s = limits.RETRY_PAUSE_S_MIN
         while True:
             node = (
                 self.directory.pick_read_node(tried, prefer_leader=is_linearizable) if pending is None else pending.node
@@ -137,11 +135,8 @@ class Forwarder:
             except aiohttp.ClientPayloadError as error:
                 raise _interrupted_error(response, error) from error
         silence_s = limits.WATCH_SILENCE_S_MAX if ROUTES[request.route].endless else None
-        return Response(
-            _stream_body(response, silence_s, request.peer.supports_zero_copy),
-            status=response.status,
-            headers=end_to_end_headers(response),
-        )
+        body = _stream_body(response, silence_s, request.peer.supports_zero_copy)
+        return Response(body, status=response.status, headers=end_to_end_headers(response))
 
 
 def _is_linearizable(request: Request) -> bool:

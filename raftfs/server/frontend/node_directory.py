@@ -56,9 +56,7 @@ class _NodeStats:
         self.backoff = Backoff(limits.NODE_REST_S_MIN, limits.NODE_REST_S_MAX)  # starts with each failure
         self.reads_in_flight = 0  # reads still waiting for response headers
         self.latency_s = 0.0  # of the last leader query
-        self.late_query: asyncio.Task[LeaderQueryResponse | None] | None = (
-            None  # a leader query that outlived its round
-        )
+        self.late_query: asyncio.Task[LeaderQueryResponse | None] | None = None  # a query that outlived its round
 
 
 class NodeDirectory:

@@ -57,10 +57,8 @@ class ResumablePut(NamedUpload):
 
     def has_progressed(self) -> bool:
         """Return True if bytes were received or became durable since the last call, which extends the deadline."""
-        before, self._last_progress = (
-            self._last_progress,
-            2 * self.offset + len(self._buffer),
-        )  # a byte counts again once durable
+        before = self._last_progress
+        self._last_progress = 2 * self.offset + len(self._buffer)  # a byte counts again once durable
         return self._last_progress > before
 
     async def send(self, leader: str, headers: CIMultiDict[str]) -> aiohttp.ClientResponse:
@@ -97,9 +95,8 @@ class ResumablePut(NamedUpload):
         elif not self._is_legacy_leader:
             query["size"] = "" if size is None else str(size)
         elif end != size:
-            target = (
-                f"/v1/uploads?path={quote(self._request.path)}{'&ack=all' * self._request.query_contains('ack=all')}"
-            )
+            ack = "&ack=all" if self._request.query_contains("ack=all") else ""
+            target = f"/v1/uploads?path={quote(self._request.path)}{ack}"
             for name in ("If-Match", "If-None-Match"):  # checked with the last part
                 headers.popall(name, None)
         # With Expect, a node that is not the leader rejects the request before the body is sent.

@@ -123,7 +123,7 @@ class Upstream:
     ) -> int:
         """Send a request on a connection just returned by ``fast_path_connection``, and take a permit for it."""
         number = connection.start_request(method, target, headers, body, on_response, key=key)
-        assert number is not None, "plain requests are small and in ASCII"
+        assert number is not None, "fast-path requests are small and ASCII-only"
         has_permit = self._permits.try_acquire(1)
         assert has_permit, "fast_path_connection has found a free permit"
         return number
@@ -162,11 +162,9 @@ class Upstream:
             yield
         except aiohttp.ClientConnectionError as error:
             reason = explain(error) if node.startswith("https://") else None
-            is_known = (
-                self._logged_tls_errors.get(node) == reason or len(self._logged_tls_errors) >= limits.NODES_KNOWN_MAX
-            )
-            if reason is not None and not is_known:
-                self._logged_tls_errors[node] = reason
+            logged = self._logged_tls_errors
+            if reason is not None and logged.get(node) != reason and len(logged) < limits.NODES_KNOWN_MAX:
+                logged[node] = reason
                 log.error("cannot connect to %s: %s", node, reason)
             raise
         self._logged_tls_errors.pop(node, None)

@@ -216,10 +216,8 @@ class ForwardedWrite:
         except ATTEMPT_ERRORS as error:
             if self._request.body.read_error is None:
                 self._directory.note_failure(leader)
-            attempt, reason = (
-                self._classify_missing_response(),
-                f"the connection to {leader} was lost: {str(error) or type(error).__name__}",
-            )
+            attempt = self._classify_missing_response()
+            reason = f"the connection to {leader} was lost: {str(error) or type(error).__name__}"
         else:
             self._directory.note_success(leader)
             if self._resumable is not None and self._resumable.detect_legacy_leader(response):
@@ -279,11 +277,8 @@ class ForwardedWrite:
         """Wait for the leader's response. Whenever the request stalls, query the other nodes for a leader change.
         Raises ATTEMPT_ERRORS and _NoResponse."""
         task = asyncio.ensure_future(sending)
-        loop, body, adapt = (
-            asyncio.get_running_loop(),
-            self._request.body,
-            self._directory.adaptive_timeout.load_adjusted_timeout_s,
-        )
+        loop, body = asyncio.get_running_loop(), self._request.body
+        adapt = self._directory.adaptive_timeout.load_adjusted_timeout_s
         given_bytes, moved_s, complete_s, delay_s = body.delivered_bytes, loop.time(), None, adapt(limits.SLOW_S)
         if self._pending is not None:
             delay_s = max(limits.RETRY_PAUSE_S_MIN, self._pending.sent_s + delay_s - moved_s)

@@ -215,9 +215,8 @@ def _apply_and_describe(state: StateMachine, entry: CommittedEntry) -> list[Unap
 
 
 def _describe_change(entry: CommittedEntry, command: bytes, result: Result) -> UnappliedChange:
-    outcome = (
-        "retry of an earlier write; changes nothing" if result.replayed else result.code.name.lower().replace("_", " ")
-    )
+    code = result.code.name.lower().replace("_", " ")
+    outcome = "retry of an earlier write; changes nothing" if result.replayed else code
     try:
         envelope = decode_envelope(command)
     except (msgspec.MsgspecError, ValueError, RecursionError):

@@ -403,10 +403,8 @@ class AccessControl:
         lasts_ms = command.expires_ms if isinstance(command, commands.SnapshotCreate) else 0
         existing = next((one for one in self._reader.snapshots() if one.name == command.name), None)
         if existing is not None:
-            left_ms = (
-                None if existing.expires_at_ms is None else existing.expires_at_ms - self._consensus.clocks.time_ms()
-            )
-            if left_ms is None or left_ms > longest_ms:
+            expires_at_ms = existing.expires_at_ms
+            if expires_at_ms is None or expires_at_ms - self._consensus.clocks.time_ms() > longest_ms:
                 return False
         return lasts_ms is not None and lasts_ms <= longest_ms
 

@@ -160,11 +160,9 @@ class Authenticator:
 
 @lru_cache(256)
 def _bearer_token_digest(header: str) -> bytes | None:
-    return (
-        digest_of(header[len(_BEARER_PREFIX) :].strip())
-        if header[: len(_BEARER_PREFIX)].lower() == _BEARER_PREFIX
-        else None
-    )
+    if header[: len(_BEARER_PREFIX)].lower() == _BEARER_PREFIX:
+        return digest_of(header[len(_BEARER_PREFIX) :].strip())
+    return None
 
 
 def _auth_from_download_cookie(request: Request) -> str | None:

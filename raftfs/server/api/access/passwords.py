@@ -65,10 +65,8 @@ class PasswordChecker:
                 raise TooManyRequests(
                     "too many incorrect passwords were entered for this link; try again later", retry_after_s=wait_s
                 )
-            before_s, link.penalty_until_s = (
-                link.penalty_until_s,
-                until_s,
-            )  # counts even if the visitor does not wait for the result
+            before_s = link.penalty_until_s
+            link.penalty_until_s = until_s  # counts even if the visitor does not wait for the result
             mac = hmac.digest(self._mac_key, _encode_password(password), "sha256")
             if link.correct_mac is None:
                 async with self._hash_permit:

@@ -34,13 +34,7 @@ from raftfs.server.state import Grant, Share
 
 _COOKIE_NAME: Final = "raftfs_link"
 _SAFE_URL_PREFIX: Final = re.compile(r"(?:/[A-Za-z0-9._~-]+)*")
-_MASKED_ERRORS: Final = (
-    errors.NotFound,
-    errors.NotADirectory,
-    errors.Forbidden,
-    errors.Unauthorized,
-    errors.InvalidPath,
-)
+_MASKED_ERRORS: Final = errors.NotFound, errors.NotADirectory, errors.Forbidden, errors.Unauthorized, errors.InvalidPath
 """Read errors that a visitor sees only as "not found"."""
 _NOT_FOUND_DETAIL: Final = "this link is invalid or has expired, or the file is no longer available"
 
@@ -153,9 +147,8 @@ class ShareLinkRoutes(RouteGroup):
             prefix = prefix if _SAFE_URL_PREFIX.fullmatch(prefix) else ""
             secure = "; Secure" if request.headers.get("Origin", "").startswith("https:") else ""
             value, link = password_cookie_value(share.password, share.digest), "/".join(url_path.split("/")[:3])
-            response.headers["Set-Cookie"] = (
-                f"{_COOKIE_NAME}={value}; Path={prefix}{link}; HttpOnly; SameSite=Lax{secure}"
-            )
+            cookie = f"{_COOKIE_NAME}={value}; Path={prefix}{link}; HttpOnly; SameSite=Lax{secure}"
+            response.headers["Set-Cookie"] = cookie
         return response
 
     async def _check_password(self, share: Share, password: str | None) -> None:
@@ -173,9 +166,8 @@ class ShareLinkRoutes(RouteGroup):
         stat, _ = await files.stat(path, read)
         if stat.is_directory:
             if request.query.get("download"):
-                return _sanitize_response(
-                    await archive_response(files, path, None, read, is_head=request.is_head), request
-                )
+                archive = await archive_response(files, path, None, read, is_head=request.is_head)
+                return _sanitize_response(archive, request)
             after = request.query.get("after")
             page, _ = await files.query(
                 path,

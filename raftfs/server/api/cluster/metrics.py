@@ -116,11 +116,8 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 
 def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
     """Yield one series per member, omitting values that this node does not know."""
-    clocks = GaugeMetricFamily(
-        "raftfs_member_clock_ahead_seconds",
-        "Seconds by which the member's clock is ahead of the cluster time",
-        labels=["member"],
-    )
+    text = "Seconds by which the member's clock is ahead of the cluster time"
+    clocks = GaugeMetricFamily("raftfs_member_clock_ahead_seconds", text, labels=["member"])
     for member in status.members:
         if member.clock_ahead_ms is not None:
             clocks.add_metric([member.id], member.clock_ahead_ms / 1000)

@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from raftfs import errors, limits
+from raftfs import limits
+from raftfs.errors import ChunkUnavailable, IsADirectory, NotADirectory, NotFound, NoThumbnail, Pruned
 from raftfs.http import Request, Response
 from raftfs.server.api.files.reading import add_freshness_headers
 from raftfs.server.api.protocol.conditions import etag_matches
@@ -39,14 +40,7 @@ class ThumbnailRoute(RouteGroup):
             200: ResponseSpec("The thumbnail.", _WEBP_TYPE, (_ETAG, *READ_HEADERS)),
             304: ResponseSpec("The thumbnail has not been modified.", headers=(_ETAG, *READ_HEADERS)),
         },
-        raises=(
-            errors.NotFound,
-            errors.NotADirectory,
-            errors.IsADirectory,
-            errors.Pruned,
-            errors.NoThumbnail,
-            errors.ChunkUnavailable,
-        ),
+        raises=(NotFound, NotADirectory, IsADirectory, Pruned, NoThumbnail, ChunkUnavailable),
     )
     async def get(self, request: Request) -> Response:
         opened = await self.service.files.open(request.path, read_options(request))

@@ -92,11 +92,8 @@ class ZipWriter:
             versions = _UNIX | _VERSION_ZIP64, _VERSION_ZIP64
             last += struct.pack("<4sQHHIIQQQQ", b"PK\6\6", 44, *versions, 0, 0, entries, entries, size, start)
             last += struct.pack("<4sIQI", b"PK\6\7", 0, self._offset, 1)
-        entries, size, start = (
-            min(entries, _ZIP64_COUNT_SENTINEL),
-            min(size, _ZIP64_SENTINEL),
-            min(start, _ZIP64_SENTINEL),
-        )
+        entries = min(entries, _ZIP64_COUNT_SENTINEL)
+        size, start = min(size, _ZIP64_SENTINEL), min(start, _ZIP64_SENTINEL)
         yield last + struct.pack("<4sHHHHIIH", b"PK\5\6", 0, 0, entries, entries, size, start, 0)
 
     def _advance_offset(self, data: bytes) -> bytes:

@@ -58,9 +58,8 @@ def stat_headers(stat: Stat) -> dict[str, str]:
 def content_disposition(name: str, *, attachment: bool = True) -> str:
     """Return a Content-Disposition value, with an ASCII fallback for clients without ``filename*``, such as curl."""
     fallback = _UNSAFE_FILENAME_CHAR.sub("_", name)
-    return (
-        f"{'attachment' if attachment else 'inline'}; filename=\"{fallback}\"; filename*=UTF-8''{quote(name, safe='')}"
-    )
+    kind = "attachment" if attachment else "inline"
+    return f"{kind}; filename=\"{fallback}\"; filename*=UTF-8''{quote(name, safe='')}"
 
 
 def _quote_metadata_key(key: str) -> str:

@@ -34,11 +34,8 @@ PRIVATE_NAMES: Final = {
 }
 """The private names of PySyncObj that this module uses, each with its purpose."""
 
-_INSTANCE_ATTRIBUTES: Final = {
-    "_poller",
-    "_SyncObj__lastResponseTime",
-    "_SyncObj__raftLastApplied",
-}  # set in PySyncObj's constructor, so not found on the class
+# Set in PySyncObj's constructor, so not found on the class.
+_INSTANCE_ATTRIBUTES: Final = {"_poller", "_SyncObj__lastResponseTime", "_SyncObj__raftLastApplied"}
 
 _FOREVER_S: Final = 3e8
 _journal_factory_lock = threading.Lock()

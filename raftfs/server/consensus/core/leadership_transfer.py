@@ -44,10 +44,8 @@ class LeadershipTransfer:
         """As leader, start an attempt if a successor is ready, and notify the successor once the log is committed."""
         now_s, last = self._clock(), self._state.last_index
         if now_s >= self._next_attempt_s and self._choose_successor(self._state.commit_index) is not None:
-            self._paused_until_s, self._next_attempt_s = (
-                now_s + self._attempt_timeout_s,
-                now_s + 2 * self._attempt_timeout_s,
-            )
+            self._paused_until_s = now_s + self._attempt_timeout_s
+            self._next_attempt_s = now_s + 2 * self._attempt_timeout_s
             self._has_notified = False
         can_notify = self.pauses_proposals and not self._has_notified and self._state.commit_index == last
         if can_notify and (to := self._choose_successor(last)):

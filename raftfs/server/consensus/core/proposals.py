@@ -74,11 +74,8 @@ class ProposalQueue:
             or self._waiting_bytes + len(command) > limits.PROPOSALS_WAITING_BYTES_MAX
             or (self._in_log_count and self._load_shedder.should_shed(timeout_s, now_s))
         ):
-            raise Overloaded(
-                "too many writes are queued; try again later",
-                outcome="not_applied",
-                retry_after_s=limits.BACKLOG_S_MIN,
-            )
+            detail = "too many writes are queued; try again later"
+            raise Overloaded(detail, outcome="not_applied", retry_after_s=limits.BACKLOG_S_MIN)
         future, ends_s = loop.create_future(), now_s + timeout_s
         self._waiting.append(_Proposal(command, future, now_s, ends_s))
         self._waiting_bytes += len(command)

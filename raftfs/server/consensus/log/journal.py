@@ -396,9 +396,7 @@ class Journal:
         if item == -1 and self._offsets:
             return self.pysyncobj_entry(self.last_index)  # by far the most frequent access
         found = range(self._first_index, self.last_index + 1)[item]
-        return (
-            self.pysyncobj_entry(found) if isinstance(found, int) else [self.pysyncobj_entry(index) for index in found]
-        )
+        return self.pysyncobj_entry(found) if isinstance(found, int) else list(map(self.pysyncobj_entry, found))
 
     def __len__(self) -> int:
         return len(self._offsets)

@@ -97,11 +97,9 @@ def decode_record(number: int, offset: int, raw: bytes | memoryview, at: int = 0
     if length == 0 or length > ENTRY_DATA_BYTES_MAX or start + length > len(view):
         return None
     data = view[start : start + length]
-    return (
-        SegmentRecord(offset, index, term, data, synced)
-        if _crc(number, offset, index, term, synced, data) == crc
-        else None
-    )
+    if _crc(number, offset, index, term, synced, data) == crc:
+        return SegmentRecord(offset, index, term, data, synced)
+    return None
 
 
 def read_record(fd: int, number: int, offset: int) -> SegmentRecord | None:

@@ -82,12 +82,8 @@ class Rejoin:
         """why the local state must not be read although the member still votes and counts: only its state is corrupt"""
         self._state, _, self._emit, self._clock, rng, _ = context
         self._retry_interval_s = context.retry_interval_s
-        self._verified_index, self._adopt_term, self._known_voters, self._mark = (
-            verified_index,
-            adopt,
-            known_voters,
-            mark,
-        )
+        self._verified_index, self._adopt_term = verified_index, adopt
+        self._known_voters, self._mark = known_voters, mark
         self._voters, self._rng = voters, rng
         self._vote_floor: tuple[int, int] | None = None  # (term, index) of the last entry of the newest log
         self._min_term = 0  # a term that this member is known to have reached
@@ -132,12 +128,8 @@ class Rejoin:
         )
         self._state.is_participating, self._vote_floor = False, None
         self._mark.record_rollback(detail)
-        self._request_number, self._responses, self._requested_from, self._target = (
-            self._rng.getrandbits(61),
-            {},
-            None,
-            None,
-        )
+        self._request_number = self._rng.getrandbits(61)
+        self._responses, self._requested_from, self._target = {}, None, None
         self._polled_s = self._last_tick_s = float("-inf")
 
     def record_min_term(self, term: int) -> None:
@@ -164,17 +156,15 @@ class Rejoin:
     def _describe_stage(self) -> str:
         if self.stage == "terms":
             cause = "" if self._mark.rolled_back else "the term file was lost; "
-            return (
-                f"{cause}waiting for {', '.join(sorted(self._voters_without_term()))} to report the current Raft term"
-            )
+            voters = ", ".join(sorted(self._voters_without_term()))
+            return f"{cause}waiting for {voters} to report the current Raft term"
         target = self._current_target()
         if target is None:
             return "waiting for a leader"
         if self.stage == "log":
             return f"the Raft log is verified up to index {self._verified_index()} of {target.last_index}"
-        return (
-            f"the state database has applied index {self._applied_index} of {target.commit_index or 'an unknown total'}"
-        )
+        total = target.commit_index or "an unknown total"
+        return f"the state database has applied index {self._applied_index} of {total}"
 
     @property
     def next_deadline_s(self) -> float:

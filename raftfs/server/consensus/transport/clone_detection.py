@@ -126,10 +126,8 @@ class CloneGuard:
         found = "" if instance is None else instance.id
         if found != self._instance_id:
             self._close_all()
-            self._instance_id, self._started_s = (
-                found,
-                time.monotonic() - (0.0 if instance is None else instance.uptime_s),
-            )
+            self._instance_id = found
+            self._started_s = time.monotonic() - (0.0 if instance is None else instance.uptime_s)
         self._connections = {one: ours for one, ours in self._connections.items() if not one.closed}
         self._connections[connection] = dialed
 

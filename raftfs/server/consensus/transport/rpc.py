@@ -62,10 +62,8 @@ class BulkClient:
         data."""
         connection, (number, response) = self.connection, self._pending.register()
         if self._adaptive_timeout is not None:
-            timeout_s, self._timed_request = (
-                self._adaptive_timeout.load_adjusted_timeout_s(timeout_s),
-                self._timed_request or (number, self._now()),
-            )
+            timeout_s = self._adaptive_timeout.load_adjusted_timeout_s(timeout_s)
+            self._timed_request = self._timed_request or (number, self._now())
         frame = _enqueue_frame(connection, _RequestHeader(number, kind), parts)
         try:
             async with stall_timeout(timeout_s, lambda: max(connection.last_progress_s(frame), connection.received_s)):
@@ -139,10 +137,8 @@ class BulkServer:
             response, body = _ResponseHeader(request.number, error.code, error.detail), b""
         except Exception:
             log.exception("a request of kind %s from %s failed", request.kind, peer)
-            response, body = (
-                _ResponseHeader(request.number, errors.RaftfsError.code, "internal error, see that node's log"),
-                b"",
-            )
+            response = _ResponseHeader(request.number, errors.RaftfsError.code, "internal error, see that node's log")
+            body = b""
         finally:
             self._finish_request(connection)
         _enqueue_frame(connection, response, [body])

@@ -28,11 +28,8 @@ class AckAllWaiter:
         """Raise Unavailable (not applied) if a voter is unreachable."""
         peers, voters = self._consensus.status().peers, self._consensus.configuration.voters
         if unreachable := [name for name in sorted(voters & peers.keys()) if not peers[name].connected]:
-            raise errors.Unavailable(
-                f"ack=all requires every member, but {', '.join(unreachable)} cannot be reached",
-                outcome="not_applied",
-                retry_after_s=1.0,
-            )
+            detail = f"ack=all requires every member, but {', '.join(unreachable)} cannot be reached"
+            raise errors.Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
 
     async def wait(self, result: Result, timeout_s: float) -> None:
         """Wait until every voter has all entries committed so far, and the chunks of this write. Raise Unavailable with
@@ -78,11 +75,8 @@ class AckAllWaiter:
         links = self._replicas.pusher.health.links
         is_late = asyncio.get_running_loop().time() >= deadline_s
         if not self._consensus.is_leader or (is_late and not all(map(links.is_slow_and_active, lagging))):
-            raise errors.Unavailable(
-                f"the write was applied, but {', '.join(lagging)} did not confirm it",
-                outcome="applied",
-                retry_after_s=1.0,
-            )
+            detail = f"the write was applied, but {', '.join(lagging)} did not confirm it"
+            raise errors.Unavailable(detail, outcome="applied", retry_after_s=1.0)
         with links.track_transfer_wait(lambda: lagging):
             await asyncio.sleep(poll_s)
 

@@ -200,10 +200,8 @@ class Backfill:
             self._needs_full_scan, self._queried_peers = False, set()
         elif table.number == self._table_number:
             return
-        self._table_number, self._owned_slots = (
-            table.number,
-            {n for n in range(FOLDERS) if table.owns_slot(self._me, n)},
-        )
+        self._table_number = table.number
+        self._owned_slots = {n for n in range(FOLDERS) if table.owns_slot(self._me, n)}
         self._scanned_seq, self._scanned_index, self._complete_index = None, 0, 0
         self._queue_overflow = MissingChunkTotals(0, 0)
         for digest in {*self._still_missing, *self._newly_missing, *self._lost_chunks}:
@@ -306,12 +304,8 @@ class Backfill:
             has_space = await self._fetch_page([ref for ref in needed if sources[ref.digest]], sources)
             if not has_space or loop.time() >= deadline_s:
                 break
-        if len(self._still_missing) < before:
-            _log.info(
-                "backfill: fetched %d chunks, %d are still missing on this node",
-                before - len(self._still_missing),
-                len(self._still_missing),
-            )
+        if (missing := len(self._still_missing)) < before:
+            _log.info("backfill: fetched %d chunks, %d are still missing on this node", before - missing, missing)
         await self._record_lost_chunks(nowhere)
         for digest in retried.keys() & self._lost_chunks.keys():
             self._lost_chunks[digest] = self._lost_chunks.pop(
@@ -405,12 +399,8 @@ class Backfill:
         if more:
             files = [f"{each.path} ({each.kind} of revision {each.revision})" for each in self.lost_files]
             shown = "; ".join(files[: limits.LOST_FILES_LOGGED_MAX])
-            _log.error(
-                "no member has an intact replica of %s. This affects %s: %s",
-                plural(len(digests), "chunk"),
-                plural(len(files), "file"),
-                shown,
-            )
+            chunks, affected = plural(len(digests), "chunk"), plural(len(files), "file")
+            _log.error("no member has an intact replica of %s. This affects %s: %s", chunks, affected, shown)
 
 
 def _scan_all_chunks(

@@ -107,11 +107,9 @@ class Replicas(CorruptChunkTracker):
         if not self.store.has_verified(ref.digest):
             return None
         file = await self._workers.run(self.store.open_verified, ref.digest, read_ahead=stop - start == ref.length)
-        return (
-            None
-            if file is None
-            else FilePart(file, start, stop - start, lambda: self.store.clear_verified_mark(ref.digest))
-        )
+        if file is None:
+            return None
+        return FilePart(file, start, stop - start, lambda: self.store.clear_verified_mark(ref.digest))
 
     async def fetch(self, ref: ChunkRef, sources: Sequence[str] = ()) -> bytes:
         """Fetch and verify a chunk, trying ``sources`` first, or raise ChunkUnavailable. Store it if it is assigned to

@@ -42,10 +42,9 @@ class ClockMonitor:
         self._wrong_clock_rounds += 1
         if self._wrong_clock_rounds == limits.CLOCK_LOOKS:
             side = "ahead of" if ahead_ms > 0 else "behind"
+            offset = timedelta(seconds=abs(ahead_ms) // 1000)
             log.error(
-                "this node's clock is %s %s the cluster's time: check its time synchronization (NTP)",
-                timedelta(seconds=abs(ahead_ms) // 1000),
-                side,
+                "this node's clock is %s %s the cluster's time: check its time synchronization (NTP)", offset, side
             )
         due = self._wrong_clock_rounds >= limits.CLOCK_LOOKS and self._clock.monotonic() >= self._next_transfer_s
         if due and self._consensus.is_leader and (to := await self._choose_successor()) is not None:

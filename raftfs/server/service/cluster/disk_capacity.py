@@ -123,9 +123,8 @@ class DiskCapacity:
     def _full_voters_blocking_quorum(self) -> Set[str]:
         """Return the voters whose reserve is nearly exhausted if a majority needs them; otherwise an empty set."""
         me, voters = self._cluster.node_id, self._consensus.configuration.voters
-        critical = (
-            self._critical_reserve_peers | {me} if self._space.is_reserve_critical else self._critical_reserve_peers
-        ) & voters
+        peers = self._critical_reserve_peers
+        critical = (peers | {me} if self._space.is_reserve_critical else peers) & voters
         return set() if len(voters - critical - self._unreachable_peers()) > len(voters) // 2 else critical
 
     def _unreachable_peers(self) -> set[str]:
@@ -145,25 +144,19 @@ class DiskCapacity:
         for_chunks = voters.difference(full, unreachable, table.draining)
         if len(for_log) < majority or (chunks and len(for_chunks) < (table.write_quorum or majority)):
             where = self._space.describe() if full == {me} else f"the disks of {', '.join(sorted(full))} are full"
-            unreachable_note = (
-                f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
-            )
-            return StorageFull(f"{where}{unreachable_note}. {FULL_DISK_ADVICE}", outcome="not_applied")
+            note = f", and {', '.join(sorted(unreachable - full))} cannot be reached" if unreachable - full else ""
+            return StorageFull(f"{where}{note}. {FULL_DISK_ADVICE}", outcome="not_applied")
         if me not in self._members_too_full_to_lead(table):
             return None
-        return Unavailable(
-            f"the disk of the leader {me} is full: the leadership is being transferred to a member with free space",
-            outcome="not_applied",
-            retry_after_s=limits.FAILOVER_S,
-        )
+        detail = f"the disk of the leader {me} is full: the leadership is being transferred to a member with free space"
+        return Unavailable(detail, outcome="not_applied", retry_after_s=limits.FAILOVER_S)
 
     def _full_members(self) -> set[str]:
         return self._full_peers | {self._cluster.node_id} if self._space.full else self._full_peers
 
     def _low_reserve_members(self) -> set[str]:
-        return (
-            self._low_reserve_peers | {self._cluster.node_id} if self._space.is_reserve_low else self._low_reserve_peers
-        )
+        peers = self._low_reserve_peers
+        return peers | {self._cluster.node_id} if self._space.is_reserve_low else peers
 
     def _members_too_full_to_lead(self, table: Placement) -> set[str]:
         return self._low_reserve_members() if table.slots else self._full_members()

@@ -108,11 +108,8 @@ class MembershipManager:
         if name == self._cluster.node_id:
             await self._consensus.transfer_leadership(timeout_s=_remaining_s(deadline_s))
             self._proposer.require_leader()
-            raise Unavailable(
-                "cannot remove the leader: no other member can take over the leadership",
-                outcome="not_applied",
-                retry_after_s=1.0,
-            )
+            detail = "cannot remove the leader: no other member can take over the leadership"
+            raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
         checked = await self._await_safe_removal(name, force, deadline_s, drained=True) if has_data else None
         await self._commit_member_change(name, record, None, deadline_s, checked)
         log.info("removed member %s", name)
@@ -208,11 +205,8 @@ class MembershipManager:
         if not self._consensus.configuration.voters - {self._cluster.node_id}:
             raise Conflict("cannot transfer leadership: there is no other voting member", outcome="not_applied")
         if not await self._consensus.transfer_leadership(timeout_s=self._proposer.timeout_s(timeout_s), to=to):
-            raise Unavailable(
-                f"the leadership transfer to {to or 'another member'} timed out",
-                outcome="not_applied",
-                retry_after_s=1.0,
-            )
+            detail = f"the leadership transfer to {to or 'another member'} timed out"
+            raise Unavailable(detail, outcome="not_applied", retry_after_s=1.0)
 
     async def run_round(self) -> None:
         """On the leader, promote a learner that has caught up with the log, the state and its chunks."""

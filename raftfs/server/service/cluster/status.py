@@ -236,15 +236,12 @@ class ClusterView:
         lag = status.commit_index - status.applied_index
         rejoining, version = self._consensus.rejoin_reason, self._reader.applied_position().format
         formed = version != UNDECIDED
+        format_text = f"data format {version}" if formed else "the members have not agreed on a data format yet"
         return [
             ("leader", status.leader_id is not None, f"leader: {status.leader_id or self._describe_election()}"),
             ("quorum", *self._check_quorum_contact(status.quorum)),
             ("lag", lag <= limits.READY_LAG_ENTRIES_MAX, f"{lag} committed entries are not applied yet"),
-            (
-                "format",
-                formed,
-                f"data format {version}" if formed else "the members have not agreed on a data format yet",
-            ),
+            ("format", formed, format_text),
             ("disk", not self._space.is_reserve_exhausted, self._space.describe()),
             ("whole", rejoining is None, f"rejoining: {rejoining}" if rejoining else "no data is missing"),
             ("chunks", True, self._describe_chunks()),  # missing chunks are read from peers, so this always passes

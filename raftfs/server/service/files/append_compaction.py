@@ -54,11 +54,8 @@ class AppendCompactor:
             try:
                 await self._replace_with_chunk(found)
             except RaftfsError as error:
-                _log.info(
-                    "could not move %d appended bytes from the state database into a chunk yet: %s",
-                    len(found.data),
-                    error.detail,
-                )
+                message = "could not move %d appended bytes from the state database into a chunk yet: %s"
+                _log.info(message, len(found.data), error.detail)
                 return
 
     async def _replace_with_chunk(self, found: InlineByteRun) -> None:

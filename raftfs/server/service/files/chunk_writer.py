@@ -383,8 +383,5 @@ async def write_small_uploads(
 
 def interrupted_upload_error(error: errors.RaftfsError) -> errors.Unavailable:
     """Return the error for an upload that expired or had a step with an unknown outcome. Its file was not committed."""
-    return errors.Unavailable(
-        f"the upload was interrupted: {error.detail}",
-        outcome="not_applied",
-        retry_after_s=error.retry_after_s or limits.FAILOVER_S,
-    )
+    detail = f"the upload was interrupted: {error.detail}"
+    return errors.Unavailable(detail, outcome="not_applied", retry_after_s=error.retry_after_s or limits.FAILOVER_S)

@@ -104,11 +104,8 @@ class PatchCompactor:
                 await self._sender.wait_for_replicas([upload])
                 await self._proposer.propose(CompactPatches(patched.content, upload))
         except RaftfsError as error:
-            _log.info(
-                "could not compact %d bytes of patches (small writes stored separately) yet: %s",
-                patched.bytes,
-                error.detail,
-            )
+            message = "could not compact %d bytes of patches (small writes stored separately) yet: %s"
+            _log.info(message, patched.bytes, error.detail)
             self._failed_s = self._clock.monotonic()
             if upload is not None:
                 self._uploads.abort(upload)

@@ -236,11 +236,9 @@ class UploadService:
 
     def _tail_chunks(self, upload: UploadState | None) -> list[ChunkAtOffset]:
         """Return the upload's chunks after the last multiple of CHUNK_BYTES."""
-        return (
-            []
-            if upload is None
-            else self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
-        )
+        if upload is None:
+            return []
+        return self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
 
     def _find_idempotent_result(
         self, command: CommitCommand, size: int | None, sha256: bytes | None, write: WriteOptions
@@ -372,10 +370,8 @@ class UploadService:
         plan, name = upload.plan, upload.name or ""
         if plan is None or upload.offset != plan.size:
             return _pending_progress(upload)
-        command, write = (
-            _command_from_plan(upload.path, plan),
-            msgspec.structs.replace(_with_upload_ack_mode(upload, write), key=_commit_idempotency_key(name)),
-        )
+        command = _command_from_plan(upload.path, plan)
+        write = msgspec.structs.replace(_with_upload_ack_mode(upload, write), key=_commit_idempotency_key(name))
         if not upload.offset:  # an empty file has no chunks; its content is inline
             command = msgspec.structs.replace(command, data=b"")
         with under_lease(plan.lease):  # the plan's lease applies, not this request's

@@ -103,9 +103,8 @@ class WatchRegistry:
 
     def has_leader_contact(self) -> bool:
         contact_s = self._consensus.last_contact_s()
-        return (
-            self._consensus.rejoin_reason is None and contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
-        )
+        is_recent = contact_s is not None and contact_s <= limits.WATCH_CONTACT_S_MAX
+        return is_recent and self._consensus.rejoin_reason is None
 
     async def _poll_revision(self) -> None:
         revision = self._reader.revision()

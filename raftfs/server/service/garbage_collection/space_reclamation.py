@@ -21,11 +21,9 @@ class SpaceReclaimer:
         space = self._space
         if space.full:
             return DiskPressure.FULL
-        return (
-            DiskPressure.LOW
-            if space.free_bytes < 2 * space.reserve_bytes + limits.ROOM_BYTES_MIN
-            else DiskPressure.NONE
-        )
+        if space.free_bytes < 2 * space.reserve_bytes + limits.ROOM_BYTES_MIN:
+            return DiskPressure.LOW
+        return DiskPressure.NONE
 
     async def run_round(self) -> None:
         """Reclaim as much space as possible. Raises StorageFull if a step does not fit even with the reserve."""

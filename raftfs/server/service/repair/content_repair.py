@@ -63,10 +63,8 @@ class ContentRepair:
     ) -> None:
         self._consensus, self._space, self._clock = context.consensus, context.space, context.clock
         self._thread, self._housekeeping, self._background = thread, context.housekeeping, context.background
-        self._peer_exchange, self._in_memory_repairs = (
-            PeerContentExchange(context, thread, hashes, self.record_corruption),
-            substitutes,
-        )
+        self._peer_exchange = PeerContentExchange(context, thread, hashes, self.record_corruption)
+        self._in_memory_repairs = substitutes
         self._unrepaired: dict[int, _UnrepairedContent] = {}
         self._recent_repairs: dict[int, tuple[str, str]] = {}  # content → (description, source member)
         self._repairs_in_flight: dict[int, asyncio.Task[set[int]]] = {}  # keyed by the content that a read waits for

@@ -185,11 +185,8 @@ class Uploads:
         """Reject the command unless the upload has exactly ``size`` bytes."""
         upload = require_upload(self._db, upload_id)
         if upload.offset != size:
-            raise Rejected(
-                Code.OFFSET_MISMATCH,
-                f"upload {upload_id} has {upload.offset} bytes, but the file size is {size}",
-                upload,
-            )
+            detail = f"upload {upload_id} has {upload.offset} bytes, but the file size is {size}"
+            raise Rejected(Code.OFFSET_MISMATCH, detail, upload)
 
     def finish(self, upload_id: int) -> int:
         """Close a checked upload and return its content id, which the caller must attach to a file."""

@@ -119,13 +119,8 @@ class RenameAndCopy:
     def _clone_version(self, original: VersionRow, inode: int, revision: int) -> VersionRow:
         """Return a new version with the content and metadata of ``original``, timestamped now."""
         now, (metadata, _) = self._meta.clock_ms, namespace.decode_metadata(original.metadata)
-        return original._replace(
-            inode=inode,
-            rev_from=revision,
-            created_ms=now,
-            modified_ms=now,
-            metadata=namespace.encode_metadata(metadata),
-        )
+        encoded = namespace.encode_metadata(metadata)
+        return original._replace(inode=inode, rev_from=revision, created_ms=now, modified_ms=now, metadata=encoded)
 
     def _measure_subtree(self, directory: int, at: int | None) -> Usage:
         """Return the usage below a directory. Reject the command if there are more entries than it may copy."""

@@ -39,11 +39,9 @@ class Transactions:
                 self._check_condition(condition)
             except Rejected as rejection:
                 raise Rejected(rejection.code, f"if[{number}]: {rejection.detail}") from None
-        return (
-            self._apply_operations(command)
-            if command.marker is None
-            else self._apply_replicated(command, command.marker)
-        )
+        if command.marker is None:
+            return self._apply_operations(command)
+        return self._apply_replicated(command, command.marker)
 
     def _apply_replicated(self, command: Transaction, change: MarkerChange) -> Result:
         """Apply a replicator's transaction. Its revisions must exceed the source's, because metadata can refer to

@@ -24,9 +24,8 @@ _FROM_ACTIVE: Final = "FROM lock JOIN lease ON lease.token = lock.token AND expi
 
 def list_locks(db: sqlite3.Connection, keys: list[str], now_ms: int) -> list[Lock]:
     """Return the locks under these keys (see ``lock_keys``) whose leases are held at ``now_ms``, sorted by offset."""
-    rows = (
-        row for key in keys for row in db.execute(f"SELECT {_COLUMNS} {_FROM_ACTIVE}", {"path": key, "now": now_ms})
-    )
+    sql = f"SELECT {_COLUMNS} {_FROM_ACTIVE}"
+    rows = (row for key in keys for row in db.execute(sql, {"path": key, "now": now_ms}))
     return sorted((Lock(*row) for row in rows), key=lambda lock: (lock.start, lock.token, lock.owner))
 
 

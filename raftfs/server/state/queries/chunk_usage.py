@@ -95,9 +95,8 @@ def _find_uses(db: sqlite3.Connection, ranges: dict[int, list[tuple[int, int]]])
         path = _resolve_path(names, inode, None) if live else None
         # List an old version under the path at which it was created, the one path that it is known to have had.
         kind: Literal["file", "version"] = "version" if path is None else "file"
-        path = (
-            path or _resolve_path(names, inode, _first_revision_with_path(names, inode, revision)) or f"inode {inode}"
-        )
+        if not path:
+            path = _resolve_path(names, inode, _first_revision_with_path(names, inode, revision)) or f"inode {inode}"
         uses.append((content, ChunkUse(kind, path, size, revision, len(lengths), sum(lengths))))
     for upload, path, offset in db.execute("SELECT id, path, offset FROM upload"):
         if upload in ranges:

@@ -165,9 +165,8 @@ class Export(msgspec.Struct, frozen=True):
             ]
             hashed += sum(one.length for one in described if one.digest != piece.digest)
         more = offset + sum(chunk.length for chunk in chunks) < version.size
-        include_data = (
-            self.since is not None and version.rev_from > self.since and version.size <= limits.INLINE_BYTES_MAX
-        )
+        is_new = self.since is not None and version.rev_from > self.since
+        include_data = is_new and version.size <= limits.INLINE_BYTES_MAX
         whole = not more and offset == 0 and all(piece.data is not None for piece in pieces)
         data = b"".join(piece.data or b"" for piece in pieces)[: version.size] if include_data and whole else None
         return ExportedEntry(stat, offset, tuple(chunks), more, data, tuple(recipes)), hashed
