@@ -105,18 +105,17 @@ async def test_wrong_expired_or_missing_signatures_are_rejected() -> None:
     assert await rejection_code(altered) == "InvalidAccessKeyId"
 
 
-async def test_cached_presigned_signature_is_not_valid_for_other_requests() -> None:
+async def test_presigned_signature_is_not_valid_for_other_requests() -> None:
     url = EXAMPLES[4]
     target = f"{url.raw_path}?{'&'.join(f'{name}={value}' for name, value in url.query.pairs)}"
-    again = request("GET", target, {"host": HOST})
-    for _ in range(2):
-        await signature_v4.authenticate(again, get_secret, NOW)
+    original = request("GET", target, {"host": HOST})
+    await signature_v4.authenticate(original, get_secret, NOW)
     for other in (
         request("HEAD", target, {"host": HOST}), request("GET", f"/other{target}", {"host": HOST}),
         request("GET", target, {"host": "other.s3.amazonaws.com"}), request("GET", f"{target}&a=b", {"host": HOST}),
     ):  # fmt: skip
         assert await rejection_code(other) == "SignatureDoesNotMatch"
-    assert await rejection_code(again, NOW + timedelta(days=2)) == "AccessDenied"
+    assert await rejection_code(original, NOW + timedelta(days=2)) == "AccessDenied"
 
 
 CHUNK_SIGNATURES = (
