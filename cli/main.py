@@ -46,7 +46,7 @@ def run(arguments: list[str]) -> int:
 
 
 def _try_fast_path(arguments: list[str]) -> int | None:
-    """Run the command line on the fast path and return its exit code, or return None if it needs the slow path."""
+    """Run a common command line without typer and return its exit code. Return None if it needs the full parser."""
     match arguments:
         case ["node" | "frontend" as server, "run", "-c" | "--config", config, *more]:
             return _run_server(server, config, bool(more)) if more in ([], ["--exit-with-stdin"]) else None

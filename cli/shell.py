@@ -35,8 +35,8 @@ ReadLine = Callable[[str], str | None]
 
 
 class Shell:
-    """One shell session. ``run`` executes one of ``commands``, preceded by ``options``, and returns its exit code.
-    ``read`` returns the next line, or None at the end of the input."""
+    """One session of ``raftfs shell``. The callback ``run`` executes one of ``commands``, with the global ``options``
+    prepended, and returns its exit code. The callback ``read`` returns the next input line, or None at the end."""
 
     def __init__(
         self, run: Runner, read: ReadLine, commands: Collection[str], endpoints: list[str], options: Sequence[str] = ()

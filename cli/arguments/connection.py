@@ -197,7 +197,7 @@ def _hide_from_help(option: Any) -> None:
 
 @with_hidden_options
 def group_callback() -> None:
-    """Accept the connection options between a group's name and its subcommand."""
+    """Accept the connection options between a command group's name and its subcommand."""
 
 
 def read_options() -> dict[str, Any]:

@@ -18,8 +18,8 @@ class WaitDeadline:
         self._last_progress: object = None
 
     async def sleep(self, interval_s: float, progress: object, pending: str) -> None:
-        """Sleep until the next poll, or raise DeadlineExceeded with ``pending`` in its message. ``progress`` is any
-        value that changes as the work advances."""
+        """Sleep for ``interval_s``, or raise DeadlineExceeded if the deadline has passed. ``progress`` is any value
+        that changes as the work advances. ``pending`` describes the unfinished work, for the error message."""
         now_s = asyncio.get_running_loop().time()
         if progress != self._last_progress:
             self._last_progress, self._last_progress_s = progress, now_s

@@ -35,8 +35,8 @@ def strip_store_prefix(given: PathsT) -> PathsT:
 
 
 async def expand_globs(client: AsyncClient, words: Iterable[str], **freshness: Any) -> list[str]:
-    """Expand glob patterns to paths; the name of an existing file is taken literally. ``*``, ``?`` and ``**`` are
-    supported, and ``[ab]`` in combination with them. Raises NotFound if a pattern matches nothing."""
+    """Expand glob patterns to store paths; the name of an existing file is taken literally. ``*``, ``?`` and ``**`` are
+    wildcards, and so is ``[ab]`` if combined with one of them. Raises NotFound if a pattern matches nothing."""
     found: list[str] = []
     options = {name: value for name, value in freshness.items() if name == "revision" or value == "stale"}
     for word in words:

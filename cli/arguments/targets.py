@@ -43,7 +43,7 @@ def expand_local_globs(words: list[str]) -> list[str]:
 
 
 def target_must_be_directory(sources: list[str], target: str) -> bool:
-    """Return True if the arguments alone show that the target is a directory to place the sources in."""
+    """Return True if the arguments alone require a directory as the target: several sources, or a trailing slash."""
     return len(sources) > 1 or target.endswith("/") or target == ""
 
 
@@ -55,8 +55,8 @@ def plan_uploads(
     recursive: bool,
     on_error: Callable[[str, Exception], object] | None = None,
 ) -> list[PlannedUpload]:
-    """Validate all sources and return the target of each. Raises OSError, IsADirectory (without ``recursive``),
-    InvalidPath and InvalidRequest, but calls ``on_error`` instead if one of several sources exists and is unusable."""
+    """Validate the sources of ``put`` and return their targets. Raises OSError, IsADirectory (without ``recursive``),
+    InvalidPath or InvalidRequest. If one of several sources exists but is unusable, calls ``on_error`` instead."""
     target, uploads = paths.normalize(target), []
     for source in sources:
         try:
@@ -79,7 +79,7 @@ def target_looks_like_source(sources: list[str], target: str) -> bool:
 
 
 def reject_duplicate_targets(targets: Iterable[object]) -> None:
-    """Raise InvalidRequest if two sources have the same target. cp and mv also reject this, to prevent an overwrite."""
+    """Raise InvalidRequest if two sources have the same target, as cp and mv do, to prevent an overwrite."""
     seen = set()
     for target in targets:
         if target in seen:

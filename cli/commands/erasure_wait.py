@@ -1,4 +1,4 @@
-"""Waits until forgotten versions have been erased from all members, for ``history`` and ``cluster wait``."""
+"""Waits until all members have erased the file versions that ``history --forget`` deleted permanently."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _POLL_S: Final = 1.0
 
 
 async def wait_until_erased(client: AsyncClient, *, ignores_snapshots: bool = False) -> ClusterStatus:
-    """Print progress until all members have finished. Raises Conflict if snapshots still hold forgotten versions."""
+    """Wait until all members have erased the forgotten versions. Raises Conflict if snapshots still hold some."""
     from raftfs.client.erasure_status import ErasureTracker
 
     watch, deadline, lines = ErasureTracker(), WaitDeadline(), list[str]()

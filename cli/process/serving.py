@@ -59,7 +59,7 @@ Server = TypeVar("Server", bound=ManagedServer)
 
 
 def serve(server: Server, end: Callable[[Server], Awaitable[object]], exit_with_stdin: bool) -> None:
-    """Run a server until ``end`` returns or a signal arrives."""
+    """Run ``server`` until the coroutine ``end(server)`` returns or a signal arrives."""
     import uvloop
 
     _raise_open_file_limit()

@@ -51,7 +51,7 @@ class SystemdNotifier:
             self._send("READY=1")
 
     async def extend_timeout(self, is_loading: Callable[[], bool], describe: Callable[[], str]) -> None:
-        """Keep extending the start timeout while the server loads its data, which can take longer than allowed."""
+        """Keep extending systemd's start timeout while the server loads its data, which can take longer than that."""
         while self._socket is not None:
             await asyncio.sleep(_POLL_S)
             if is_loading():

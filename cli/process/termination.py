@@ -26,7 +26,7 @@ _received_signal: int | None = None
 
 @contextmanager
 def cleanup_on_signal() -> Iterator[None]:
-    """In a CLI process, unwind the block on a termination signal, then die by that signal so the parent sees it."""
+    """In a CLI process, run the block's cleanup on SIGTERM or SIGHUP, then exit by that signal, as parents expect."""
     if is_cli_process():
         for number in _TERMINATION_SIGNALS:
             if signal.getsignal(number) is signal.SIG_DFL:  # leave ignored signals alone, as under nohup
@@ -46,7 +46,7 @@ def _exit_on_signal(number: int, frame: object = None) -> NoReturn:
 
 
 def run_cancelling_on_signal(work: Coroutine[Any, Any, T]) -> T:
-    """Like ``asyncio.run``, but signals cancel the work."""
+    """Like ``asyncio.run``, but in a CLI process SIGINT, SIGTERM and SIGHUP cancel ``work``."""
     if not is_cli_process() or sys.platform == "win32":  # Windows event loops support only Ctrl-C
         return asyncio.run(work)
     before = {number: signal.getsignal(number) for number in (signal.SIGINT, *_TERMINATION_SIGNALS)}

@@ -44,8 +44,8 @@ def display_name(entry: EntryLike, top: str) -> str:
 
 
 def printable(text: str, allowed: str = "\n\t") -> str:
-    """Escape the characters with which another user's file name could control the terminal or split a line of output.
-    All others are unchanged, so that a printed name can be reused as an argument."""
+    """Escape control characters, except those in ``allowed``, so that another user's file name cannot control the
+    terminal or split a line. Other characters are unchanged, so that a printed name can be reused as an argument."""
     return re.sub(_UNPRINTABLE, lambda found: found[0] if found[0] in allowed else _escape_character(found[0]), text)
 
 

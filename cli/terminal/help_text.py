@@ -68,7 +68,6 @@ def usage_words(command: Any) -> list[str]:
 
 
 def summary(command: Any) -> str:
-    """Return the first paragraph of a command's help."""
     return " ".join(inspect.cleandoc(command.help or "").partition("\n\n")[0].split())
 
 

@@ -39,7 +39,7 @@ def set_json_mode(value: bool) -> None:
 
 
 def on_json_option(value: bool) -> bool:
-    """Handle a command's ``--json`` option. Its absence does not cancel a ``--json`` before the command."""
+    """Turn on JSON output if a command has ``--json``. Never turn it off: ``--json`` may precede the command name."""
     if value:
         set_json_mode(value)
     return value
@@ -73,8 +73,8 @@ def emit_nul_terminated(names: Iterable[str]) -> None:
 
 
 def result(value: Any, *lines: str, to_stderr: bool = False) -> None:
-    """Print ``lines``, or with --json ``value``, which may contain models and dataclasses. Pass ``to_stderr`` if
-    standard output carries file content."""
+    """Print ``value`` as JSON if --json is given, otherwise ``lines``. ``value`` may contain models and dataclasses.
+    Pass ``to_stderr`` if standard output carries file content."""
     shown = [json.dumps(value, default=_as_json)] if _is_json_mode else lines
     if to_stderr:
         say("\n".join(shown))
@@ -123,7 +123,6 @@ def exit_on_broken_pipe() -> Iterator[None]:
 
 
 def say(line: str) -> None:
-    """Print a message for the user on standard error."""
     with contextlib.suppress(BrokenPipeError):
         print(printable(line), file=sys.stderr, flush=True)
 
@@ -143,7 +142,7 @@ def align_columns(rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -
 
 
 def format_table(heads: Sequence[str], rows: Sequence[Sequence[object]], right: Iterable[int] = ()) -> list[str]:
-    """Like ``columns``, with headings; an empty list if there are no rows."""
+    """Return ``align_columns`` of the rows below the headings ``heads``, or an empty list if there are no rows."""
     return align_columns([heads, *rows], right) if rows else []
 
 
@@ -162,7 +161,7 @@ def local_time(ms: int | None) -> str:
 
 
 def local_time_or_dash(ms: int) -> str:
-    """Like ``local_time``, for a timestamp assigned by the cluster. The root directory has none, stored as 0."""
+    """Format a timestamp from the cluster as local time, or as a dash if it is 0, as for the root directory."""
     return local_time(ms) if ms else "-"
 
 
@@ -281,7 +280,7 @@ def _error_hint_key(error: RaftfsError) -> str:
 
 
 def _error_hint_suffix(code: str) -> str:
-    """Return command-line advice to append to an error. The server that wrote the error does not know the options."""
+    """Return the advice to append to an error with this code. It names CLI options, which the server cannot know."""
     step = _HINTS.get(f"{_command_name} {code}") or _HINTS.get(code)
     return f" ({step})" if step else ""
 

@@ -29,7 +29,6 @@ class ProgressMeter:
         self._started_s = time.monotonic()
 
     def say(self, line: str) -> None:
-        """Print a message, unless --quiet is given."""
         if self._verbose:
             output.say(line)
 
@@ -69,7 +68,7 @@ class ProgressMeter:
 
 @contextmanager
 def open_meter(verb: str, *, quiet: bool, to_stdout: bool = False) -> Iterator[ProgressMeter]:
-    """Yield a ``ProgressMeter``. With ``to_stdout``, standard output is reserved, so no lines are printed there."""
+    """Yield a ``ProgressMeter``. Pass ``to_stdout`` if standard output carries file content and must stay clean."""
     quiet = quiet or output.is_json_mode()
     lines = not quiet and not to_stdout and not sys.stdout.isatty()
     if quiet or not sys.stderr.isatty():

@@ -122,9 +122,9 @@ def execution_changes(metadata: Mapping[str, str], *, executable: bool) -> dict[
 
 
 def undo_inherited(desired: Mapping[str, str], current: Mapping[str, str]) -> dict[str, str | None]:
-    """Return the metadata changes that leave a file with only the mode and owner in ``desired``. They are needed
-    because an overwritten file inherits its old mode and owner; empty if it inherits none. ``desired`` is the metadata
-    of that write, and ``current`` the file's metadata before or after it."""
+    """Return the metadata changes that remove the mode and owner that an overwritten file inherits from its old
+    version, leaving only those in ``desired``. The result is empty if the file inherits nothing. ``desired`` is the
+    metadata of the overwriting write, and ``current`` the file's metadata before or after that write."""
     if desired.get(MODE) != EXECUTABLE and not any(name in current and name not in desired for name in OWNERSHIP):
         return {}
     return {name: desired.get(name) for name in (*OWNERSHIP, CTIME)}  # a change removes the ctime unless it sets one
@@ -157,7 +157,7 @@ def time_text(time_ns: int) -> str:
 
 
 def parse_mode(text: str) -> int | None:
-    """Parse an octal (rclone) or decimal (s3fs) mode. A mode includes the file type, so only one reading is valid."""
+    """Parse an octal (rclone) or decimal (s3fs) mode. The file type bits show which base is meant."""
     number = _parse_number(text)
     if number is None:
         return None
@@ -171,7 +171,7 @@ def parse_mode(text: str) -> int | None:
 
 
 def _parse_number(text: str) -> int | None:
-    """Parse a 32-bit number. The highest value means "no user" and counts as missing."""
+    """Parse an unsigned 32-bit number. Return None if it is invalid or the maximum, which means "no user"."""
     number = int(text) if text.isascii() and text.isdecimal() and len(text) <= 10 else _INVALID_ID
     return number if number < _INVALID_ID else None
 

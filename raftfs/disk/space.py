@@ -95,7 +95,7 @@ class Volume:
 
 
 def _create_inode_reserve_files(directory: Path) -> None:
-    """Create the missing empty files of the reserve, as far as the file system allows."""
+    """Create the missing empty files that reserve inodes, as far as the file system allows."""
     with suppress(OSError):
         directory.mkdir(mode=0o700, exist_ok=True)
         for name in {str(number) for number in range(limits.RESERVE_FILES)}.difference(os.listdir(directory)):
@@ -103,7 +103,7 @@ def _create_inode_reserve_files(directory: Path) -> None:
 
 
 def _remove_inode_reserve_file(directory: Path) -> bool:
-    """Remove one empty file of the reserve. Return False if there is none."""
+    """Free one inode by removing one of the empty reserve files. Return False if none is left."""
     try:
         name = next(iter(os.listdir(directory)), None)
     except FileNotFoundError:
@@ -143,7 +143,7 @@ def _allocate_range(fd: int, start: int, end: int) -> None:
 
 
 def _ends_with_nonzero_data(path: Path) -> bool:
-    """Return True if the end of a file contains data. ZFS reports the blocks of a new file only after some seconds."""
+    """Return True if a file's last bytes are not zeros. Needed on ZFS, which reports a new file's blocks late."""
     with path.open("rb") as file:
         file.seek(-min(_TAIL_CHECK_BYTES, file.seek(0, os.SEEK_END)), os.SEEK_END)
         return any(file.read())
@@ -192,7 +192,7 @@ class Space:
 
     @property
     def _is_low_on_inodes(self) -> bool:
-        """True if chunks must not use the remaining inodes, because the log and the state need new files too."""
+        """True if so few inodes are free that they must be left to the Raft log and the state database."""
         if self._inodes is None:
             return False
         left, total = self._inodes
@@ -234,8 +234,8 @@ class Space:
             pass
 
     def note_space_freed(self) -> None:
-        """Record that space was freed for chunks that are waiting to be stored. They are accepted as soon as one fits,
-        because a small disk may never have ``ROOM_BYTES_MIN`` free."""
+        """Record that space was freed for pending chunks, and accept writes again as soon as one chunk fits. A small
+        disk may never have the usual minimum, ``ROOM_BYTES_MIN``, free."""
         with self._lock:
             self._update_usage(limits.CHUNK_BYTES)
 
@@ -259,7 +259,7 @@ class Space:
             return True
 
     def release_reserve(self) -> bool:
-        """Release a piece of the reserve for the log or the state. Return False if the reserve is exhausted."""
+        """Free a piece of the reserve for the Raft log or the state database. Return False if none is left."""
         with self._lock:
             self.full = True
             files = self._volume.free_and_total_inodes(self._directory)
@@ -289,7 +289,7 @@ class Space:
 
     @contextmanager
     def admit_write(self, size: int) -> Iterator[None]:
-        """Account for ``size`` new bytes that the block writes. Raise StorageFull if they would use the reserve."""
+        """Account for ``size`` bytes written in the ``with`` block. Raise StorageFull if they would use the reserve."""
         with self._lock:
             self._update_usage()
             self.full = self.full or self.free_bytes - self._in_flight_bytes - size < self.reserve_bytes

@@ -57,7 +57,7 @@ def read(path: Path) -> str:
 
 
 def set_detected_encoding(stream: TextIO) -> None:
-    """Wait for the first bytes of standard input and set its encoding from them. Call this before any read."""
+    """Wait for the first bytes of ``stream`` (standard input) and set its encoding from them. Call before any read."""
     if isinstance(stream, io.TextIOWrapper) and isinstance(stream.buffer, io.BufferedReader):
         # The input may contain names of local files, which need not be valid text.
         stream.reconfigure(encoding=detect_encoding(stream.buffer.peek(4)), errors="surrogateescape")

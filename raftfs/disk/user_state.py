@@ -15,8 +15,8 @@ from raftfs.errors import ConfigError, Conflict
 
 @contextmanager
 def locked_state_file(kind: str, *identity: str) -> Iterator[Path]:
-    """Lock the state file for ``identity`` in the directory ``kind``, and yield its path, which is missing before the
-    first run. Raise Conflict if another process holds the lock, and ConfigError if this machine cannot save state."""
+    """Lock the state file named by a hash of ``identity`` in the subdirectory ``kind``, and yield its path; the file
+    may not exist yet. Raise Conflict if another process holds the lock, and ConfigError if state cannot be saved."""
     if sys.platform == "win32":
         raise ConfigError(
             "cannot save state for the next run: this feature requires POSIX file locks, "

@@ -25,7 +25,7 @@ class BodySource(Protocol):
 
 
 class ByteCounter:
-    """A mutable byte count. Assigning to a class attribute instead would invalidate Python's attribute cache."""
+    """A mutable byte count shared through a class attribute. Reassigning an int there would slow attribute lookups."""
 
     __slots__ = ("bytes",)
 
@@ -128,7 +128,7 @@ class RequestBody:
         return b"".join(self._buffered)
 
     def take_buffered(self) -> list[bytes]:
-        """Remove and return the buffered pieces. The caller reads (``read_piece``) and buffers the rest."""
+        """Remove and return the pieces buffered so far. The caller must read the rest itself, with ``read_piece``."""
         pieces = self._buffered
         self.release()
         return pieces

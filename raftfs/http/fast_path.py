@@ -31,8 +31,8 @@ class FastPath(Protocol):
     """A server's implementation of the fast path."""
 
     def take(self, call: FastPathCall) -> Continuation | None:
-        """Start handling a request, and return the continuation to use if it falls back to the slow path. The call must
-        be completed later, never before this method returns. Return None, without side effects, to decline."""
+        """Start handling a request, and return the function that resumes it if it falls back to the slow path. Complete
+        ``call`` only after this method has returned. To decline the request, return None without side effects."""
 
 
 class FastPathWriter(Protocol):
@@ -84,7 +84,7 @@ class FastPathCall:
             writer.write_response(status, data)
 
     def fall_back(self, resume: Continuation | None = None) -> None:
-        """Move the request to the slow path. ``resume`` overrides the continuation from ``FastPath.take``."""
+        """Move the request to the slow path, which calls ``resume``, or else what ``FastPath.take`` returned."""
         writer, self._writer = self._writer, None
         if writer is not None:
             self.request.resume = resume or self._resume
@@ -92,7 +92,7 @@ class FastPathCall:
 
 
 async def return_or_raise(result: Response | Exception) -> Response:
-    """Pass a result of the fast path on to the slow path; use it as a continuation for ``FastPathCall.fall_back``."""
+    """Return ``result``, or raise it if it is an exception. Hands a fast-path outcome to the slow path."""
     if isinstance(result, Exception):
         raise result
     return result

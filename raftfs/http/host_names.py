@@ -1,8 +1,8 @@
 """Protection against DNS rebinding, for servers without TLS and authentication.
 
 A web page's owner can point its host name at this machine. The browser then treats the page as same-origin and lets it
-read and write; only the ``Host`` header distinguishes its requests. Other servers accept any host name, because such a
-page has no token, and a TLS certificate would not match its name.
+read and write; only the ``Host`` header distinguishes its requests. Servers with authentication or TLS accept any host
+name, because such a page has no token, and the certificate would not match its name.
 """
 
 from __future__ import annotations

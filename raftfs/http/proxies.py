@@ -37,7 +37,7 @@ class ReverseProxies:
         return bool(self._trusted) and self._is_trusted_ip(_parse_ip(address))
 
     def client_address(self, address: str, headers: Headers) -> str:
-        """Return the client's address as seen by the outermost trusted proxy. Each proxy appends its sender."""
+        """Return the address of the client: the nearest sender, from ``address`` back, that is not a trusted proxy."""
         if self.is_trusted(address):
             for text in reversed(_sender_addresses(headers)):
                 sender = _parse_ip(text)

@@ -64,7 +64,7 @@ def json_response(value: Any, *, status: int = 200, headers: dict[str, str] | No
 def problem_response(
     error: RaftfsError, *, write: bool, status: int | None = None, headers: dict[str, str] | None = None
 ) -> Response:
-    """Return an error as an RFC 9457 problem. ``status`` overrides its status: a failed If-None-Match is always 412."""
+    """Return an error as an RFC 9457 problem. ``status`` overrides the error's own, such as 412 for If-None-Match."""
     status = status or error.status
     problem: dict[str, Any] = {
         "type": f"urn:raftfs:problem:{error.code}",

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 class SlowCallTimer:
-    """Moves a call to the slow path if the other server is silent for ``SLOW_S``, or for longer under load."""
+    """Moves a fast-path call to the slow path if its upstream server is silent for ``SLOW_S`` (longer under load)."""
 
     def __init__(self, timeout: AdaptiveTimeout) -> None:
         self._timeout = timeout

@@ -124,7 +124,7 @@ async def _remove_directory(client: AsyncClient, top: str) -> None:
 
 
 def _run_benchmark(plan: WorkerPlan, processes: int) -> list[dict[str, Any]]:
-    """Measure writes, then reads. Raises the first error if no call succeeded."""
+    """Measure writes, then reads, and return a summary of each. If no call succeeded, raise the first error."""
     shares = [range(number, len(plan.clients), processes) for number in range(processes)]
     plans = [replace(plan, clients=share) for share in shares]
     if processes == 1:

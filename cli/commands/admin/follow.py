@@ -135,8 +135,8 @@ def follow(
 async def _run_follow_mode(
     client: AsyncClient, *, mode: str | None, given: dict[str, Any], secrets: dict[str, Any], how: dict[str, Any]
 ) -> None:
-    """Run ``mode`` (see ``_selected_mode_option``). ``given`` has all options, ``secrets`` the target's credentials,
-    and ``how`` the keyword arguments that control the replication."""
+    """Run the action that the option ``mode`` selects, such as ``--promote``, or replicate if it is None. ``given`` has
+    all options, ``secrets`` the target's credentials, and ``how`` the replication's keyword arguments."""
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(message)s")
     logging.getLogger("raftfs.follow").setLevel(logging.INFO)
     to, paths, has_source = given["--to"], given["PATH"] or ["/"], given["--from"] is not None
@@ -155,7 +155,7 @@ async def _run_follow_mode(
 
 
 def _selected_mode_option(given: set[str]) -> str | None:
-    """Return the option that selects the mode, or None for normal replication. Raises BadParameter."""
+    """Return the option that selects an action, such as ``--promote``, or None to replicate. Raises BadParameter."""
     mode = next((name for name in _OPTIONS_BY_MODE if name in given), None)
     if mode is not None and (others := given - {mode} - _OPTIONS_BY_MODE[mode]):
         raise typer.BadParameter(f"{mode} cannot be combined with {', '.join(sorted(others))}")
@@ -167,7 +167,7 @@ def _selected_mode_option(given: set[str]) -> str | None:
 
 
 def _target_client(source: AsyncClient, url: str, *, ca: str | None, **secrets: Any) -> AsyncClient:
-    """Return a client for the target. The source's token and certificate are never sent to the target."""
+    """Return a client for the standby at ``url``. The source's token and certificate are never sent to it."""
     from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
     options = replace(source.options, endpoints=resolve_endpoints(url), ca=ca or source.options.ca, **secrets)
@@ -322,7 +322,7 @@ def _describe_failure(failure: FailedPath) -> str:
 
 
 def _show_standby_state(marker: Marker, failures: list[FailedPath], *more: str, **fields: object) -> None:
-    """Print a standby marker and the skipped files. ``more`` adds lines of text, and ``fields`` adds JSON fields."""
+    """Print a standby's replication state and unreplicated files. ``more`` adds text, and ``fields`` JSON fields."""
     what = f"{', '.join(marker.paths)} of the cluster {marker.source}"
     role = f"is promoted; it used to replicate {what}" if marker.is_promoted else f"replicates {what}"
     if marker.is_returning:

@@ -30,7 +30,7 @@ _EDITOR_RUN_S_MIN: Final = 2.0
 
 
 class UnsavedEdit(RaftfsError):
-    """The user's edits are in a local file but not in the store."""
+    """Raised when the edited text could not be saved to the store and exists only in a local file."""
 
     code = "not_saved"
     title = "The file was not saved"

@@ -148,7 +148,7 @@ class ProcessTree:
             _send_signal(child, number)
 
     async def terminate(self) -> None:
-        """Send SIGTERM, later SIGKILL, and wait until all processes have exited, except those of other users."""
+        """Send SIGTERM to all descendants, later SIGKILL, and wait for their exit, except those of other users."""
         kill_s = time.monotonic() + KILL_GRACE_S
         signalled: set[int] = set()
         while running := self._running_descendants():

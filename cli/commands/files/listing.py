@@ -199,7 +199,7 @@ def _tree_lines(entries: list[Entry], top: str) -> list[str]:
 
 
 def _sort_siblings(siblings: list[Entry]) -> list[tuple[Entry, bool]]:
-    """Return the siblings in reverse name order, for a stack, each with a flag that is True for the last name."""
+    """Return (entry, is_last_by_name) pairs in reverse name order, so that a stack pops them in name order."""
     ordered = sorted(siblings, key=lambda entry: entry.name, reverse=True)
     return [(entry, number == 0) for number, entry in enumerate(ordered)]
 
@@ -365,7 +365,7 @@ async def _search_by_name(client: AsyncClient, top: str, name: str | None) -> As
 
 
 def _parse_range(text: str | None, parse: Any, option: str) -> range | None:
-    """Return the range of numbers that ``+10M``, ``-10M`` or ``10M`` selects."""
+    """Return the range that ``+10M`` (more than), ``-10M`` (less than) or ``10M`` (exactly) selects."""
     if text is None:
         return None
     number = parse(text.lstrip("+-"))

@@ -215,7 +215,7 @@ async def _plan_directory_merge(client: AsyncClient, directory: str, target: str
 def _apply_and_print_changes(
     changes: Callable[[AsyncClient], AsyncIterator[Entry | str]], verb: str, field: str = "entries"
 ) -> None:
-    """Apply changes one by one and print the completed ones, even if a later one fails. ``field`` is the JSON key."""
+    """Apply ``changes`` in order and print the completed ones, even if one fails. With --json, under key ``field``."""
     done: list[Entry | str] = []
 
     async def apply(client: AsyncClient) -> None:

@@ -279,7 +279,7 @@ async def _sync_one_way(
 
 
 def _client_for_side(client: AsyncClient, side: SyncSide, other_token: str | None, *, only_store: bool) -> AsyncClient:
-    """Return a client for the store of one side. A token for one store is never sent to another."""
+    """Return a client for the store that one side of a sync names. One store's token is never sent to another."""
     from raftfs.client.options import create_client_ignoring_env, resolve_endpoints
 
     if side.url is None:

@@ -189,7 +189,7 @@ def _split_options(options: str) -> Iterator[tuple[str, str]]:
 
 
 class _Daemonizer:
-    """Forks the command into the background. The parent exits once mounted, or with the child's code on failure."""
+    """Forks into the background. The parent exits when the mount is ready, or with the child's code if that fails."""
 
     def __init__(self) -> None:
         read_fd, self._ready_fd = os.pipe()

@@ -97,7 +97,7 @@ async def _run_exec_or_webhook(
     client: AsyncClient, path: str, action: str, since: int | None, count: int | None, secret: Path | None,
     settle_s: int | None, *, retry: bool,
 ) -> None:  # fmt: skip
-    """Run ``action`` as a shell command for each change or, if ``secret`` is given, post each event to it as a URL."""
+    """Watch ``path`` and run the shell command ``action`` per change. With ``secret``, ``action`` is a webhook URL."""
     from raftfs.client.synchronization.remote_sync import find_cluster_id
     from raftfs.outgoing.webhook import Webhook
     from raftfs_cli.commands.watch.exec_runner import CommandRunner, UnchangedFileFinder

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 
 class UnchangedFileFinder:
-    """Finds the files that a change wrote or moved in, once they have been unchanged for ``settle_s``. A file that
-    changes again is handled with that later event, so no per-file state is needed."""
+    """Finds the files that a change wrote or moved into place, once they have stayed unchanged for ``settle_s``. A file
+    that changes again is left to that later event, so no per-file state is needed."""
 
     def __init__(self, client: AsyncClient, settle_s: int) -> None:
         self._client, self._settle_s = client, settle_s
@@ -45,8 +45,8 @@ class UnchangedFileFinder:
 
 
 class CommandRunner:
-    """Runs ``command`` for one change at a time. If ``retries`` is None, a failed change is skipped. If ``settled`` is
-    None, every change triggers the command."""
+    """Runs the ``--exec`` command for one change at a time. Failed runs are queued in ``retries``, or skipped if it is
+    None. With ``settled``, the command runs only for files that have stopped changing."""
 
     def __init__(
         self, command: str, position: WatchPosition, retries: RetryQueue | None, settled: UnchangedFileFinder | None

@@ -51,14 +51,14 @@ class WatchPosition:
         return None if self._stored is None else self._stored.timeline
 
     def advance(self, bookmark: Bookmark) -> None:
-        """Save ``bookmark`` to the file: everything up to it is handled."""
+        """Save ``bookmark`` as the resume position: all events up to it have been handled."""
         if self._stored is not None and self._stored.revision == bookmark.revision:
             self._save(msgspec.structs.replace(self._stored, timeline=bookmark.timeline))
         else:
             self._save(_StoredPosition(bookmark.revision, timeline=bookmark.timeline))
 
     def handled_change_count(self, event: WatchEvent) -> int:
-        """Return how many changes of ``event`` were already handled; 0 if a rollback has replaced that event."""
+        """Return how many changes of ``event`` were already handled; 0 if the store was rolled back since then."""
         stored = self._stored
         return 0 if stored is None or stored.next_timeline not in (None, event.timeline) else stored.handled
 

@@ -20,7 +20,7 @@ _IN_PLACE_CHANGES: Final = frozenset({"modified", "metadata"})
 
 
 class ExecJob(msgspec.Struct, frozen=True):
-    """One run of the command: the fields of a ``raftfs.models.Change``, and the revision of its event."""
+    """One run of the ``--exec`` command: the fields of a ``raftfs.models.Change``, and the revision of its event."""
 
     revision: int
     change: str
@@ -47,7 +47,7 @@ class ExecJob(msgspec.Struct, frozen=True):
 
 @dataclass(eq=False)
 class FailedJob:
-    """A job in the retry queue. ``due_s`` is on the monotonic clock."""
+    """A job in the retry queue. ``due_s`` is the time of its next retry, on the monotonic clock."""
 
     job: ExecJob
     file: Path
@@ -119,7 +119,7 @@ class RetryQueue:
         return [failure for failure in self._failures if failure.due_s <= now_s]
 
     def overlapping_jobs(self, job: ExecJob) -> list[FailedJob]:
-        """Return the failed jobs at, above or below the paths of ``job``, oldest first."""
+        """Return the failed jobs whose paths equal, contain or lie inside the paths of ``job``, oldest first."""
         found = {
             failure
             for path in job.affected_paths

@@ -52,8 +52,8 @@ class AiohttpServer(web.Server):
         self.metrics, self.keep_alive_s = metrics, keep_alive_s
 
     def create_handler(self, owner: ConnectionOwner, request_bytes: int | None) -> AiohttpHandler:
-        """Return a handler that gives ``owner`` its connection back after one request of ``request_bytes`` bytes. If
-        the length is None (unknown), the handler keeps the connection."""
+        """Return a handler that serves one request of ``request_bytes`` bytes and then returns the connection to
+        ``owner``. If the length is None (unknown), the handler keeps the connection."""
         return AiohttpHandler(
             self, owner, request_bytes,
             loop=asyncio.get_running_loop(),
@@ -105,7 +105,7 @@ def warn_if_aiohttp_unsupported() -> None:
 
 
 class AiohttpResponseWriter:
-    """A request that aiohttp has parsed, and the writer of its response."""
+    """One request that aiohttp has parsed: reads its body and writes its response."""
 
     can_stream = True
 
@@ -278,7 +278,7 @@ class AiohttpHandler(web.RequestHandler):
         return True
 
     def probe_client(self) -> None:
-        """Check whether a half-closed client is still waiting for the response to its read."""
+        """If the client has half-closed during a read request, start probing whether it has disconnected entirely."""
         if self._half_closed and self.cancellable_task is not None and self.transport is not None:
             self.transport = wrap_with_disconnect_probe(self.transport)
 

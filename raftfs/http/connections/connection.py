@@ -160,7 +160,7 @@ class HttpConnection(asyncio.Protocol):
         return self._pass_to_aiohttp(None).eof_received() if self._buffer else None
 
     def _probe_half_closed_client(self) -> None:
-        """Check whether a half-closed client is still waiting for the response to its last read."""
+        """If the client has half-closed after a read request, start probing whether it has disconnected entirely."""
         if self._is_cancellable and self._half_closed and not self._buffer and self._transport is not None:
             self._transport = wrap_with_disconnect_probe(self._transport)
 
@@ -215,7 +215,7 @@ class HttpConnection(asyncio.Protocol):
             self._continue_or_close(self._transport)
 
     def _wait_for_request(self) -> None:
-        """Wait briefly for the rest of a request, then fall back to aiohttp."""
+        """Pass the connection to aiohttp unless the rest of the request arrives shortly."""
         if self._wait_timer is None:
             self._wait_timer = asyncio.get_running_loop().call_later(PLAIN_WAIT_S_MAX, self._pass_to_aiohttp, None)
 
@@ -264,7 +264,6 @@ class HttpConnection(asyncio.Protocol):
                 self._continue_or_close(self._transport)
 
     def _continue_or_close(self, transport: asyncio.Transport) -> None:
-        """After a response, start the next request or close the connection."""
         if self._should_close or self.server.is_closing or (self._half_closed and not self._buffer):
             transport.close()
         elif self._buffer:

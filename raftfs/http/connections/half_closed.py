@@ -19,7 +19,7 @@ _BACKOFF_FACTOR: Final = 1.5
 
 
 class _DisconnectProbeTransport:
-    """A transport wrapper that sends ``_RESPONSE_PREFIX`` early, and strips the sent bytes from the response."""
+    """A transport that detects a disconnect by sending the start of the response early, and omits those bytes later."""
 
     def __init__(self, transport: asyncio.Transport) -> None:
         self._transport = transport

@@ -45,9 +45,9 @@ def upgrade_response(protocol: str) -> bytes:
 
 
 class FramedRequest(msgspec.Struct, array_like=True, frozen=True):
-    """A request in a frame. ``number`` matches it with its response. ``headers`` comes from ``encode_headers``.
-    ``accepts_raw``: the response may be raw HTTP. ``key``: the idempotency key of a write whose headers have none; only
-    nodes with protocol version 2 understand it."""
+    """One request on a multiplexed connection. Its response has the same ``number``. ``headers`` is the result of
+    ``encode_headers``. With ``accepts_raw``, the response may be serialized HTTP. ``key`` is the idempotency key of a
+    write whose headers have none; only nodes with protocol version 2 understand it."""
 
     number: int
     method: str
