@@ -40,7 +40,7 @@ _TRANSIENT_KINDS: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class HealthProblem:
-    """One problem. "critical": the cluster is unavailable or data is at risk. "warning": its safety margin is low."""
+    """A problem found in a cluster. It is "critical" if availability or data is at risk, otherwise a "warning"."""
 
     severity: Severity
     about: str  # the kind of problem, a stable identifier for programs
@@ -50,7 +50,7 @@ class HealthProblem:
 
 
 class ProblemTemplate(NamedTuple):
-    """A template for findings: all fields except the location and the description."""
+    """The fixed fields of one kind of ``HealthProblem``: all except its location and description."""
 
     severity: Severity
     topic: str
@@ -196,7 +196,7 @@ class MemberProbe:
 
     @property
     def clock_offset_ms(self) -> tuple[float, float] | None:
-        """The bounds of how far the member's clock is ahead of the local one, given the unknown one-way latency."""
+        """The minimum and maximum by which the member's clock can be ahead of the local clock, given the latency."""
         if self.report is None:
             return None
         return self.report.time_ms - self.responded_ms, self.report.time_ms + 1 - self.requested_ms
@@ -428,7 +428,7 @@ def _check_leader(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
 
 
 def _check_redundancy(first: ClusterStatus) -> Iterator[HealthProblem]:
-    """Report a single member (no replication) or an even number of voters (no gain in fault tolerance)."""
+    """Report a cluster with one member (no replication) or an even number of voters (no gain in fault tolerance)."""
     count = len(_voters(first))
     if count == 1 and len(first.members) == 1:
         yield _SINGLE_MEMBER.make_problem("cluster", "the cluster has a single member, so the data is not replicated")
@@ -454,7 +454,7 @@ def _peer_connect_errors(probes: list[MemberProbe], target: str) -> list[str]:
 
 
 def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | None) -> Iterator[HealthProblem]:
-    """Report the problems of individual members, according to the most complete status."""
+    """Report the problems of individual members that appear in ``best``, the most authoritative cluster status."""
     responding, unheard = {view.id for view in probes if view.status is not None}, _members_unable_to_reach(probes)
     for member in best.members:
         if member.id in responding and member.id in unheard and not member.refused:
@@ -497,7 +497,7 @@ def _check_members(best: ClusterStatus, probes: list[MemberProbe], goal: int | N
 
 def _lacks_only_new_chunks(member: Member, goal: int | None) -> bool:
     """Return True if a member has all chunks up to the log index ``goal`` and is still fetching later ones, which is
-    normal while clients write. Return False if it has tried to fetch them all: no member could provide the rest."""
+    normal while clients write. Return False if it has already tried to fetch every missing chunk and failed."""
     if goal is None or member.complete_index is None or member.applied_index is None:
         return False
     return goal <= member.complete_index < member.applied_index

@@ -7,8 +7,8 @@ from raftfs.models import ClusterStatus
 
 
 class ErasureTracker:
-    """Tracks the erasure of the versions that were permanently deleted before all members were first seen reachable.
-    Later deletions are ignored, so waiting also ends in a cluster that deletes versions continuously."""
+    """Tracks whether all members have erased the data of permanently deleted versions. Only deletions before the first
+    status in which all members are reachable count, so that continuous deletions cannot prolong the wait."""
 
     def __init__(self) -> None:
         self._target_index: int | None = None  # in the Raft log

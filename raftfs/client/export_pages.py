@@ -44,7 +44,7 @@ _cursor_decoder: Final = msgspec.json.Decoder(_CursorOnly)
 
 
 def next_cursor(body: bytes, url: str) -> str | None:
-    """Return the cursor of the next page, which is much faster than decoding the entries. Raises BadAnswer."""
+    """Decode only the next page's cursor from an export response, which is fast. Raises BadAnswer."""
     return _decode(_cursor_decoder, body, url).next
 
 

@@ -45,7 +45,7 @@ class ListedEntry(msgspec.Struct, gc=False):
 
 
 class KeyPage(msgspec.Struct):
-    """An ``EntryList`` of ``ListedEntry``."""
+    """One page of a listing in S3 key order: an ``EntryList`` whose entries are ``ListedEntry`` objects."""
 
     entries: list[ListedEntry]
     next: str | None
@@ -91,9 +91,9 @@ class GatewayClient(AsyncClient):
         return await open_download_with_entry(self._transport, paths.normalize(path), query, byte_range, pending)
 
     def start_read(self, method: str, target: str, on_response: ResponseCallback) -> PendingRead | None:
-        """Send a GET or HEAD for ``target`` (see ``encoding.file_url_path``) to the leader, or return None if that
-        would require waiting. ``on_response`` receives the response, unless ``open_version`` (GET) or ``finish_stat``
-        (HEAD) takes over the read first."""
+        """Send a GET or HEAD for the URL path ``target`` to the leader, or return None if it cannot be sent at once.
+        ``on_response`` receives the response, unless the caller first passes the returned read to
+        ``open_file_download`` (GET) or ``finish_stat`` (HEAD)."""
         return self._transport.start_read(method, target, on_response)
 
     async def finish_stat(self, path: str, pending: PendingRead) -> Entry:
@@ -105,7 +105,7 @@ class GatewayClient(AsyncClient):
         return await self._transport.send(Request("HEAD", encoding.file_url_path(path), pending_read=pending), consume)
 
     async def remove_file(self, path: StorePath, *, if_match: int | None = None) -> bool:
-        """Like ``remove``. Return False if the parent directory is known to have other entries."""
+        """Delete a file. Return True if its parent directory may now be empty, and False if it has other entries."""
 
         async def consume(response: NodeResponse) -> bool:
             await read_response(response)
@@ -149,7 +149,7 @@ class GatewayClient(AsyncClient):
         )
 
     async def create_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
-        """Create an empty upload for ``path``. It expires after ``upload_expiry_s``."""
+        """Create an empty upload for ``path``. It expires after the time in the cluster setting ``upload_expiry_s``."""
         query = {"upload": name, "path": paths.normalize(path), **encoding.query_from_flags(parents=True)}
         headers = {"Upload-Length": "1", **encoding.content_headers(None, metadata)}
         await self._transport.send(

@@ -65,7 +65,7 @@ class Options:
 
 
 class Configured:
-    """Base class of both clients. Builds ``options`` from arguments and the environment; only they are pickled."""
+    """Base class of both clients. Builds ``options``, the only pickled state, from arguments and the environment."""
 
     def __init__(
         self,
@@ -80,8 +80,8 @@ class Configured:
         token: str | None = None,
         direct: bool = True,
     ) -> None:
-        """Arguments that are None are read from the environment. The private key is read from there only together with
-        its certificate."""
+        """Arguments that are None are read from the environment. ``key`` is read from the environment only if ``cert``
+        is too."""
         if ca is None:
             ca = os.environ.get(CA_VARIABLE) or None
         if cert is None and key is None:

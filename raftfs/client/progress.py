@@ -68,7 +68,7 @@ class Tally:
 
 @contextmanager
 def progress_reporter(progress: bool | ProgressCallback | None, title: str) -> Iterator[ProgressCallback | None]:
-    """Yield the callback for a ``progress`` argument: the caller's function, or for True a bar if stderr is a TTY."""
+    """Yield the callback for a ``progress`` argument: the caller's function, or a terminal bar if it is True."""
     if callable(progress):
         yield progress
     elif progress and sys.stderr.isatty():

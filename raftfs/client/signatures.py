@@ -37,8 +37,8 @@ def call_with_usage_hint(call: Callable[P, T], *args: P.args, **kwargs: P.kwargs
 
 
 def flatten_batches(groups: Callable[P, AsyncIterator[list[T]]]) -> Callable[P, AsyncIterator[T]]:
-    """Wrap an async generator function that yields lists in one that yields their items. ``inspect.unwrap`` returns the
-    original function, which the blocking client uses."""
+    """Turn an async generator function that yields lists into one that yields their items. ``inspect.unwrap`` returns
+    the original function, which the blocking client uses."""
 
     @functools.wraps(groups)
     async def items(*args: P.args, **kwargs: P.kwargs) -> AsyncIterator[T]:

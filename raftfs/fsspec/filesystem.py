@@ -74,7 +74,7 @@ class _EnvironmentValues:
 
 
 class _InstanceCacheMeta(type(AsyncFileSystem)):  # type: ignore[misc]
-    """Keeps filesystems with ``at`` out of fsspec's cache: "1h" or a snapshot name may later mean another revision."""
+    """A metaclass that bypasses fsspec's instance cache if ``at`` is given, as its revision can change over time."""
 
     def __call__(cls, *arguments: Any, **options: Any) -> Any:
         if options.get("at") is not None:
@@ -147,7 +147,7 @@ class RaftfsFileSystem(LiteralPathFileSystem, metaclass=_InstanceCacheMeta):
 
     @property
     def _fs_token(self) -> str:
-        """A token that is equal for equal filesystems, in any process."""
+        """The hash by which fsspec identifies this filesystem. Equal filesystems have the same one in any process."""
         past = [] if self._point_in_time is None else [self._point_in_time]
         return tokenize(self.client.options, self.client.options.token, self.asynchronous, *past)
 
@@ -566,8 +566,8 @@ def _without_host(path: Any) -> str:
 
 
 def _reject_empty_components(given: Any) -> None:
-    """Raise InvalidPath if a path to remove or move would cover more once its slashes are stripped: with an empty name,
-    ``/users/{name}/`` would mean all users, and ``/{name}/*`` everything."""
+    """Raise InvalidPath if a path to remove or move has an empty component. If ``name`` is accidentally empty,
+    ``/users/{name}/`` would otherwise mean all users, and ``/{name}/*`` everything."""
     for text in map(_without_host, [given] if isinstance(given, (str, os.PathLike)) else given):
         if text.endswith("//") or ("//" in text and has_magic(text)):
             raise InvalidPath(f"path {text!r} has an empty component (two slashes in a row)")

@@ -111,7 +111,7 @@ class LiteralPathFileSystem(AsyncFileSystem):
 
 
 def _to_superset_pattern(pattern: str) -> str:
-    """Return a pattern that matches a superset, without character classes, for which the store's rules may differ."""
+    """Return a broader glob pattern without character classes, because the store may interpret those differently."""
     return "/".join(_CHARACTER_CLASS.sub("?", part) for part in pattern.rstrip("/").split("/"))
 
 
@@ -125,7 +125,7 @@ def _escape_existing_prefix(pattern: str | os.PathLike[str]) -> str:
 
 
 def _destination_paths(source: str, found: list[str], target: str, is_directory: bool) -> list[str]:
-    """Return the target of each path found under ``source``, which goes into ``target`` if that is a directory, unless
-    ``source`` ends with a slash."""
+    """Return the destination of each path in ``found``, which are below ``source``. If ``target`` is a directory,
+    ``source`` is copied into it, or only its contents if ``source`` ends with a slash."""
     into = (is_directory or trailing_sep(target)) and not trailing_sep(source)
     return other_paths(found, target, exists=into) if found else []

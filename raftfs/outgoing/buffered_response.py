@@ -26,8 +26,8 @@ def _parse_response_headers(head: bytes) -> InternedHeaders:
 
 
 def split_raw_response(response: bytes) -> tuple[InternedHeaders, list[tuple[str, str]], bytes]:
-    """Split a serialized HTTP response into stable headers, volatile headers and body. The stable headers are the same
-    interned object for every response about one file version, so values derived from them can be cached."""
+    """Split a serialized HTTP response into the headers that are fixed for a file version, the other headers, and the
+    body. The fixed headers are interned, so values derived from them can be cached across responses."""
     head, _, body = response.partition(b"\r\n\r\n")
     volatile = list[tuple[str, str]]()
     for name, mark in _VOLATILE_HEADERS:

@@ -56,7 +56,7 @@ def resolve_future(future: asyncio.Future[FramedResponse], result: FramedRespons
 
 
 class ResponseDeadline:
-    """A deadline in event loop time, extensible up to ``latest_s``. It costs a fifth of ``asyncio.timeout``."""
+    """A timeout for a response future, extensible up to ``latest_s``. Five times cheaper than ``asyncio.timeout``."""
 
     __slots__ = ("_expires_s", "_latest_s", "_timer")
 

@@ -6,7 +6,7 @@ import asyncio
 
 
 class Backoff:
-    """A period without requests. It doubles with each consecutive failure, from ``min_s`` up to ``max_s``."""
+    """How long to avoid a failed node: ``min_s``, doubling with each consecutive failure up to ``max_s``."""
 
     __slots__ = ("_max_s", "_min_s", "_next_s", "_until_s")
 

@@ -61,8 +61,8 @@ def classify_response(
     status: int, code: str | None, outcome: str | None, *, retried: Container[str | None],
     has_key: bool = True, write: bool = True,
 ) -> AttemptResult:  # fmt: skip
-    """Classify an attempt that got a response. ``retried``: the error codes that the caller retries. ``has_key``: the
-    cluster records the outcome under an idempotency key, which it does not do for a part of an upload."""
+    """Classify an attempt that got a response. ``retried`` holds the error codes that the caller retries. ``has_key``
+    is True if the cluster records the outcome under an idempotency key, which excludes the parts of an upload."""
     retryable = code in retried
     # A rejection also settles earlier attempts, because the server looks up the idempotency key first. That does not
     # hold if it fails or does not admit the caller. Without a key, an earlier attempt may have caused a 404 or 409.

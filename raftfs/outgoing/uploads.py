@@ -25,7 +25,7 @@ class NamedUpload:
 
 
 def durable_bytes(headers: Mapping[str, str]) -> int:
-    """Return the number of durable bytes from an upload response's headers, or 0 if the upload does not exist. It may
-    not have started, have expired or have been committed; the next PUT finds out by its idempotency key."""
+    """Return the number of durable bytes from an upload response's headers. The result is 0 if the upload has not
+    started, has expired or was already committed; in the last case, the idempotency key of the next PUT reveals it."""
     value = headers.get("Upload-Offset", "")
     return int(value) if value.isascii() and value.isdecimal() else 0

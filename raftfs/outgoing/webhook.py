@@ -49,8 +49,9 @@ class Webhook:
         await self._session.close()
 
     async def post(self, id: str, body: bytes, what: str, on_failure: Callable[[str], None]) -> None:
-        """Post a JSON document, retrying until it is accepted. ``id`` must be stable for an event. ``on_failure`` gets
-        a message about ``what`` for each failure; it names only the host, because the URL's path may be secret."""
+        """Post a JSON event, retrying until it is accepted. ``id`` must be unique to the event. Each failure is
+        reported to ``on_failure``, with ``what`` describing the event. The report omits the URL's path, which may be
+        secret."""
         backoff_s = limits.WEBHOOK_PAUSE_S_MIN
         while (reason := await self._post_once(id.replace(".", "_"), body)) is not None:  # dots delimit the signed text
             on_failure(f"could not deliver {what} to {self._url.host}: {reason}. Retrying in {backoff_s:g} s")
@@ -58,7 +59,6 @@ class Webhook:
             backoff_s = min(2 * backoff_s, limits.WEBHOOK_PAUSE_S_MAX)
 
     async def _post_once(self, name: str, body: bytes) -> str | None:
-        """Return the reason for a failed delivery, or None on success."""
         now = str(int(time.time()))
         signature = base64.b64encode(hmac.digest(self._key, f"{name}.{now}.".encode() + body, "sha256")).decode()
         headers = {

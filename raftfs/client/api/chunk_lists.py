@@ -13,8 +13,6 @@ if TYPE_CHECKING:
 
 
 class LocatedChunk(NamedTuple):
-    """A chunk together with ``start``, its offset in the file."""
-
     start: int
     digest: str
     length: int

@@ -274,7 +274,7 @@ class ClusterCalls(BaseCalls):
         self, name: str, grants: Iterable[str], expires_s: float | None, requests_per_s: int, timeout: float | None,
         **credential: Any,
     ) -> None:  # fmt: skip
-        """Register a token or certificate. ``credential``: the fields by which the servers identify it."""
+        """Register a token or certificate. ``credential`` holds the request fields that identify it to the servers."""
         body = build_model(
             TokenRequest,
             name=name,

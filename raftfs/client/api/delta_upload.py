@@ -22,8 +22,6 @@ _COMPOSE_ERRORS: Final = (NotFound, Pruned, Conflict, LocalFileModified, NoSuchR
 
 
 class _FileSlice(SeekableBody):
-    """An upload body for a byte range of a local file."""
-
     def __init__(self, file: PathBody, start: int, size: int) -> None:
         self._file, self._start, self.size = file, start, size
 
@@ -68,8 +66,8 @@ async def upload_delta(
 
 
 async def _store_may_have_lost_chunks(client: StoreCalls) -> bool:
-    """Return True if the store may reference chunks that no member has, as after a recovery. Uploading a file again is
-    how it is repaired, so unchanged chunks must then be uploaded too."""
+    """Return True if the store may reference chunks that no member has, as after a recovery. An upload repairs such a
+    file only if it includes the unchanged chunks, so a delta upload must not be used then."""
     members = (await client.cluster_status()).members
     return any(one.lost_chunks or (one.role == "leader" and not one.complete_index) for one in members)
 

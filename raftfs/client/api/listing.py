@@ -87,7 +87,7 @@ class ListingCalls(BaseCalls):
         query: Mapping[str, str] | None = None,
         timeout: float | None = None,
     ) -> T:
-        """Send a HEAD request for a path. If the guess ``is_directory`` is wrong, try the other type's route."""
+        """Send a HEAD request for a path. ``is_directory`` is a guess; if it is wrong, retry with the other type."""
         while True:
             target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
             try:

@@ -183,7 +183,7 @@ class AsyncWriter(_OpenFile):
             yield piece
 
     async def _enqueue(self, task: asyncio.Task[Entry], piece: bytes) -> None:
-        """Queue a piece (empty at EOF), waiting for free space. If the upload has failed, raise its error."""
+        """Queue data for the upload ``task`` (``b""`` at EOF), waiting for space. Raise the upload's error, if any."""
         if self._queue.full():
             putting = asyncio.ensure_future(self._queue.put(piece))
             try:
@@ -312,7 +312,7 @@ class Opening(Generic[F]):
 
 
 def parse_mode(mode: str) -> ModeLetter:
-    """Return the first letter of an open mode. Raise ValueError for in-place modes, which the store lacks."""
+    """Return the first letter of an ``open`` mode. Raise ValueError for unsupported modes such as ``r+``."""
     kind, rest = mode[:1], mode[1:]
     if kind not in ("r", "w", "x", "a") or rest not in ("", "b", "t"):
         raise ValueError(

@@ -1,4 +1,4 @@
-"""Stages file contents that do not fit into a request as invisible uploads, which the request then refers to."""
+"""Uploads file contents that are too large for a request in advance, so that the request can name them instead."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _BATCHED_BYTES_MAX: Final = limits.UPLOADS_TOGETHER_BYTES_MAX // 4
 
 @dataclass
 class _UploadBatch:
-    """Small contents, with their paths, sent in one request. Each becomes an upload named after the batch."""
+    """The paths and contents of small files that share one request. Each becomes an upload named after the batch."""
 
     name: str = field(default_factory=make_upload_name)
     contents: list[tuple[str, bytes]] = field(default_factory=list)
@@ -34,8 +34,8 @@ class _UploadBatch:
 
 
 class ContentStager:
-    """Uploads large contents individually and small ones in batches. Within ``async with``, call ``send`` for each one
-    (concurrently), then ``finish``, then send the request. If it is rejected, the uploads are deleted."""
+    """Uploads file contents ahead of the request that commits them. In ``async with``, call ``send`` for each file,
+    then ``finish``, then send that request. If the request is rejected, the uploads are deleted."""
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
@@ -54,7 +54,7 @@ class ContentStager:
             await transfer.for_each(self._started_uploads, drop, limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT)
 
     async def send(self, path: str, body: SeekableBody, name: str | None = None) -> str:
-        """Upload ``body`` (at the latest in ``finish``) and return the upload's name. ``name``: an upload to resume."""
+        """Upload ``body``, or batch it until ``finish``, and return its upload name. Pass ``name`` to resume one."""
         if body.size > _BATCHED_BYTES_MAX:
             return await self._send_unbatched(path, body, ResumableUpload(name))
         data, full = b"".join([chunk async for chunk in body.chunks()]), None
@@ -67,7 +67,6 @@ class ContentStager:
         return name
 
     async def finish(self) -> None:
-        """Send the last, incomplete batch."""
         if self._batch.contents:
             await self._send_batch(self._batch)
 

@@ -1,4 +1,4 @@
-"""The union of the mixins that work on the store alone."""
+"""Combines the ``AsyncClient`` mixins that access only the store, and no local files."""
 
 from __future__ import annotations
 

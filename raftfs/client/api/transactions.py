@@ -50,7 +50,7 @@ class Transaction:
     previous ones. They are committed when the block ends, or discarded if it raises an exception."""
 
     def __init__(self, asked: TransactionRequest | None = None) -> None:
-        """``asked``: the initial preconditions and operations."""
+        """Start with the preconditions and operations of the request ``asked``, if one is given."""
         # ``Any`` instead of ``None``, as in typeshed, so that type checkers accept both ``tx.result.results`` after the
         # block and a test for None.
         self.result: TransactionResult | Any = None

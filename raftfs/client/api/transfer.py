@@ -200,7 +200,7 @@ async def save_to_file(download: Download, file: IO[bytes], on_progress: Callabl
 
 
 async def _group_chunks(chunks: AsyncIterator[bytes]) -> AsyncIterator[list[bytes]]:
-    """Group chunks into about 1 MiB, because a thread switch for each socket read would cost more than the write."""
+    """Group received bytes into batches of about 1 MiB, because a thread switch per socket read is too expensive."""
     group: list[bytes] = []
     length = 0
     async for chunk in chunks:
@@ -275,7 +275,7 @@ class FileBatcher:
 
 
 def export_page_size_for(sizes: list[int]) -> int:
-    """Return the export page size at which small files of these sizes fill about one batch."""
+    """Return how many entries to request per export page, so that files of these sizes fill about one batch."""
     return limits.CLIENT_BUNDLE_BYTES_MAX * len(sizes) // (sum(sizes) + len(sizes) * _EXPORT_ENTRY_BYTES)
 
 

@@ -46,7 +46,7 @@ class WatchCalls(ListingCalls):
         return Bookmark(revision=revision)
 
     async def _bookmark_at(self, revision: int, after: Bookmark | None = None) -> Bookmark:
-        """Return the bookmark of a past revision. Raises like ``bookmark``, also if the store lacks that revision."""
+        """Return the bookmark of a past revision. Raises Diverged if the store's history lacks it or ``after``."""
         try:
             query = {"at": str(revision), **_resume_query(after)}
             return await self._fetch_json(Request("GET", "/v1/bookmark", query=query), Bookmark)

@@ -47,7 +47,7 @@ def blocking_method(
 def lazy_iterator_method(
     call: Callable[Concatenate[AsyncClient, P], AsyncIterator[T]],
 ) -> Callable[Concatenate[Client, P], Iterator[T]]:
-    """Wrap an ``AsyncClient`` method that returns an iterator. For speed, items cross threads in batches."""
+    """Wrap an ``AsyncClient`` iterator method as a lazy, blocking one. For speed, items cross threads in batches."""
     groups = inspect.unwrap(call)
 
     def run(client: Client, /, *args: P.args, **kwargs: P.kwargs) -> Iterator[T]:
@@ -326,7 +326,7 @@ class Client(Configured):
 
 
 def _reset_after_fork() -> None:
-    """Reset all clients in a forked child, where the parent's threads do not exist and cannot release the lock."""
+    """Reset all clients and the module's lock in a forked child, where the parent's threads no longer exist."""
     global _lock
     _lock = threading.Lock()
     for client in list(_clients):

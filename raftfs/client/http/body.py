@@ -105,8 +105,8 @@ class BytesBody(BufferBody):
 class PathBody(SeekableBody):
     """A regular local file, up to its length when it was opened; it may grow later. It stays open until ``close``.
 
-    The uploaded bytes are a consistent image. If the file was touched, all blocks are reread before the last one is
-    sent. Every block was first read before that pass, so if none has changed, they all existed at the same time.
+    The upload never mixes two states of the file. If the file's size or timestamps change, all blocks are reread before
+    the last one is sent. If each block still matches its first read, all of them existed at the same time.
     """
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
@@ -147,7 +147,7 @@ class PathBody(SeekableBody):
                 yield block
 
     def read_single_block(self) -> bytes:
-        """Read a file of at most one block. Blocks briefly. Raises LocalFileModified."""
+        """Return the contents of a file that fits into one block. Blocks briefly. Raises LocalFileModified."""
         block = self._read_block(0)
         return block if self.stat_identity() == self.initial_identity else self._read_block(0)
 
@@ -308,7 +308,7 @@ async def spool_to_seekable(body: Body) -> SeekableBody:
 
 
 def _body_of_unknown_size(blocks: Iterator[bytes]) -> Body:
-    """Read a file that may hold more than its reported size. Return it in memory if small, otherwise as a stream."""
+    """Return a body for a file whose reported size is unreliable: in memory if small, otherwise as a stream."""
     head: list[bytes] = []
     for block in blocks:
         head.append(block)

@@ -42,7 +42,7 @@ _MODE_HEADER = istr(f"Raftfs-Meta-{MODE}")
 
 @dataclass(frozen=True, slots=True)
 class PinnedVersion:
-    """One version of a file, with the target and query that request it."""
+    """Identifies one version of a file, and holds the URL path and query parameters with which to request it."""
 
     target: str
     query: Mapping[str, str]
@@ -53,10 +53,10 @@ class PinnedVersion:
 
 
 class Download:
-    """The byte range from ``start`` to ``stop`` of a pinned version. Iterate once; call ``aclose`` to stop early.
+    """A download of the bytes from ``start`` to ``stop`` of one file version. Iterate once, or stop with ``aclose``.
 
-    ``use_permit``: a large download waits for one of the client's download permits. Do not set it for a file that a
-    program reads at its own pace, which would keep other downloads waiting.
+    With ``use_permit``, a large download counts toward the client's limit on concurrent downloads. Do not set it for a
+    file that a program reads at its own pace, which would keep other downloads waiting.
     """
 
     def __init__(
@@ -133,7 +133,7 @@ class Download:
         return self.zero_copy_parts() if takes_sockets else self.chunks()
 
     def _record_activity(self) -> None:
-        """Extend the deadlines of the downloads that are waiting for a permit."""
+        """Record progress on the connection limiter, which extends the deadlines of the downloads waiting there."""
         if self._limiter is not None:
             self._limiter.last_activity_s = asyncio.get_running_loop().time()
 
@@ -281,7 +281,7 @@ def _make_download(transport: Transport, request: Request, response: NodeRespons
 def _version_from_headers(
     target: str, query: Mapping[str, str], size: int, headers: Mapping[str, str], url: str
 ) -> PinnedVersion:
-    """Return the version that a response describes, pinned at the requested revision or else at the server's."""
+    """Return the version that a response describes, pinned at the revision in ``query``, or else in the headers."""
     revision = (
         int(query["revision"]) if "revision" in query else responses.parse_int_header(headers, "Raftfs-Revision", url)
     )

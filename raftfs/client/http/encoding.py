@@ -28,7 +28,7 @@ _CONSISTENCIES = ("linearizable", "bounded", "stale")
 
 
 class LeaseClaim(Protocol):
-    """A lease that fences a write, such as ``HeldLease``."""
+    """The interface of a lease whose fencing token can be sent with a write, such as ``HeldLease``."""
 
     @property
     def claim(self) -> str: ...
@@ -111,7 +111,7 @@ def content_headers(content_type: str | None, metadata: Mapping[str, str] | None
 
 
 def check_metadata(metadata: Mapping[str, V] | None, *, allow_none: bool = False) -> dict[str, V]:
-    """Return a copy of ``metadata``. Raises TypeError unless its keys and values are strings (or permitted None)."""
+    """Return a copy of ``metadata``. Raises TypeError for non-strings; ``allow_none`` also permits None values."""
     if metadata is not None and not isinstance(metadata, Mapping):
         raise TypeError(f"metadata must be a dict such as {{'author': 'ann'}}, not {metadata!r}")
     for key, value in (metadata or {}).items():
@@ -136,7 +136,7 @@ def guess_content_type(path: str) -> str | None:
 
 @functools.cache
 def _builtin_mime_types() -> MimeTypes:
-    """Return Python's built-in table, so that a file's type does not depend on the machine that uploads it."""
+    """Return Python's built-in MIME table, so that a file's type does not depend on the machine that uploads it."""
     import mimetypes
 
     return mimetypes.MimeTypes()

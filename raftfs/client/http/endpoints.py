@@ -1,8 +1,8 @@
 """Chooses the URL for a request: a configured endpoint or, with direct routing, the leader or another member.
 
-An endpoint may include a path, because a proxy can serve the store under a prefix. But with a pasted file URL
-(``/v1/files``), writes would land in the wrong directory, so the client checks such an endpoint once. A member is used
-only after it has confirmed its cluster identity, because from here its address may lead to another cluster.
+An endpoint may include a path, because a proxy can serve the store under a prefix. The client checks such an endpoint
+once, because a pasted file URL (``/v1/files/...``) would send writes to the wrong directory. A member must confirm its
+cluster identity before it is used, because on the client's network its address may belong to another cluster.
 """
 
 from __future__ import annotations
@@ -65,8 +65,8 @@ _DIRECT_WRITES: Final = ("/v1/files/", "/v1/dirs/", "/v1/transactions", "/v1/com
 
 
 class DirectRouter:
-    """Discovers and caches the members to which a client sends requests directly. Bound to one event loop.
-    ``leader_reads``: send reads to the leader too, because any other member would have to query it."""
+    """Discovers and caches the members to which a client sends requests directly. Bound to one event loop. With
+    ``leader_reads``, reads also go to the leader, which any other member would have to contact anyway."""
 
     def __init__(self, options: Options, query: LeaderQuery, rng: random.Random, *, leader_reads: bool = False) -> None:
         self._options, self._query_leader, self._rng, self._leader_reads = options, query, rng, leader_reads
@@ -105,7 +105,7 @@ class DirectRouter:
         )
 
     def record_failure(self) -> None:
-        """Clear the routes and use only the endpoints for a backoff period that grows with consecutive failures."""
+        """Use only the configured endpoints for a backoff period that grows with consecutive failures."""
         if self._has_routes and self._routes_are_stale():
             self._backoff.reset()
         if not self._backoff.is_active:  # of several concurrent failures, only the first counts
@@ -118,7 +118,7 @@ class DirectRouter:
         return asyncio.get_running_loop().time() - self._discovered_s > limits.CLIENT_SHORTCUT_REST_S_MAX
 
     def _should_discover(self, request: Request) -> bool:
-        """Return True for a large upload, or after several requests: discovery would only delay a single small one."""
+        """Return True if looking up the members' URLs pays off: for a large upload, or after several requests."""
         if self._is_discovering or self._backoff.is_active:
             return False
         return request.upload is not None or self._unrouted_requests >= limits.CLIENT_SHORTCUT_REQUESTS

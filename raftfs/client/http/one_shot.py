@@ -60,7 +60,7 @@ def try_list(path: str, endpoints: str | None = None) -> list[ListedEntry] | Non
 def _try_get(
     to_target: Callable[[str], str], path: str, query: str, required: Mapping[bytes, bytes], endpoints: str | None
 ) -> bytes | None:
-    """Return the response body, or None. ``required``: the headers that must be present, with their patterns."""
+    """Send one GET and return the body, or None. ``required`` maps mandatory response headers to value patterns."""
     endpoints = endpoints or os.environ.get(environment.ENDPOINTS_VARIABLE) or environment.ENDPOINT_DEFAULT
     parts = endpoints.split(",")
     servers = [match for part in parts if (match := _ENDPOINT.fullmatch(part.strip()))]
@@ -115,7 +115,7 @@ def _receive_body(connection: socket.socket, required: Mapping[bytes, bytes], en
 
 
 def _parse_body_length(head: bytes, required: Mapping[bytes, bytes]) -> int | None:
-    """Return the Content-Length, or None unless ``head`` starts a small, simple response."""
+    """Return the Content-Length in a response ``head``, or None unless the response is small and needs no decoding."""
     status, *lines = head.split(b"\r\n")
     fields = [match.groups() for line in lines if (match := _HEADER.fullmatch(line))]
     headers = {name.lower(): value for name, value in fields}

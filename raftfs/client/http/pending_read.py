@@ -16,8 +16,8 @@ ResponseCallback: TypeAlias = Callable[[FramedResponse | Exception], None]
 
 
 class PendingRead:
-    """A GET or HEAD in flight on a multiplexed connection, sent at ``sent_s`` (event loop time). ``on_response``
-    receives the response or aiohttp.ClientConnectionError, unless ``wait`` takes over first."""
+    """A GET or HEAD in flight on a multiplexed connection, sent at ``sent_s`` (event loop time). The callback
+    ``on_response`` receives the response or an aiohttp.ClientConnectionError, unless ``wait`` is called first."""
 
     __slots__ = ("_connection", "_method", "_on_response", "_request_id", "_result", "_target", "is_claimed", "sent_s")
 
@@ -49,7 +49,7 @@ class PendingRead:
         self._on_response(result)
 
     async def wait(self, deadline: ResponseDeadline) -> BufferedResponse | None:
-        """Take over the read, and return or raise as an ordinary request on the multiplexed connection would."""
+        """Await the response instead of passing it to ``on_response``, like ``MultiplexedConnection.request``."""
         self.is_claimed = True
         result = self._result
         if result is None:

@@ -62,7 +62,7 @@ class Request:
         return self.mutation and (is_long or self.target.startswith("/v1/compose"))
 
     def path_with_query(self, *, direct: bool = False) -> str:
-        """Return the target with its query string. ``direct``: forbid a follower to forward a write to the leader."""
+        """Return the URL path and query string. With ``direct``, the query forbids forwarding a write to the leader."""
         query = dict(self.query)
         if self.upload is not None:
             query |= self.upload.query

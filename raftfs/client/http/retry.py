@@ -15,7 +15,7 @@ UNAVAILABLE_REASON: Final = ContextVar[list[str] | None]("explanations", default
 
 
 class CallDeadline:
-    """The deadline of a call: fixed at ``total_s`` or, for a transfer (None), ``idle_s`` after its last progress."""
+    """The deadline of a call: ``total_s`` after its start or, if that is None, ``idle_s`` after its last progress."""
 
     def __init__(self, *, total_s: float | None, idle_s: float, now_s: float) -> None:
         self.is_fixed = total_s is not None
@@ -46,7 +46,7 @@ class CallDeadline:
 
 
 class AttemptFailure(Exception):
-    """A failed attempt, with the ``error`` that the caller would see and the ``sent_bytes`` of a large body."""
+    """A failed attempt. ``error`` is raised if the call gives up; ``sent_bytes`` is how much of the body was sent."""
 
     def __init__(
         self, error: RaftfsError, attempt: AttemptResult, sent_bytes: int = 0, *, from_server: bool = False
@@ -113,7 +113,7 @@ class RetryState:
         return stalled or untrusted
 
     def final_error(self, failure: AttemptFailure) -> RaftfsError:
-        """Return the error with which the call fails. For a write, it includes the outcome."""
+        """Return the error with which the call fails. For a write, it says whether the write may have been applied."""
         error = failure.error
         # The last attempt is often uninformative: it has little time left, or goes to a server that is down.
         if failure.attempt.retryable and self._chunk_error is not None and not self._is_mutation:

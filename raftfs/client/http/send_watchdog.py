@@ -43,7 +43,7 @@ class IdleWatchdog:
         self._reschedule(min(now_s + self._idle_s, self._deadline.end_s))
 
     def extend(self, until_s: float) -> None:
-        """Wait for a live server's response until ``until_s``, but not beyond the call's deadline."""
+        """Postpone the idle timeout to ``until_s``, but not beyond the call's deadline, because the server is alive."""
         if not self._awaits_producer:
             self._reschedule(min(max(until_s, self.last_progress_s + self._idle_s), self._deadline.end_s))
 

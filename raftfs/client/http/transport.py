@@ -153,7 +153,7 @@ class Transport:
         raise retries.final_error(last or AttemptFailure(late, _NOT_SENT))
 
     async def _check_endpoint(self, request: Request, endpoint: str, deadline: CallDeadline) -> None:
-        """Raise AttemptFailure if the endpoint's path is below the root of a raftfs server."""
+        """Raise AttemptFailure if the endpoint URL points to a path inside a raftfs server instead of its root."""
         try:
             await check_endpoint_path(
                 endpoint, lambda url: self._attempt(LEADER_REQUEST, {}, url, deadline, classify_endpoint_response)
@@ -188,7 +188,7 @@ class Transport:
         *,
         direct: bool = False,
     ) -> T:
-        """Send a request once. ``direct``: to a discovered member, with a shorter timeout and no write forwarding."""
+        """Send a request once. With ``direct``, use a shorter timeout and forbid forwarding a write to the leader."""
         if request.upload is not None:
             await self._query_upload_offset(request, request.upload, endpoint, deadline, direct=direct)
         start = 0 if request.upload is None else request.upload.offset
@@ -252,8 +252,8 @@ class Transport:
         self, request: Request, endpoint: str, idle_s: float, deadline: CallDeadline, extend: Callable[[float], None],
         watchdog: IdleWatchdog | None = None,
     ) -> contextlib.AbstractContextManager[None]:  # fmt: skip
-        """Return a context that extends an attempt beyond ``idle_s``: a read while its server is alive, and a write
-        while its server is replicating chunks. A HEAD is never slow, so its silence means a stalled connection."""
+        """Return a context manager that extends an attempt's timeout beyond ``idle_s``: for a read while its server is
+        alive, and for a write while its server replicates chunks. A HEAD is never slow, so it gets no extension."""
         if request.may_write_chunks:
             return LivenessWatch(
                 self._liveness, endpoint, idle_s, ProbeResult.TRANSFERRING, deadline.end_s, extend,
@@ -355,7 +355,7 @@ class Transport:
         return f"{max(0.05, left_s - min(0.5, left_s / 10)):.3f}"
 
     def get_session(self, *, long_body: bool = False) -> aiohttp.ClientSession:
-        """Return this process's and loop's session. Raises RuntimeError after ``aclose`` or on a second open loop."""
+        """Return the aiohttp session. Raises RuntimeError after ``aclose``, or if another open event loop owns it."""
         if self._closed:
             raise RuntimeError("this raftfs client is closed; connect again")
         owner = (os.getpid(), asyncio.get_running_loop())
@@ -371,7 +371,8 @@ class Transport:
         return self._sessions[long_body]
 
     def _reset_loop_state(self) -> None:
-        """Create new limiters. Long bodies and downloads have their own, so that small requests never wait for them."""
+        """Create the connection limiters. Large transfers have their own, so that small requests never wait for
+        them."""
         self._limiters = {long_body: ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX) for long_body in (False, True)}
         self.download_limiter = ConnectionLimiter(limits.CLIENT_CONNECTIONS_MAX)
         self._liveness = LivenessProber(self._probe_liveness)
@@ -402,7 +403,7 @@ class Transport:
         return self._owner == (os.getpid(), asyncio.get_running_loop())
 
     def close_from_finalizer(self) -> None:
-        """Run ``aclose`` from any thread. Waits, for a limited time, only if that cannot deadlock."""
+        """Run ``aclose`` from any thread, and wait a limited time for it unless waiting could deadlock."""
         pid, loop = self._owner or (None, None)
         if loop is None or pid != os.getpid() or not loop.is_running():
             return

@@ -1,4 +1,4 @@
-"""Record files, with which another process resumes the upload of a local file after this one is killed.
+"""Local files that record unfinished uploads, so that another process can resume them after this one is killed.
 
 A record holds the upload's name. It is specific to the local file's state (inode, size, timestamps) and to the path in
 the store. It is locked while in use; a concurrent process uploads the file under a new name.
@@ -42,7 +42,7 @@ def find_or_create_upload(body: Body, path: str) -> ResumableUpload:
 
 
 def _prepare_record_directory() -> Path:
-    """Create, prune and return the record directory. Raises OSError, or RuntimeError without a home directory."""
+    """Return the directory of upload records, creating and pruning it. Raises OSError, or RuntimeError (no home)."""
     directory = portability.state_directory() / "raftfs" / "uploads"
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     oldest_s = time.time() - limits.CLIENT_UPLOAD_RECORD_S_MAX

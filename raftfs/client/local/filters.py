@@ -36,7 +36,7 @@ class ExcludeRules:
         return next((is_excluded for regex, is_excluded in self._rules if regex.fullmatch(shown)), False)
 
     def excludes_local(self, path: Path, top: Path) -> bool:
-        """Like ``excludes``, for a local path below ``top``. A symbolic link has the type of its target."""
+        """Like ``excludes``, for a local path below ``top``. A symbolic link to a directory counts as a directory."""
         return self.excludes(path.relative_to(top).as_posix(), is_directory=path.is_dir())
 
     def find_excluded(self, entries: Mapping[str, bool]) -> set[str]:

@@ -13,7 +13,6 @@ from raftfs.client.local.names import parents_of
 
 
 def is_link(path: Path) -> bool:
-    """Return True for a symbolic link, and on Windows also for a junction."""
     try:
         found = os.lstat(path)
     except OSError:

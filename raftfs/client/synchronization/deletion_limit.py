@@ -23,7 +23,7 @@ _OS_CLUTTER: Final = re.compile(
 
 
 def without_junk_files(names: Iterable[str]) -> set[str]:
-    """Return the paths without unfinished downloads and the files that operating systems and file managers create."""
+    """Return the paths, omitting unfinished downloads and files created by operating systems and file managers."""
     return {name for name in names if not _OS_CLUTTER.search(name) and not is_partial_download(name)}
 
 
@@ -49,8 +49,8 @@ def describe_excess_deletions(deleted: int, total: int, max_delete: float | None
 
 
 def looks_unmounted(source: Collection[str], target: Collection[str]) -> bool:
-    """Return True if the source looks like an empty mount point with stray files: the target has none of its files, and
-    they are all hidden or very few compared with the target's."""
+    """Return True if the source directory looks like an unmounted mount point: none of its files exist in the target,
+    and they are either all hidden or far fewer than the target's files."""
     ours, theirs = without_junk_files(source), without_junk_files(target)
     are_few = 100 * len(ours) <= SYNC_UNMOUNTED_PERCENTS_MAX * len(theirs)
     return bool(theirs) and ours.isdisjoint(theirs) and (are_all_dotfiles(ours) or are_few)

@@ -137,7 +137,8 @@ class OneWayPlan:
         )
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], spared: Iterable[str] = ()) -> SyncSummary:
-        """Return the result of the run. Only the files in ``sizes`` (those transferred) count as added or changed."""
+        """Return the summary of the sync. ``sizes`` holds the transferred files; only they count as added or
+        changed."""
         added, changed = ([name for name in sorted(names) if name in sizes] for names in (self.added, self.changed))
         size = sum(sizes[name] for name in (*added, *changed))
         return SyncSummary(
@@ -280,8 +281,8 @@ async def sync_to_store(
 async def _compare_local_files(
     plan: OneWayPlan, files: Mapping[str, transfer.LocalFile], stored: RemoteEntries, options: SyncOptions
 ) -> tuple[dict[str, dict[str, str | None]], set[str]]:
-    """Compare the local files with the store and add them to the plan. Return the metadata changes needed where a write
-    would not update the executable bit, and the files that differ only in that bit."""
+    """Compare the local files with the store and add them to the plan. Return the metadata changes that fix the
+    executable bit where an upload would not, and the names of the files that differ only in that bit."""
     modes: dict[str, dict[str, str | None]] = {}
     same_bytes: set[str] = set()
 

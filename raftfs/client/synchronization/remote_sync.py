@@ -86,7 +86,7 @@ async def find_cluster_id(client: StoreCalls) -> str:
 
 
 async def _is_same_cluster(client: StoreCalls, other: StoreCalls) -> bool:
-    """Return True unless the two clients' clusters differ in name or identity."""
+    """Return True if both clients reach the same cluster: the IDs match, as do the identities if both are known."""
     one, two = await _fetch_leader_status(client), await _fetch_leader_status(other)
     return one.cluster_id == two.cluster_id and len({one.identity, two.identity} - {None}) < 2
 
@@ -256,7 +256,7 @@ class _RemoteSyncRun:
             await self._target_client.set_metadata(path, changes, if_match=written.revision)
 
     def _plan_parts(self, entry: TreeEntry, existing: TreeEntry | None) -> list[Slice | _RemoteFileSlice]:
-        """Split a file into parts for ``compose``: chunks the target has at the same offset, and ranges to send."""
+        """Split a file into ``compose`` parts: chunks that the target has at the same offset, and ranges to upload."""
         if existing is None or existing.type == "directory" or entry.size < limits.CLIENT_COMPARED_BYTES_MIN:
             return [_RemoteFileSlice(self._client, entry.path, self._revision, 0, entry.size)]
         held = set(locate_chunks(existing.chunks))

@@ -104,8 +104,8 @@ class LocalSyncTree:
 
 
 def identify_volume(path: Path, mount_points: frozenset[str] = frozenset()) -> VolumeIdentity:
-    """Return the identity by which the next run detects a missing or different disk at ``path``. ``mount_points``
-    reveals bind mounts, which share their parent's device."""
+    """Return the identity of the directory ``path``, by which the next run detects a missing or different disk.
+    ``mount_points`` is needed to recognize bind mounts, which have the same device number as their parent."""
     found, above = os.stat(path), os.stat(path / "..")
     is_mount = found.st_dev != above.st_dev
     if not is_mount and os.path.basename(os.path.abspath(path)) in mount_points:
@@ -134,7 +134,7 @@ def file_fingerprint(path: Path) -> tuple[int, ...]:
 
 
 def fingerprint_unless_recent(fingerprint: tuple[int, ...]) -> tuple[int, ...]:
-    """Return the fingerprint, or an empty tuple if the file is so recent that another change might not alter it."""
+    """Return the fingerprint, or ``()`` if the file was modified so recently that a change could go undetected."""
     return fingerprint if fingerprint and time.time_ns() - max(fingerprint[-2:]) > _TIMESTAMP_RESOLUTION_NS else ()
 
 

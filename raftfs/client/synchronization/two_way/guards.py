@@ -29,7 +29,7 @@ _RECOVERY_HINT: Final = (
 def check_mounted(
     tree: LocalSyncTree, stored: RemoteEntries, known: Mapping[str, SyncedFile], volumes: Mapping[str, VolumeIdentity]
 ) -> None:
-    """Raise InvalidRequest if the sync root, or a disk mounted or linked in it, is not that of the last run."""
+    """Raise InvalidRequest if the sync root, or a disk mounted or linked below it, looks unmounted or replaced."""
     below: dict[str, list[str]] = {name: [] for name in ("", *volumes)}
     for name in filter(tree.is_readable, without_junk_files(known.keys() & stored.keys())):
         for above in below.keys() & {"", *parents_of(name)}:

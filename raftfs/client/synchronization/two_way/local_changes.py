@@ -41,7 +41,7 @@ _PAIR_ID_LENGTH: Final = 16
 
 
 class LocalApplier:
-    """Applies the local steps of a plan. ``pair`` is the ID of this pair of local and remote directories."""
+    """Applies a sync plan to the local directory. ``pair`` identifies the two directories being synchronized."""
 
     def __init__(
         self, plan: TwoWayPlan, trash: LocalTrash, pair: str, on_error: Callable[[Path, Exception], None]

@@ -140,8 +140,9 @@ class TwoWayPlan:
             self.remove_local.discard(name)
 
     def resolve_conflicts(self, local_dirs: Container[str], remote_dirs: Container[str]) -> None:
-        """Resolve each conflict by choosing a new name for the loser. A file loses to a directory, and the local
-        version to the store's. After a rollback, the store's version is likely outdated, so the newer version wins."""
+        """Choose a new name for the losing side of each conflict. A file loses to a directory, and a local file to the
+        store's. After a rollback of the store, whose version is then probably outdated, the older file loses
+        instead."""
         for name in sorted({*self.uploads, *self.downloads} - self.rename_local.keys() - self.rename_remote.keys()):
             is_conflict = name in self.uploads and name in self.downloads
             if name in self.downloads and (name in local_dirs or (is_conflict and self._is_local_newer_in_merge(name))):

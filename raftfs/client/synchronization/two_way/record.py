@@ -78,7 +78,7 @@ class SyncRecord(msgspec.Struct):
         self.pending.discard(name)
 
     def reset(self, *, has_diverged: bool) -> None:
-        """Forget all files, so that the next comparison deletes and overwrites nothing."""
+        """Forget all recorded files, so that the next sync merges both sides without deleting or overwriting."""
         self.files, self.folders, self.pending = {}, set(), set()
         self.revision, self.timeline, self.is_merging = 0, None, has_diverged
 

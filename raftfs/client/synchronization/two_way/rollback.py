@@ -1,8 +1,8 @@
 """Detects rollbacks of the store by validating the sync record against the store's history.
 
-A recovered or restored store lacks its latest changes and reuses their revisions. Compared with the record, that looks
-as if new files were deleted and others reverted. A bookmark with a timeline validates all files up to its revision.
-Files in a record without a timeline, and files uploaded after the bookmark, are looked up in the history individually.
+A recovered or restored store lacks its latest changes and reuses their revisions, so a sync would wrongly conclude that
+recent files were deleted or reverted there. If the record's bookmark has a timeline, one request validates all files up
+to the bookmark's revision. All other files in the record are looked up in the store's history individually.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ class RecordValidator:
         self._client, self._local, self._top, self._concurrency = client, local, top, concurrency
 
     async def list_and_validate(self, record: SyncRecord) -> RemoteEntries:
-        """List the remote directory, and advance the record to that listing. Files that the store's history does not
-        confirm are removed from the record. Raises Diverged if the store is rolled back during this call."""
+        """List the remote directory, and move the record's bookmark to that listing. Files that the store's history
+        does not confirm are removed from the record. Raises Diverged if the store is rolled back during this call."""
         try:
             now = await self._client.bookmark(record.bookmark)
         except Diverged:
@@ -48,8 +48,8 @@ class RecordValidator:
         return stored
 
     async def verify_and_record_run(self, record: SyncRecord, created: set[str]) -> None:
-        """Advance the record past a run's changes, and add the remote directories that the run ``created``. Raises
-        Diverged if the store has lost any of these changes or the state that the run was based on."""
+        """After a sync run, move the record's bookmark past the run's changes and add the remote directories that it
+        ``created``. Raises Diverged if the store has lost those changes or the state that the run was based on."""
         before = record.bookmark
         now = await self._client.bookmark(before)
         sent = [known.revision for known in record.files.values() if known.revision > before.revision]
@@ -66,8 +66,8 @@ class RecordValidator:
     async def _forget_rolled_back_versions(
         self, record: SyncRecord, unconfirmed: dict[str, SyncedFile], stored: RemoteEntries, now: Bookmark
     ) -> None:
-        """Remove the file versions that the store's history does not confirm from the record, or reset it after a
-        rollback. A version with pruned history counts as confirmed if a later version of any file is."""
+        """Remove file versions that the store never had from the sync record, or reset it if the store was rolled back.
+        A version whose history was pruned is kept if a later version of any file is found in the history."""
         verdicts: dict[str, bool | None] = {}
 
         async def look_up(name: str) -> None:
@@ -86,7 +86,7 @@ class RecordValidator:
     async def _store_had_version(
         self, name: str, known: SyncedFile, entry: TreeEntry | None, now: Bookmark
     ) -> bool | None:
-        """Return whether the store ever had this version of a file, or None if unknown. ``entry`` is its state now."""
+        """Return whether the store ever had the version ``known``, or None if unknown. ``entry`` is the current one."""
         if known.revision > now.revision:
             return False
         revision = now.revision

@@ -286,7 +286,7 @@ class _TwoWayRun:
                 self._record_upload(name, entry.revision)
 
     def _record_upload(self, name: str, revision: int) -> None:
-        """Record an upload. If the file changed after the comparison, clear its content ID to compare it again."""
+        """Add an uploaded file to the sync record. If it has changed since the scan, the next run compares it again."""
         tree = self._tree
         content = tree.content_ids[name] if tree.is_unchanged(name) else ""
         self._record.set_synced(name, SyncedFile(revision, content, fingerprint_unless_recent(tree.fingerprints[name])))
