@@ -40,7 +40,7 @@ class Identity(msgspec.Struct, frozen=True):
 
 
 class _StoredIdentity(Identity, frozen=True):
-    """The on-disk form. ``crc``: CRC32C of the other fields, because a corrupt UUID can still look valid."""
+    """The on-disk form of an ``Identity``. ``crc`` covers the other fields, as a corrupt UUID can still look valid."""
 
     crc: int
 
@@ -94,7 +94,7 @@ def read_identity(data_dir: Path) -> Identity | None:
 
 
 def write_identity(data_dir: Path, identity: Identity) -> None:
-    """Store the identity durably."""
+    """Write the identity durably to ``node.json``."""
     fsync.write_durably(data_dir / _IDENTITY_FILE, msgspec.json.encode(_StoredIdentity.of(identity)))
 
 

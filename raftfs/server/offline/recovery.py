@@ -60,7 +60,7 @@ class Recovery(msgspec.Struct, frozen=True):
 
 
 class _StoredRecovery(msgspec.Struct, frozen=True):
-    """The on-disk form. ``crc``: CRC32C of the recovery's JSON."""
+    """The on-disk form of a ``Recovery``, with the CRC32C of its JSON in ``crc``."""
 
     recovery: Recovery
     crc: int
@@ -81,7 +81,7 @@ class Survivor:
         self._data_dir, self.identity, self._config = data_dir, identity, config
         self.pending = _read_recovery(
             data_dir / _PENDING_FILE
-        )  # an interrupted recovery; if set, only ``resume`` may be called
+        )  # an interrupted recovery, which must be finished before anything else is called
         self.last_recovery = recovered(data_dir)
 
     def survey(self, *, read_chunks: bool = False, others: Sequence[Survey] = ()) -> Survey:
@@ -162,7 +162,8 @@ def _open_survivor(data_dir: Path, config: NodeConfig | None) -> Survivor:
 
 
 def _has_lost_data(data_dir: Path) -> bool:
-    """Return True if the node is rejoining after corruption. A rolled-back node is consistent, like a lagging one."""
+    """Return True if the node is rejoining after corruption. A node whose data directory reverted to an earlier state
+    does not count: its data is consistent, like that of a lagging node."""
     try:
         mark = RejoinFile(data_dir)
     except CorruptData:

@@ -88,7 +88,7 @@ class Survey(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def last_term_and_index(self) -> tuple[int, int]:
-        """The last term and index, the key by which voters compare logs."""
+        """The term and index of the last log entry, by which voters decide whose log is newer."""
         return self.last_term, self.last_index
 
     def has_commits_of(self, other: Survey) -> bool:

@@ -297,7 +297,7 @@ class AccessControl:
             raise Unauthorized(f"the share of {share.path} was revoked, or has expired")
 
     def authorize(self, command: Command) -> int:
-        """Raise Forbidden unless the current caller may execute the command. Return its token id, for the envelope."""
+        """Raise Forbidden unless the current caller may execute the command. Return the caller's token id."""
         caller = _caller.get()
         if caller is None:
             return 0
@@ -417,7 +417,7 @@ class AccessControl:
             yield "admin", paths.split(path)[0]
 
     def _permissions_to_upload(self, upload: int) -> Iterator[_Permission]:
-        """Yield write permission for the upload's destination, because another client can guess the upload's id."""
+        """Yield write permission for the upload's destination, because an upload's id can be guessed."""
         found = self._reader.upload(upload)
         if found is not None:
             yield "writer", found.path, _UPLOAD_PATH_LABEL
@@ -440,11 +440,11 @@ class AccessControl:
         return [one for one in self._reader.leases(self.lease_time_ms()) if has_role("reader", one.name)]
 
     def lease_time_ms(self) -> int:
-        """Return the time used for lease expiry: the state's clock, or the cluster time if that is later."""
+        """Return the time for lease expiry: the later of the time in the replicated state and the cluster time."""
         return max(self._reader.clock_ms(), self._consensus.clocks.time_ms())
 
     def revocable_shares(self, token: str | None = None) -> list[Share]:
-        """Return the shares that the current caller may revoke; with ``token``, only those revoked with that token."""
+        """Return the shares that the current caller may revoke; with ``token``, only that token's shares."""
         with self._reader.transaction():
             found = self._reader.shares(self._consensus.clocks.time_ms())
             if token is not None:

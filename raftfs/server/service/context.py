@@ -74,7 +74,7 @@ class ConsensusPort(Protocol):
 
     @property
     def log_start(self) -> int:
-        """The index below which no log entries remain on disk."""
+        """The lowest log index that may still be on disk."""
 
     def end_log_segment(self, index: int) -> int | None:
         """Close the segment that has entry ``index``. Return the first index of the next segment, if there is one."""

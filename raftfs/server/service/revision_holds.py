@@ -40,7 +40,6 @@ class RevisionHolds:
                 del counts[revision]
 
     def on_listing_page(self, revision: int, *, is_last: bool) -> None:
-        """Renew the hold of a paginated listing, or release it after the last page."""
         self._expire_listings()
         if is_last:
             self._listings.pop(revision, None)

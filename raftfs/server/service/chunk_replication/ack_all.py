@@ -25,7 +25,7 @@ class AckAllWaiter:
         self._me, self._workers = context.config.id, context.workers
 
     def require_voters_reachable(self) -> None:
-        """Raise Unavailable (not applied) if a voter is unreachable."""
+        """Raise Unavailable, with the outcome "not_applied", if a voter is unreachable."""
         peers, voters = self._consensus.status().peers, self._consensus.configuration.voters
         if unreachable := [name for name in sorted(voters & peers.keys()) if not peers[name].connected]:
             detail = f"ack=all requires every member, but {', '.join(unreachable)} cannot be reached"

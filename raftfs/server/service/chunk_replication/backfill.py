@@ -101,8 +101,8 @@ class Backfill:
 
     @property
     def backfilled_index(self) -> int:
-        """A log index at which this node has every referenced chunk assigned to it, except lost ones; 0 if unknown. If
-        it is not 0, the log already contained the table ``table_number`` at that index."""
+        """The log index as of which this node has all its assigned chunks, except lost ones; 0 if unknown. A nonzero
+        index is never older than the log entry of the placement table ``placement_table_number``."""
         return self._complete_index if self._uses_latest_table and not self._unqueried_peers() else 0
 
     def _unqueried_peers(self) -> set[tuple[str, str]]:
@@ -127,8 +127,8 @@ class Backfill:
 
     @property
     def missing_chunk_totals(self) -> MissingChunkTotals | None:
-        """The chunks assigned to this node that are absent or not scanned yet. Zero guarantees that all are present.
-        None until the first scan under the current placement table has ended."""
+        """The count and size of the assigned chunks that are absent or not scanned yet; zero means that all are
+        present. None until the first scan under the current placement table has ended."""
         if self._scanned_seq is None or not self._uses_latest_table:
             return None
         known = MissingChunkTotals.from_chunks(
@@ -236,7 +236,6 @@ class Backfill:
         self._newly_missing = {one.ref.digest: one for one in newest if one.ref.digest not in self._still_missing}
 
     async def _queue_corrupt_chunks(self) -> None:
-        """Queue the corrupt chunks that are assigned to this node and still referenced."""
         if corrupt := self._corrupt_digests.copy():
             owned = [digest for digest in corrupt if digest[0] in self._owned_slots]
             found = await self._thread.call(lambda reader: list(map(reader.find_chunk, owned)))

@@ -43,7 +43,6 @@ class ChunkFetcher:
         return response[DIGEST_BYTES:]
 
     def rank_peers(self, digest: bytes, sources: Collection[str] = ()) -> list[str]:
-        """Return the peers in ascending order of preference: the last one is queried first."""
         peers = [member.id for member in self._consensus.configuration.members if member.id != self._me]
         owners = self._reader.placement().replica_owners(digest)
         # Rotate the list to spread the load over peers that have the same chunks.
@@ -78,7 +77,7 @@ class ChunkFetcher:
         self, digest: bytes, kind: str, request: bytes, check: Callable[[bytes], bool], sources: Collection[str] = ()
     ) -> tuple[bytes, str]:
         """Return the first valid response and the peer that sent it. Query the next peer when the previous ones have
-        failed or, with a placement table, are silent."""
+        failed or, if a placement table is active, have not responded in time."""
         waiting, reasons = self.rank_peers(digest, sources), list[str]()
         is_sharded = self._reader.placement().replica_owners(digest) is not None
         pending: dict[asyncio.Task[bytes], str] = {}

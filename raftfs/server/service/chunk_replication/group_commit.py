@@ -32,7 +32,7 @@ class GroupCommit:
         self._open_group: _FsyncGroup | None = None
 
     async def store(self, chunks: Mapping[bytes, Data], *, verified: bool, grouped: bool = False) -> None:
-        """Make chunks (digest → bytes) durable on this node. With ``grouped``, more chunks will follow and this one may
+        """Make chunks (digest → bytes) durable on this node. ``grouped``: more chunks will follow, so the fsync may
         wait for them. A batch is split among threads so that, if possible, only one thread fsyncs each directory."""
         if len(chunks) == 1:
             ((digest, data),) = chunks.items()

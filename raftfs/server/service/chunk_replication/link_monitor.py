@@ -64,7 +64,7 @@ class LinkMonitor:
         )
 
     def is_slow(self, member: str) -> bool:
-        """Return True if sending one chunk to the member takes longer than the silence timeout."""
+        """Return True if sending a chunk to the member takes longer than the timeout for unresponsive members."""
         return (self._transport.link_state(member).bytes_per_s or math.inf) < _SLOW_LINK_BYTES_PER_S
 
     def slow_members(self) -> list[str]:

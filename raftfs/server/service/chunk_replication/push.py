@@ -115,8 +115,8 @@ class ChunkPusher:
         return PushResult(quorum.oldest_send_time_s(), quorum, in_flight)
 
     def members_with_replica(self, result: PushResult, digest: bytes) -> list[str]:
-        """Return the members to name in the command that references a chunk; empty if the active data format has no
-        such field. Omit replicas so old that they may be garbage-collected before the command is applied."""
+        """Return the members to record in a command as having this chunk; empty if the active data format does not
+        record them. Omit replicas so old that they may be garbage-collected before the command is applied."""
         if self._reader.applied_position().format < PLACEMENT_SINCE:
             return []
         members = self._consensus.configuration.ids

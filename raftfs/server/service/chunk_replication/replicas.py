@@ -99,7 +99,7 @@ class Replicas(CorruptChunkTracker):
         return None
 
     async def load_local(self, ref: ChunkRef, buffer: memoryview | None) -> memoryview | None:
-        """Read and verify a full-size local chunk into ``buffer`` (or a new one). Return None if ``get`` is needed."""
+        """Read and verify a full-size local chunk into ``buffer``, or a new one. On None, fall back to ``get``."""
         return await self._workers.run(self.store.read_into, ref.digest, buffer)
 
     async def open_local_range(self, ref: ChunkRef, start: int, stop: int) -> FilePart | None:

@@ -19,7 +19,7 @@ _log = logging.getLogger(__name__)
 
 
 class UnderReplicatedChunks:
-    """An in-memory queue of chunks that need more replicas. After a restart, backfill on their owners takes over."""
+    """Queues chunks that need more replicas, and adds them. A restart loses the queue; backfill then repairs them."""
 
     def __init__(self, context: ServiceContext, replicas: Replicas) -> None:
         self._me, self._consensus, self._reader = context.config.id, context.consensus, context.reader

@@ -61,7 +61,7 @@ class _ChunkQuorum(msgspec.Struct):
         return self.replica_count >= self.size and self.mandatory <= self.sent_at_s.keys()
 
     def oldest_send_time_s(self) -> float:
-        """Return the send time of the oldest replica that the quorum needs, preferring the newest replicas."""
+        """Return the send time of the oldest replica in a quorum made of the most recently sent replicas."""
         others = sorted(
             (self.sent_at_s[one] for one in self.sent_at_s.keys() & self.counted - self.mandatory), reverse=True
         )

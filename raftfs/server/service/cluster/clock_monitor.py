@@ -65,7 +65,8 @@ class ClockMonitor:
         return max(eligible, key=lambda name: eligible[name], default=None)
 
     async def _check_state_time(self) -> None:
-        """If the state's time is ahead, keep it advancing so that leases expire, and set it back when certain."""
+        """If the time in the state is ahead of the cluster time, keep it advancing so that leases expire, and set it
+        back once the members' clocks have been stable for long enough."""
         if not self._consensus.is_leader or not self._cluster.state_time_ahead_ms:
             self._state_ahead_rounds, self._proposer.time_anchor = 0, None
             return

@@ -38,7 +38,8 @@ class ErasureStatus:
         self._reports: dict[str, ErasureReport | None] = {}
 
     def local_report(self, applied: AppliedPosition, indexes: ErasureLogIndexes) -> ErasureReport | None:
-        """Return this member's report, or None under an older format. ``indexes`` must be read after ``applied``."""
+        """Return this member's report, or None if the data format predates erasure. The caller must read the erasure
+        ``indexes`` from the state after it has read the applied log index ``applied``."""
         if applied.format < ERASURE_SINCE:
             return None
         erased_index = self.erased_index if any(indexes) else applied.index

@@ -40,7 +40,7 @@ class PlacementController:
         self._cached_used_bytes, self._cache_expiry_s = 0, 0.0
 
     async def report(self, request: PlacementChange | None = None) -> models.PlacementReport:
-        """Return the cluster's usage and capacity, and the effect that ``request`` would have. Raise like ``plan``."""
+        """Return the cluster's usage and capacity, and the effect of ``request``. Raises the errors of ``plan``."""
         table, used, statuses = self._reader.placement(), await self._used_bytes(), await self._cluster.query_statuses()
         sizes = _disk_sizes(table, used, statuses)
         planned = None if request is None else await self.plan(request, table, sizes)

@@ -91,7 +91,7 @@ class ClusterView:
 
     @property
     def leader_url(self) -> str | None:
-        """Like ``leader.url``, but builds no model, because every forwarded write needs it."""
+        """The leader's URL, if known. It is cheaper than ``leader.url``, because every forwarded write needs it."""
         leader = self._consensus.leader_id
         return next((m.url for m in self._members if m.id == leader), None)
 
@@ -140,7 +140,7 @@ class ClusterView:
 
     @property
     def state_time_ahead_ms(self) -> int:
-        """How far the state's time is ahead of the cluster time; 0 if the difference is at most CLOCK_WRONG_MS."""
+        """How far the time in the state is ahead of the cluster time; 0 if by at most CLOCK_WRONG_MS."""
         ahead_ms = self._reader.clock_ms() - self._consensus.clocks.time_ms()
         return ahead_ms if ahead_ms > limits.CLOCK_WRONG_MS else 0
 

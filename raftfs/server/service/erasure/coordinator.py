@@ -76,8 +76,8 @@ class ErasureCoordinator:
         return result
 
     async def _erase_batch(self, batch: list[QueuedVersion]) -> None:
-        """Remove the remnants of a batch, and seal it. If new chunks cannot be stored (no free space, too few members),
-        the versions stay queued, but the rest is sealed so that members can wipe it in the meantime."""
+        """Remove the remaining data of a batch of forgotten versions, and close the batch with a log entry. If new
+        chunks cannot be stored, the versions stay queued, but members can already wipe what was removed."""
         await self._remove_metadata(batch)
         try:
             await self._remove_unreachable_bytes(batch)
@@ -129,7 +129,7 @@ class ErasureCoordinator:
                     await self._replace_partial_chunk(piece)
 
     async def _replace_partial_chunk(self, piece: PartialChunk) -> None:
-        """Copy a piece into a chunk of its own, without the bytes that follow it in its current chunk."""
+        """Replace a reference to the start of a chunk with a new chunk that has only the referenced bytes."""
         write, sender = WriteOptions(), self._copier.sender
         source = msgspec.structs.replace(
             SourceRange.whole(piece.content, piece.offset + piece.length), start=piece.offset

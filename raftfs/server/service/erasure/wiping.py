@@ -125,7 +125,6 @@ class ErasureWiper:
         self._next_state_s = self._clock.monotonic() + self._grace_s / limits.WIPES_PER_GRACE_MAX
 
     async def _run_steps(self, steps: Iterator[bool]) -> None:
-        """Run each step between two log entries, and pause after it."""
         backoff_s, activity = limits.RECLAIM_RETRY_S, self._status.activity
         while True:
             started_s = self._clock.monotonic()
@@ -143,7 +142,7 @@ class ErasureWiper:
                 backoff_s = min(2 * backoff_s, limits.SPACE_POLL_S)
 
     async def _delete_chunk_remnants(self) -> None:
-        """Delete the quarantined and evicted replicas of a seal's chunks once garbage collection has covered it."""
+        """Delete unreferenced quarantined and evicted replicas, once garbage collection has passed another seal."""
         index = max((seal for seal in self._covered_indexes if seal <= self._collector.collected_index), default=0)
         if index > self._chunks_index:
             await self._housekeeping.call(

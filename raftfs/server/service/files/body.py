@@ -14,8 +14,8 @@ BodySource: TypeAlias = bytes | AsyncIterator[bytes]
 
 
 class UploadBody:
-    """A request body that carries a file's bytes from offset ``start``. ``length`` is its declared length, if known.
-    ``size`` (None if unknown; at most ``size_max``) is the file offset of its end, ``position`` of the next read."""
+    """A request body that carries a file's bytes from offset ``start``, with the declared ``length``, if any. ``size``
+    (None if unknown; at most ``size_max``) is the file offset of its end; ``position``, of the next read."""
 
     def __init__(
         self, content: BodySource, length: int | None, *, start: int = 0, size_max: int = limits.FILE_BYTES_MAX

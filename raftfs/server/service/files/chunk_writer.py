@@ -33,7 +33,7 @@ Resend = Callable[[], Awaitable[PushResult]]
 
 
 class TooFewReplicas(Exception):
-    """The log rejected a chunk because too few of its replicas still count: the placement or membership changed."""
+    """A chunk was rejected because its replicas no longer form a quorum: the placement or membership changed."""
 
 
 class ChunkSender:
@@ -96,7 +96,8 @@ class ChunkSender:
         return copies
 
     async def propose(self, command: UploadChunk, copies: PushResult, write: WriteOptions) -> Result:
-        """Propose the chunk, with a timeout of at most half the grace period. Also raises TooFewReplicas."""
+        """Propose the command that adds a stored chunk to an upload, within half the grace period of unreferenced
+        chunks. Raises TooFewReplicas, and the errors of ``Proposer.propose``."""
         for task, member in copies.in_flight.items():
             self._in_flight[command.upload][task] = member
             task.add_done_callback(partial(self._on_transfer_done, command.upload))
@@ -114,7 +115,7 @@ class ChunkSender:
     async def propose_with_resend(
         self, command: UploadChunk, copies: PushResult, resend: Resend, write: WriteOptions
     ) -> Result:
-        """Like ``propose``, but send the chunk again if its replicas are too old or no longer count."""
+        """Propose a stored chunk, calling ``resend`` if its replicas are too old or no longer form a quorum."""
         loop = asyncio.get_running_loop()
         deadline_s = loop.time() + self._proposer.timeout_s(write.timeout_s)
         while True:
@@ -308,7 +309,6 @@ class ChunkWriter:
         self._sender.memory.release(size)
 
     async def _send_chunk(self, chunk: _PendingChunk, previous: _ProposalState, state: _ProposalState) -> None:
-        """Hash and replicate a chunk, then propose it after the ``previous`` chunk."""
         sender = self._sender
         if self._checksum is not None:
             async with self._checksum_lock:

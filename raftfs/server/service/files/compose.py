@@ -44,7 +44,7 @@ class Slice(msgspec.Struct, frozen=True):
 
 
 class StagedUpload(msgspec.Struct, frozen=True):
-    """The entire content of the named upload, which ends when the new file is committed."""
+    """A part that consists of a named upload's entire content. Committing the new file consumes the upload."""
 
     upload: str
 
@@ -218,8 +218,8 @@ class Composer:
 
 
 def _as_patches(parts: Sequence[ComposePart], ranges: Sequence[SourceRange]) -> list[Patch]:
-    """Return the new bytes as patches if all other bytes keep their offsets in a current file. Otherwise, or if the
-    file is too large for patches, return an empty list."""
+    """Return the new bytes as patches if the parts only overwrite a current file without shifting its other bytes.
+    Otherwise, or if the file is too large for patches, return an empty list."""
     patches, at = list[Patch](), 0
     for part, one in zip(parts, ranges, strict=True):
         if isinstance(part, bytes):

@@ -35,8 +35,8 @@ class LockService:
         self._transport.set_handler(_RECALLS_RPC, self._on_recalls_request)
 
     async def set_lock(self, command: LockSet, write: WriteOptions, revision: int | None = None) -> Result:
-        """Acquire or release a lock, on the leader. ``revision``: see ``_check_inode``. Raises NotFound,
-        DeadlineExceeded, and the errors of ``Proposer.write``."""
+        """Acquire or release a lock, on the leader. The file must be at the command's path now or at ``revision``.
+        Raises NotFound, DeadlineExceeded, and the errors of any write."""
         self._proposer.require_leader()
         self._access.authorize(command)
         if command.kind != "none":
@@ -45,7 +45,7 @@ class LockService:
         return await self._proposer.write(command, write)
 
     async def delegate(self, command: Delegate, write: WriteOptions, revision: int | None = None) -> Result:
-        """Delegate the locks of a file, on the leader. Raises NotFound, and the errors of ``Proposer.write``."""
+        """Delegate the locks of a file to a lease, on the leader. Raises NotFound, and the errors of any write."""
         self._proposer.require_leader()
         self._access.authorize(command)
         self._check_inode("writer", command.path, command.inode, revision)
@@ -104,7 +104,7 @@ class LockService:
             backoff_s = min(1.2 * backoff_s, limits.RECALL_LOOK_S_MAX)
 
     async def _query_leader_recalls(self, token: int, number: int | None) -> list[int]:
-        """Recall delegation ``number`` (if not None) of a lease, and return all its recalled delegation numbers."""
+        """Recall delegation ``number``, if given, of lease ``token`` on the leader. List the lease's recalls."""
         leader = self._consensus.leader_id
         if leader is None or self._consensus.is_leader:
             return self._update_delegation_recalls(token, number)

@@ -23,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 
 def patch_fill_ratio(patched: PatchedContent) -> float:
-    """Return how full a patch series is: at 1 it is compacted, and at 2 it accepts no more patches."""
+    """Return a file's patches as a ratio of the limit: at 1 they are compacted, at 2 no more are accepted."""
     return max(
         patched.bytes / limits.FOLD_BYTES_MAX, patched.patches / limits.FOLD_PATCHES_MAX,
         patched.chunks / limits.FOLD_CHUNKS_MAX,
@@ -59,7 +59,7 @@ class PatchCompactor:
             self._start_compaction(patched)
 
     async def run_round(self) -> None:
-        """Compact the patch series that already existed in the previous round."""
+        """Compact the files whose patches already existed in the previous round."""
         due, after = self._last_seen_series, 0
         while self._consensus.is_leader and (
             page := self._reader.uncompacted_patch_series(after, limits.PAGE_ENTRIES_MAX)
@@ -70,8 +70,8 @@ class PatchCompactor:
                     await asyncio.wait([self._start_compaction(patched)])
 
     async def compact(self, content: int, timeout_s: float) -> None:
-        """Compact this content, or wait for a running compaction of its series. Raises DeadlineExceeded, after which
-        the compaction continues, and the errors of writes; all with the outcome "not_applied"."""
+        """Merge a content's patches into chunks, or wait for a running compaction of them. Raises DeadlineExceeded,
+        after which the compaction continues, and the errors of writes; all with the outcome "not_applied"."""
         if (patched := self._reader.patched_content(content)) is None:
             return
         compaction = self._start_compaction(patched)
@@ -87,7 +87,7 @@ class PatchCompactor:
             raise type(error)(error.detail, outcome="not_applied", retry_after_s=error.retry_after_s)
 
     def _start_compaction(self, patched: PatchedContent) -> asyncio.Task[None]:
-        """Return the task that compacts the content's series, starting one if none is running."""
+        """Return the task that compacts the content's patches, starting one if none is running."""
         if (task := self._compactions.get(patched.series)) is None:
             task = self._background.spawn(self._run_compaction(patched), f"folding of content {patched.content}")
             self._compactions[patched.series] = task

@@ -153,7 +153,7 @@ class OpenFile:
         return self._stream(start, stop, as_parts=True)
 
     def read_inline(self, start: int, stop: int) -> bytes | None:
-        """Return the valid range [start, stop) if the file is stored inline; None if ``read`` must fetch it."""
+        """Return bytes [start, stop), which must be in range, if the file is stored inline; otherwise None."""
         return None if self._version.data is None else self._version.data[start:stop]
 
     async def _stream_bytes(self, start: int, stop: int) -> AsyncGenerator[bytes, None]:
@@ -208,8 +208,8 @@ class OpenFile:
     async def _look_up_and_pin(
         self, start: int, stop: int, step: int, parts: deque[_PieceRange], protected: ExitStack
     ) -> None:
-        """Append the parts of the range [start, stop) to ``parts``, yielding to other requests between steps. They stay
-        readable until ``protected`` is closed, because a slow client may outlast the file's history."""
+        """Append the pieces of bytes [start, stop) to ``parts``, ``step`` bytes at a time. They are protected from
+        deletion until ``protected`` is closed, because a slow client may outlast the file's history."""
         # A pin protects only this node's replica of a chunk.
         if self._hold is not None and stop - start > limits.CHUNK_BYTES and self._reader.placement().slots:
             protected.enter_context(self._hold())
@@ -279,7 +279,7 @@ class OpenFile:
         return data
 
     async def _find_parts(self, start: int, stop: int) -> list[_PieceRange]:
-        """Return the parts of the range [start, stop). Raises Pruned if the version was pruned after it was opened."""
+        """Return the pieces that hold bytes [start, stop). Raises Pruned if the version was pruned since opening."""
         pieces = self._reader.read_pieces(self._version.content, start, stop)
         parts = [
             _PieceRange(piece, max(start - piece.offset, 0), min(stop - piece.offset, piece.length)) for piece in pieces

@@ -35,11 +35,11 @@ class TransactionRunner:
         composed: Mapping[int, Sequence[ComposePart]] | None = None,
     ) -> Result:  # fmt: skip
         """Execute a transaction with normalized paths, on the leader. Both mappings are keyed by operation index.
-        ``uploads``: the name of the staged upload (``UploadService.stage``) for each CommitFile or Append that has a
-        size but no content. ``composed``: the parts, as of before the transaction, for each CommitFile with neither.
 
-        Raises the error of the first rejected operation, PreconditionFailed for a condition (named in the detail),
-        TooLarge, UploadNotFound, and the errors of other writes.
+        ``uploads``: the name of the staged upload for each CommitFile or Append that has a size but no content.
+        ``composed``: the parts, as of before the transaction, for each CommitFile with neither. Raises the error of the
+        first rejected operation, PreconditionFailed for a condition (named in the detail), TooLarge, UploadNotFound,
+        and the errors of other writes.
         """
         self._proposer.check_write_can_be_acked(write)
         request: tuple[object, ...] = (command, sorted(uploads.items()))

@@ -94,7 +94,7 @@ class UploadService:
     async def start(
         self, path: str, write: WriteOptions, name: str | None = None, existing: UploadState | None = None
     ) -> int:
-        """Start an upload, unless ``existing`` is given, and return its id."""
+        """Start an upload and return its id. If the upload ``existing`` is given, return its id instead."""
         if existing is None:
             command = UploadBegin(path, self._expiry_ms, name)
             existing = (await self._proposer.propose(command, timeout_s=write.timeout_s)).upload
@@ -164,7 +164,6 @@ class UploadService:
     async def _put_inline(
         self, command: CommitCommand, data: bytes, sha256: bytes | None, write: WriteOptions
     ) -> Result:
-        """Write a small body inline, in the log and the state."""
         self._proposer.check_write_can_be_acked(write)
         if sha256 is not None:
             check_digest("sha-256", hashlib.sha256(data).digest(), sha256)
@@ -235,7 +234,6 @@ class UploadService:
         return sha256
 
     def _tail_chunks(self, upload: UploadState | None) -> list[ChunkAtOffset]:
-        """Return the upload's chunks after the last multiple of CHUNK_BYTES."""
         if upload is None:
             return []
         return self._reader.upload_chunks(upload.id, upload.offset - upload.offset % limits.CHUNK_BYTES)
@@ -336,7 +334,7 @@ class UploadService:
     async def append(
         self, name: str, body: UploadBody, write: WriteOptions, *, algorithm: str = "", digest: bytes = b""
     ) -> UploadProgress:
-        """Append a body, which must start at the upload's offset (Conflict). If the body is interrupted, the received
+        """Append a body to an upload; raise Conflict unless it starts at the upload's offset. An interrupted body's
         bytes are retained. With a ``digest`` (of a hashlib ``algorithm``), either all bytes are accepted or none."""
         async with self.take_exclusive_access(name, body):
             now = await self._progress_after_barrier(name, write)
@@ -366,7 +364,6 @@ class UploadService:
             return await self._commit_if_complete(self._reader.find_upload(name) or upload, write)
 
     async def _commit_if_complete(self, upload: UploadState, write: WriteOptions) -> UploadProgress:
-        """Commit the upload if it is complete, and return its progress."""
         plan, name = upload.plan, upload.name or ""
         if plan is None or upload.offset != plan.size:
             return _pending_progress(upload)

@@ -82,7 +82,7 @@ class GarbageCollector:
 
 
 class RevisionHoldPublisher:
-    """Publishes the members' revision holds (``revision_holds``) as snapshots, and deletes those no longer needed. The
+    """Protects the revisions that the members' reads still need by creating snapshots, and deletes them afterwards. The
     leader does this just before it prunes, so a read that ends before the next pruning costs no write."""
 
     def __init__(self, context: ServiceContext, proposer: Proposer, cluster: ClusterView) -> None:

@@ -61,7 +61,7 @@ class PackEvictor:
         return size <= self._space.free_bytes or await self._is_safe_and_useful(size)
 
     async def would_eviction_help(self, leader: str) -> bool:
-        """Return True if the leader's snapshot would fit in place of the packs, and would restore the reserve."""
+        """Return True if deleting the packs would make space for the leader's state snapshot and the disk reserve."""
         estimate = await self._request_state_size(leader)
         return estimate is not None and await self._is_safe_and_useful(round(estimate.size * self._estimate_ratio))
 

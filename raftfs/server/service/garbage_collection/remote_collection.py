@@ -23,7 +23,7 @@ class RemoteCollector:
         self._transport.set_handler("chunk.referenced", self._on_referenced_request)
 
     async def run_round(self) -> None:
-        """Run one collection if the disk is full and the local state lags the leader by a whole round."""
+        """Delete unreferenced chunks if the disk is full and the local state lags the leader by a whole round."""
         leader = self._consensus.leader_id
         if not self._space.full or leader is None or self._consensus.is_leader:
             return
@@ -53,7 +53,7 @@ class RemoteCollector:
         return unneeded
 
     async def _on_referenced_request(self, _peer: str, payload: memoryview) -> bytes:
-        """Return the referenced digests that start with the given byte."""
+        """Respond with the digests of the referenced chunks whose first digest byte is the request's payload."""
         if len(payload) != 1:
             raise InvalidRequest(
                 "cannot list referenced chunks: the request must contain the first byte of the digests"

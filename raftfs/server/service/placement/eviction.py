@@ -44,8 +44,8 @@ class ReplicaEvictor:
     # --- evicting surplus replicas -------------------------------------------------------------------------------
 
     async def run_round(self) -> None:
-        """Evict the surplus replicas that the rule allows. Backfill has priority unless the disk is low on space, in
-        which case the missing chunks may fit only after the eviction."""
+        """Evict the surplus replicas that ``eviction_rule`` allows. Backfill has priority unless the disk is low on
+        space, in which case the missing chunks may fit only after the eviction."""
         async with self._round_lock:
             table = self._reader.placement()
             others = [slot for slot in range(FOLDERS) if not table.owns_slot(self._me, slot)]
@@ -93,7 +93,7 @@ class ReplicaEvictor:
         _log.debug("slot %d: evicted %d of %d replicas", slot, len(evicted), len(digests))
 
     async def _request_confirmations(self, peer: str, digests: Sequence[bytes]) -> bytes:
-        """Return 1 or 0 for each chunk: whether the peer confirms its replica. A failed request confirms nothing."""
+        """Ask a peer to verify its replicas. Return a byte per chunk: 1 if confirmed, 0 if not or on failure."""
         try:
             response = await self._transport.request(
                 peer, "chunk.confirm", b"".join(digests), timeout_s=limits.CHUNK_PUT_S_MAX
@@ -117,7 +117,7 @@ class ReplicaEvictor:
     # --- peer requests -------------------------------------------------------------------------------------------
 
     async def _on_confirm(self, _peer: str, payload: memoryview) -> bytes:
-        """Respond with one byte for each digest: 1 if this node confirms its replica, otherwise 0."""
+        """Respond with one byte for each digest: 1 if this node owns the chunk and has verified it, otherwise 0."""
         digests = parse_digests(payload, limits.TRIM_PAGE_CHUNKS)
         if self._consensus.rejoin_reason is not None:
             return bytes(len(digests))

@@ -57,7 +57,7 @@ def table_is_unchanged(case: EvictionCase) -> bool:
 
 
 def confirmations_are_fresh(case: EvictionCase) -> bool:
-    """Return True if the confirmations are too recent for two disks to have failed and been replaced since."""
+    """Return True if the owners confirmed so recently that two disks cannot have failed and been replaced since."""
     return 0 <= case.now_s - case.requested_s < limits.TRIM_ANSWERS_S_MAX
 
 

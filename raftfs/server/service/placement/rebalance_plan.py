@@ -84,7 +84,7 @@ def _assign_round_robin(shares: Mapping[str, int]) -> list[set[str]]:
 
 
 class _Rebalancer:
-    """Modifies ``slots`` in place until each member owns its share."""
+    """Reassigns the owners in ``slots``, in place, until each member owns its target number of slots."""
 
     def __init__(self, shares: Mapping[str, int], slots: list[set[str]]) -> None:
         self.slots = slots

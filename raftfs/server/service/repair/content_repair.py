@@ -180,7 +180,7 @@ class ContentRepair:
         return last, size
 
     async def refresh_report(self) -> None:
-        """Recheck the unrepaired contents and look up their files. Call this after a full verification."""
+        """Recheck the unrepaired contents and log the affected files. Call this after verifying all packs."""
         for batch in _split_into_batches([*self._unrepaired]):
             await self._recheck_contents(batch)
         await self._log_affected_files()

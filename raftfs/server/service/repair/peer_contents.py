@@ -48,7 +48,7 @@ _decode_response: Final = msgspec.msgpack.Decoder(_ContentResponse).decode
 
 
 class FetchedContents(NamedTuple):
-    """``found``: content → (bytes, member that sent them). ``lost``: contents that all peers reported as corrupt."""
+    """The result of a fetch. ``found``: content id → (bytes, sender). ``lost``: contents corrupt on all peers."""
 
     found: dict[int, tuple[bytes, str]]
     lost: set[int]
@@ -66,7 +66,7 @@ class PeerContentExchange:
         self._transport.set_handler("content.get", self._on_get)
 
     async def fetch(self, lengths: Mapping[int, int]) -> FetchedContents:
-        """Request prefixes of contents from all peers concurrently, so that a slow peer causes no delay."""
+        """Fetch the first ``lengths[id]`` bytes of each content. Query all peers at once, since some may be slow."""
         request = msgspec.msgpack.encode(_ContentRequest(dict(lengths), self._state_hashes()))
         peers = sorted(self._consensus.configuration.ids - {self._me})
         requests = [asyncio.create_task(self._request_from_peer(peer, request)) for peer in peers]

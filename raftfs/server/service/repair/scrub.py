@@ -188,7 +188,7 @@ class Scrub:
             await self._proposer.propose(UploadAbort(0))
 
     async def _scrub_state(self) -> None:
-        """Verify the database, then the packs. The cursor is the next page, or ``+`` and the last content id."""
+        """Verify the database, then the packs. Progress is saved as a page number, or ``+`` and a content id."""
         page, _, content = self._pass.place.partition("+")
         if not content:
             first = int(page or "1")
@@ -215,8 +215,8 @@ class Scrub:
         return self._consensus.configuration.voters == {self._me}
 
     async def replace_diverged_state(self, error: CorruptData) -> None:
-        """Replace a diverged state using ``repair_state``. If the state diverged shortly before too, first wait out a
-        cooldown without serving reads: the cause persists, and the node would serve wrong data between replacements."""
+        """Replace a diverged state using ``repair_state``. If it also diverged recently, first wait out a cooldown
+        without serving reads: the cause persists, and the node would serve wrong data between replacements."""
         self._consensus.invalidate_state(error.detail)
         before_ms, now_ms = self._pass.differed_ms, self._clock.wall_ms()
         if before_ms is not None and 0 <= now_ms - before_ms < limits.STATE_REST_S * 1000:

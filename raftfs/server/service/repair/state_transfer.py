@@ -138,7 +138,7 @@ class StateSnapshotSource:
             return self._snapshot
 
     async def _repair_and_create_snapshot(self, number: int) -> _SnapshotInfo:
-        """Repair corrupt contents for the snapshot: the state that it replaces may hold their only intact bytes."""
+        """Repair corrupt contents, then create the snapshot: the state that it will replace may be their only copy."""
         repaired = self._repair.repaired_count
         copy, is_complete = await self._workers.run(self._create_snapshot, number)
         if not is_complete:
@@ -270,7 +270,7 @@ class StateSnapshotFetcher:
             self._background.spawn(self._replace_evicted_state(), "snapshot")
 
     async def _replace_evicted_state(self) -> None:
-        """Retry with any leader until a snapshot arrives: the local state is useless without its evicted packs."""
+        """Fetch a snapshot from any leader, then request a restart: without its evicted packs, the state is useless."""
 
         async def other_voters() -> list[str]:
             return sorted(self._consensus.configuration.voters - {self._consensus.leader_id})
