@@ -36,7 +36,7 @@ def raftfs_command() -> list[str]:
 
 
 def raftfs_environment() -> dict[str, str]:
-    """Return an environment in which a child finds the same ``raftfs``, TLS and token files from any directory."""
+    """Return a child process's environment, with absolute paths to this ``raftfs`` and the TLS and token files."""
     environment = dict(os.environ)
     for name in _PATH_VARIABLES:
         if environment.get(name):
@@ -134,7 +134,7 @@ def _has_exited(stat: Stat) -> bool:
 
 
 def _start_time(stat: Stat) -> str:
-    """Return the boot id and the clock ticks since boot; on macOS, the seconds since the epoch."""
+    """Return a process's start time: the boot id and clock ticks since boot, or on macOS the epoch seconds."""
     if sys.platform == "darwin":
         return str(stat.started)
     boot = Path("/proc/sys/kernel/random/boot_id").read_text().strip()

@@ -86,8 +86,8 @@ def parent_directory(path: str) -> str:
 
 
 def merge_unobserved_values(history: Sequence[h.Operation]) -> list[h.Operation]:
-    """Return the history with one shared value for all writes whose outcome is unknown and whose value appears in no
-    result and no other call. This makes many states equal, which speeds up the check."""
+    """Return a copy of the history in which all unobserved writes have the same value, which speeds up the check. A
+    write is unobserved if its outcome is unknown and its value appears in no result and no other call."""
     seen = {word.rpartition("=")[2] for one in history if one.result is not None for word in one.result.split(" ")}
     for one in history:
         seen.update(_expected_values(one.call))

@@ -64,7 +64,7 @@ class Read(_Call, frozen=True, tag="read"):
 
 
 class Names(_Call, frozen=True, tag="list"):
-    """List the files directly below a directory, in one page. Result: see :func:`format_listing`."""
+    """List the files directly below a directory. Result: their paths and values, as ``format_listing`` encodes them."""
 
     path: str
 

@@ -75,7 +75,7 @@ class Checker:
                 raise Violation("leader completeness", f"{name} leads term {leader_term} without the entry {index}")
 
     def apply(self, name: str, *, node_term: int, index: int, term: int, data: bytes) -> None:
-        """Check an entry that a node applied while it was in ``node_term``."""
+        """Check state machine safety for a log entry that the node ``name`` applied while it was in ``node_term``."""
         position = self.applied_indexes.get(name, 0)
         if index != position + 1:
             raise Violation("state machine safety", f"{name} applied {index} after {position}")

@@ -227,7 +227,7 @@ def _format_state(state: object) -> str:
 
 
 class _ConfigurationSet(Generic[S]):
-    """A set of configurations. Among those that differ only in their unknown operations, it keeps the minimal ones."""
+    """A set of search configurations that drops any that only adds unknown-outcome operations to another one."""
 
     def __init__(self) -> None:
         self._minimal_masks: dict[tuple[S, int], list[int]] = {}

@@ -52,8 +52,8 @@ class ManualClock:
 
 
 class WatchedKernel(Kernel):
-    """Real system calls with a hook, for ``raftfs.disk.fsync.simulated``. Before each call, ``on_call(kind, path)``
-    runs with the kind "data", "directory" or "replace", and sees the disk as a power cut would leave it."""
+    """Real fsync and rename calls for ``raftfs.disk.fsync.simulated``, each preceded by ``on_call(kind, path)``.
+    ``kind`` is "data", "directory" or "replace". The hook sees the disk as a power cut would leave it."""
 
     def __init__(self, on_call: Callable[[str, Path], object]) -> None:
         self._on_call = on_call
@@ -303,7 +303,7 @@ class FakeConsensus:
         return self._log.leader != self._me
 
     def retain_log(self, index: int | None) -> None:
-        """Only record the index: the in-memory log is never compacted."""
+        """Record ``index`` for tests to inspect. All entries are retained anyway: this log is never compacted."""
         self.retained_index = index
 
     def shorten_log(self, segment_bytes: int) -> None:

@@ -31,7 +31,7 @@ class VirtualClock:
         return self.now_s
 
     def stall_before_nth_read(self, nth_read: int, seconds: float) -> None:
-        """Skip ``seconds`` just before the nth read from now (1 is the next), as if the process had stalled."""
+        """Advance the clock by ``seconds`` just before it is read for the nth time from now (1 is the next read)."""
         self._stall = (nth_read, seconds)
 
     def advance(self, seconds: float) -> None:
@@ -105,7 +105,7 @@ class VirtualNetwork(Generic[Message]):
                 self.reset(name, other)
 
     def drop_late_messages_to(self, name: str) -> None:
-        """Drop all late messages to a node whose process has exited."""
+        """Drop the messages to an exited node that are left over from broken connections."""
         for source, target in self.links:
             if target == name:
                 self._late_queues[source, target].clear()
@@ -118,11 +118,10 @@ class VirtualNetwork(Generic[Message]):
         return True
 
     def block(self, source: str, target: str) -> None:
-        """Hold back all messages from ``source`` to ``target`` until :meth:`unblock`."""
+        """Hold back all messages from ``source`` to ``target`` until ``unblock`` is called."""
         self._blocked.add((source, target))
 
     def block_all(self, name: str) -> None:
-        """Hold back all messages from and to a node."""
         for other in self.names:
             if other != name:
                 self.block(name, other)

@@ -16,13 +16,13 @@ class CorruptBody:
 
 
 def generate(directory: str, value: str, size: int) -> bytes:
-    """Return a body of about ``size`` bytes for one write. ``directory`` and ``value`` must not contain spaces."""
+    """Return about ``size`` bytes of file content that embed ``directory`` and the write's id ``value`` (no spaces)."""
     payload = random.Random(value).randbytes(size)
     return f"{directory} {value} {len(payload)} {hashlib.sha256(payload).hexdigest()}\n".encode() + payload
 
 
 def parse_value(directory: str, body: bytes) -> str | CorruptBody:
-    """Return the value that identifies a body's write, or CorruptBody if it is corrupt or from another directory."""
+    """Return the write id in a file's content, or CorruptBody if the content is corrupt or from another directory."""
     header, newline, payload = body.partition(b"\n")
     words = header.decode("ascii", "replace").split(" ") if len(header) <= _HEADER_BYTES_MAX else []
     if not newline or len(words) != 4:

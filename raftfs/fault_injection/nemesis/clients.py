@@ -118,7 +118,7 @@ class Workload:
         return rng.randrange(20, 4_000) if rng.random() < 0.9 else rng.randrange(33_000, 200_000)
 
     async def _create_directory(self, path: str, rng: random.Random) -> None:
-        """Create a directory, retrying until that succeeds. A long delay is an anomaly unless the disks are full."""
+        """Create a directory, retrying until it succeeds. Record an anomaly if that takes long without full disks."""
         headers = {**self._servers.headers, "Idempotency-Key": str(uuid.uuid4()), "Raftfs-Timeout": "3"}
         end = time.monotonic() + _MKDIR_S_MAX
         async with aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=4, connect=1)) as session:

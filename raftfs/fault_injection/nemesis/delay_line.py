@@ -40,7 +40,7 @@ def open_tun_device() -> int:
 
 
 class DelayLine:
-    """Forwards packets between ``devices``, which maps the address of each host to its TUN device, until ``close``."""
+    """Forwards IP packets between hosts with a delay, until ``close``. ``devices`` maps addresses to TUN devices."""
 
     def __init__(self, devices: Mapping[str, int]) -> None:
         self._devices = {socket.inet_aton(address): device for address, device in devices.items()}

@@ -39,7 +39,7 @@ class Nemesis:
 
     @property
     def complaints(self) -> list[str]:
-        """Errors observed during faults, and faults that had no effect."""
+        """Messages that describe the errors observed during faults, and the faults that had no effect."""
         found = [*self._membership.complaints, *self._full_store.complaints, *self._clock_complaints]
         if self.injected["replace"] and not self._membership.rejections:
             found.append("members were emptied, and not one was seen to be refused under its old name")
@@ -48,7 +48,7 @@ class Nemesis:
         return found
 
     async def inject(self, fault: Fault) -> None:
-        """Inject a fault, wait for its duration, and heal it, even if cancelled."""
+        """Inject a fault, wait for its duration, and heal it. The fault is healed even if this call is cancelled."""
         node = fault.node
         if node == "leader":
             node = await self._observer.find_leader() or random.Random(fault.seed).choice(self._servers.nodes)
@@ -84,7 +84,7 @@ class Nemesis:
         self.log.append(f"{fault}: {summary or 'in vain'}")
 
     def _pick_minority(self, first: str, rng: random.Random) -> list[str]:
-        """Return ``first`` plus random other nodes, in total as many as may fail at once."""
+        """Return a minority of the nodes that is as large as possible and includes the node ``first``."""
         others = [node for node in self._servers.nodes if node != first]
         return [first, *rng.sample(others, (len(self._servers.nodes) - 1) // 2 - 1)]
 
@@ -287,7 +287,7 @@ class Nemesis:
         return ", ".join(f"{node} {ahead_s:+d} s" for node, ahead_s in steps.items())
 
     async def _verify_clock_steps(self, nodes: Sequence[str], lasts_s: float) -> None:
-        """Wait for the fault's duration, and until at least one node shows its clock step; nodes may be starting."""
+        """Check for ``lasts_s`` that the nodes' clocks show the injected offsets; longer if none has shown one yet."""
         loop, seen = asyncio.get_running_loop(), 0
         start = loop.time()
         while (past_s := loop.time() - start) < lasts_s or (nodes and not seen and past_s < READY_S_MAX):

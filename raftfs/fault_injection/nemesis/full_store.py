@@ -27,7 +27,7 @@ _RETRY_DELAY_S: Final = 0.3
 
 
 class _StepFailed(Exception):
-    """A step did not succeed in time, or read wrong bytes."""
+    """A step of the ``fill-store`` fault did not succeed in time, or a file had the wrong content."""
 
 
 class FullStoreFault:

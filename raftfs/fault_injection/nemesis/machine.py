@@ -29,7 +29,7 @@ _FAKETIME_LIBRARY: Final = "faketime/libfaketimeMT.so.1"
 
 @dataclass(frozen=True)
 class ResourceNaming:
-    """The naming of one test tool's resources: the parent of its run directories, and its network namespace prefix."""
+    """Names a test tool's resources: the parent directory of its runs, and the prefix of its network namespaces."""
 
     root: Path
     prefix: str
@@ -129,7 +129,7 @@ class TmpfsDisk:
 
 
 def clean_up(run_id: str | None = None, scope: ResourceNaming = NEMESIS_SCOPE) -> list[str]:
-    """Remove everything that one run, or by default every dead run, left behind. Return the ids of those runs."""
+    """Remove the processes, mounts and namespaces of ``run_id`` (default: all dead runs). Return the runs' ids."""
     found = {run_id} if run_id else _list_run_ids(scope)
     dead = [one for one in sorted(found) if run_id or not is_run_alive(one, scope)]
     for one in dead:

@@ -131,8 +131,8 @@ class MembershipFaults:
         await self._send_until_done("POST", f"members/{node}/replace", body, f"{node} was not replaced", rng)
 
     async def _fetch_uuid(self, node: str) -> str:
-        """Return the UUID of a member's data directory. Requests include it because a request whose response was lost
-        may be applied after the next one, and must not then affect a new member with the same id."""
+        """Return the UUID of a member's data directory. Membership requests include the UUID so that a delayed request
+        cannot affect a new member that has since taken the same id."""
         end = time.monotonic() + _CHANGE_S_MAX
         while time.monotonic() < end:
             member = await self._fetch_member_status(node)
@@ -160,7 +160,7 @@ class MembershipFaults:
         self.complaints.append(f"{node} was {since}, and did not vote {_CHANGE_S_MAX:g} s later: {member}")
 
     async def _fetch_member_status(self, node: str) -> dict[str, Any] | None:
-        """Return the leader's view of a member."""
+        """Return the entry for the member ``node`` in the leader's cluster status, or None if it is unavailable."""
         leader = await self._observer.find_leader()
         status = await self._observer.fetch_status(leader) if leader else None
         return next((one for one in status["members"] if one["id"] == node), None) if status else None

@@ -30,7 +30,7 @@ DropRule = tuple[str, str]
 
 
 class NamespaceNetwork:
-    """The network of ``hosts`` and the hub. ``up`` creates it, and ``machine.clean_up`` removes it."""
+    """One network namespace per host, plus a hub that joins them. ``up`` creates them; ``clean_up`` removes them."""
 
     def __init__(self, run_id: str, hosts: Iterable[str], scope: ResourceNaming = NEMESIS_SCOPE) -> None:
         self._run_id, self._scope = run_id, scope
@@ -67,7 +67,7 @@ class NamespaceNetwork:
         return ["ip", "netns", "exec", self.namespace_name(host)]
 
     def enter_hub_namespace(self) -> AbstractContextManager[None]:
-        """Move this thread, and any it starts, into the hub for a ``with`` block. Call before other threads exist."""
+        """Return a context manager that moves this thread into the hub namespace. Enter it before starting threads."""
         return self._enter_namespace(HUB)
 
     @contextmanager

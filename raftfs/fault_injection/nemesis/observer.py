@@ -57,7 +57,7 @@ class ClusterObserver:
             await asyncio.sleep(_STATUS_INTERVAL_S)
 
     async def find_leader(self) -> str | None:
-        """Return the leader of the highest term for which any node knows one."""
+        """Poll the nodes, and return the leader that is reported for the highest term, or None if none is reported."""
         known = [(one["term"], one["leader"]["id"]) for one in (await self.poll_statuses()).values() if one["leader"]]
         return max(known)[1] if known else None
 
@@ -80,7 +80,7 @@ class ClusterObserver:
         return self._reported_terms.get((node, self._servers.wipe_counts[node]), -1)
 
     def _check_term(self, node: str, wipes: int, term: int, *, leads: bool) -> None:
-        """Check a node's term. ``wipes`` counts its data losses, after each of which a lower term is legitimate."""
+        """Record a violation if a node's term fell without a disk wipe (counted by ``wipes``) or has two leaders."""
         if term < (last := self._reported_terms.get((node, wipes), 0)):
             self.violations.append(
                 f"{node} was in term {last}, and is in term {term} now: it could vote twice in a term"
@@ -109,7 +109,7 @@ class ClusterObserver:
 
     async def wait_until_converged(self, timeout_s: float) -> list[str]:
         """Wait until exactly the initial members vote, all have the same applied index and state, and none lacks a
-        chunk. Return complaints on timeout. No client may write meanwhile."""
+        chunk. Return error messages on timeout. No client may write meanwhile."""
         first, end = sorted(self._servers.initial_nodes), time.monotonic() + timeout_s
         while True:
             found = await self.poll_statuses()
@@ -127,7 +127,7 @@ class ClusterObserver:
             await asyncio.sleep(_POLL_S)
 
     async def check_term_is_stable(self) -> list[str]:
-        """Return complaints if an idle cluster keeps holding elections, which a removed node could cause."""
+        """Return an error message if an idle cluster keeps holding elections, which a removed node could cause."""
         for _ in range(_STABLE_TERM_TRIES):
             before = await self._highest_term()
             await asyncio.sleep(_STABLE_TERM_S)

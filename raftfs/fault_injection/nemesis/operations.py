@@ -93,8 +93,8 @@ class TargetServers(Protocol):
 
 @dataclass
 class ClientResults:
-    """The results of all clients. ``anomalies`` are responses that are wrong in any order of operations. ``rejected``
-    operations certainly had no effect, and are not checked."""
+    """The results of all clients. ``anomalies`` are responses that no order of operations could explain. ``rejected``
+    holds the operations that certainly had no effect, which the linearizability check omits."""
 
     history: list[h.Operation] = field(default_factory=list)
     rejected: list[h.Operation] = field(default_factory=list)
@@ -274,7 +274,7 @@ def _file_route(path: str) -> str:
 
 
 def _parent_dir(path: str) -> str:
-    """Return the directory of a path. Bodies are bound to it, because files may be renamed within it."""
+    """Return a path's parent directory. File contents embed it instead of the path, which a rename may change."""
     return path.rpartition("/")[0]
 
 

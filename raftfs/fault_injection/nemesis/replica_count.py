@@ -13,7 +13,7 @@ _PAGE_CHUNKS = 1000
 
 
 def find_missing_replicas(data_dirs: Mapping[str, Path]) -> list[str]:
-    """Return a complaint per missing or corrupt replica. ``data_dirs`` covers all members, whose states must match."""
+    """Describe each missing or corrupt replica. ``data_dirs`` must cover all members, all at the same log index."""
     return [complaint for member, data_dir in data_dirs.items() for complaint in _check_member(member, data_dir)]
 
 

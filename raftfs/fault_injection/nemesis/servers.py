@@ -125,11 +125,11 @@ class ServerProcesses:
         self._terminate(names, signal.SIGKILL)
 
     def stop(self, name: str) -> bool:
-        """Send SIGTERM. Return False if the server did not exit in time and had to be killed."""
+        """Stop a server with SIGTERM. Return False if it did not exit in time and had to be killed."""
         return self._terminate([name], signal.SIGTERM)
 
     def kill_and_power_off_disks(self, names: Sequence[str], power_off: Callable[[], object]) -> None:
-        """Send SIGKILL, and call ``power_off`` before waiting, because a process blocked on a disk cannot exit."""
+        """Send SIGKILL, call ``power_off``, then wait for the exits: a process blocked on its disk cannot exit."""
         self._terminate(names, signal.SIGKILL, power_off)
 
     def kill_and_wipe(self, name: str) -> None:

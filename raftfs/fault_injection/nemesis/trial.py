@@ -85,7 +85,7 @@ class FaultTrial(ABC):
 
     @abstractmethod
     def find_coverage_gaps(self, results: ClientResults) -> Sequence[str]:
-        """Return the reasons, if any, why too little happened for this run to prove anything."""
+        """Return a message for each way in which the run exercised too little to support a verdict."""
 
     async def _run_under_faults(self) -> None:
         monitors = [asyncio.create_task(self.observer.run()), asyncio.create_task(self._supervise_servers())]
@@ -107,7 +107,7 @@ class FaultTrial(ABC):
             await asyncio.sleep(_CRASH_POLL_S)
 
     async def _check_recovery(self) -> list[str]:
-        """Return complaints unless all servers work again after the faults and have the same state."""
+        """Return error messages unless all servers work again after the faults and have the same state."""
         complaints = await self.wait_until_ready("after the faults")
         complaints += await self.observer.wait_until_converged(RECOVERY_S_MAX)
         before = self.workload.results.outcomes["fail"]
@@ -117,7 +117,7 @@ class FaultTrial(ABC):
         return complaints + await self.observer.check_term_is_stable()
 
     async def wait_until_ready(self, when: str, names: Sequence[str] | None = None) -> list[str]:
-        """Wait for the named servers (default: all), and return complaints about any that do not become ready."""
+        """Wait for the named servers (default: all), and return an error message for each that is not ready in time."""
         names = self.servers.names if names is None else names
         ready = await asyncio.gather(*(self.observer.wait_until_ready(name, RECOVERY_S_MAX) for name in names))
         late = [name for name, is_ready in zip(names, ready, strict=True) if not is_ready]

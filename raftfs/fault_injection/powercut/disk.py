@@ -51,7 +51,7 @@ class PowerCutDisk:
 
     @property
     def cycle_start_files_dir(self) -> Path:
-        """The directory with the files as they were at the start of the current cycle."""
+        """The directory that holds the disk's files as they were at the last ``power_on``."""
         return self._trees_dir / f"{self.cycle:04d}"
 
     @property
@@ -60,7 +60,7 @@ class PowerCutDisk:
 
     @property
     def was_cut(self) -> bool:
-        """True if the power was cut in the current cycle."""
+        """True if the power was cut since the last ``power_on``."""
         return self._was_cut.is_set()
 
     def wait_for_cut(self, timeout_s: float) -> bool:
@@ -97,7 +97,7 @@ class PowerCutDisk:
             self._wait_for_reply("cut")
 
     def cut_power_after(self, changes: int) -> None:
-        """Schedule a power cut after ``changes`` more changes. ``was_cut`` becomes True when it happens."""
+        """Schedule a power cut after ``changes`` more writes, syncs or metadata changes. ``was_cut`` reports it."""
         self._send_command(f"cut-after {changes}")
         self._wait_for_reply("armed")
 
@@ -113,7 +113,7 @@ class PowerCutDisk:
         self.cycle += 1
 
     def delete_old_cycle_dirs(self, keep: int) -> None:
-        """Delete the saved files of all but the last ``keep`` cycles."""
+        """Delete the files that were saved at each ``power_on``, except for the newest ``keep`` copies."""
         for directory in sorted(self._trees_dir.iterdir())[:-keep]:
             shutil.rmtree(directory)
 

@@ -1,8 +1,8 @@
 """An in-memory model of a disk's content, and of what may survive a power cut.
 
 A file's content is durable after an fsync of the file, and its name after an fsync of its directory. Nothing else is,
-even though some file systems guarantee more (ext4 syncs a new file's name with the file). In a power cut
-(:meth:`DiskImage.survivors`), any part of the later changes may have reached the disk:
+even though some file systems guarantee more (ext4 syncs a new file's name with the file). In a power cut, any part of
+the unsynced changes may have reached the disk:
 
 * Each sector of a file has the content after any number of the pending writes, so an earlier write can be missing while
   a later one is present. Bytes by which a file grew can be zeros or garbage.
@@ -89,7 +89,7 @@ class FileInode:
         return bytes(data)
 
     def torn_content(self, rng: random.Random) -> bytes:
-        """Return one random content that a power cut could leave."""
+        """Return content that the file could have after a power cut, with a random part of its unsynced writes."""
         if not self.pending:
             return bytes(self.data)
         durable, count = self.durable_content(), len(self.pending)
@@ -121,7 +121,7 @@ class FileInode:
 
 
 class _PersistedWritesPerSector:
-    """How many of the ``count`` pending writes have reached each sector, drawn at random on first use."""
+    """Randomly decides, for each sector, how many of a file's ``count`` unsynced writes have reached the disk."""
 
     def __init__(self, count: int, rng: random.Random) -> None:
         self._rng, self._count = rng, count
@@ -179,7 +179,7 @@ class DiskImage:
 
     @classmethod
     def load(cls, tree: Path) -> DiskImage:
-        """Return an image in which all files of the directory ``tree`` are durable."""
+        """Return a disk image that contains the files of the real directory ``tree``, all marked as durable."""
         image = cls()
         image._load_directory(ROOT_INODE, tree)
         return image
@@ -255,7 +255,7 @@ class DiskImage:
         return number
 
     def remove(self, path: str) -> None:
-        """Remove a file or an empty directory. Its inode stays as long as it may still be used."""
+        """Unlink a file or an empty directory. The inode is kept until ``collect_garbage`` finds it unreachable."""
         parent, name = self._resolve_parent(path)
         node = self.inodes[self.lookup(path)]
         if isinstance(node, DirectoryInode) and node.names:

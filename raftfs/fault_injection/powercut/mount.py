@@ -214,7 +214,7 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
 
 
 def send_reply(**values: Any) -> None:
-    """Write one line of JSON with a single system call."""
+    """Write one line of JSON to standard output with a single system call."""
     os.write(1, (json.dumps(values) + "\n").encode())
 
 

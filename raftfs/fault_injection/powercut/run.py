@@ -169,7 +169,7 @@ class _PowerCutTrial(FaultTrial):
                 return
 
     async def _wait_for_restart(self, when: str, names: Sequence[str]) -> list[str]:
-        """Return complaints about nodes that do not become ready. Stop waiting if one crashes, which ends the run."""
+        """Return an error message for each node that does not become ready. A crash ends the wait and the run."""
         ready = asyncio.create_task(self.wait_until_ready(when, names))
         while not ready.done() and not self.servers.crashes:
             await asyncio.wait([ready], timeout=_POLL_S)
@@ -219,7 +219,7 @@ class _PowerCutTrial(FaultTrial):
             await asyncio.to_thread(self.servers.start, name)
 
     async def _cut_and_restore_power(self, names: Sequence[str], kind: str) -> None:
-        """Cut and restore the power of the named nodes, without restarting their processes."""
+        """Power-cycle the named nodes' disks, and check that no node's Raft term was lost. The nodes stay stopped."""
         await self.observer.poll_statuses()  # afterwards, no node may have a lower term than it reports now
         await asyncio.to_thread(self._power_cycle, names)
         self._cut_counts[kind] += 1

@@ -400,7 +400,7 @@ class Simulation:
         await self._run_final_scenario(serving)
 
     async def _run_final_scenario(self, serving: Sequence[SimNode]) -> None:
-        """Run one of the scenarios that need an otherwise fault-free cluster."""
+        """After the faults end, run the leader stability check, the full disk scenario or a single-fault scenario."""
         if self._membership is not None:
             await self._single_faults.check_leader_is_stable(serving)
         elif self._fills_disks:
@@ -412,7 +412,7 @@ class Simulation:
             await self._single_faults.run(self._plant.single_fault)
 
     async def _await_stable_membership(self, operator: MembershipOperator) -> Configuration:
-        """Wait until all members are voters. Meanwhile, reassign the slots of any member that lost its disk."""
+        """Wait until all members are voters. Meanwhile, move the placement slots of wiped members to others."""
         if self._placement is None:
             return await operator.complete_changes()
         draining = asyncio.ensure_future(self._placement.drain_wiped_member(lambda: operator.wiped_member))

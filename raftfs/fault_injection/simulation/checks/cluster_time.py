@@ -19,7 +19,7 @@ class ClusterTimeChecker:
         """True if the membership changes in this run, in which case any nodes may form a majority."""
 
     def record_clock_offsets(self) -> None:
-        """Widen the tolerated range to cover the current clock offsets. Call this after every clock change."""
+        """Widen the accepted time range to cover the nodes' wall clock offsets. Call after every clock change."""
         offsets = sorted(node.machine.wall_offset_ms for node in self._nodes.values())
         majority = 1 if self.membership_changes else len(offsets) // 2 + 1
         self._min_offset_ms = min(self._min_offset_ms, offsets[majority - 1])

@@ -106,7 +106,7 @@ class Oracle:
         self.cluster_time.record_clock_offsets()
 
     def reset_raft_history(self) -> None:
-        """Start over with a new cluster. The previous cluster must never have applied an entry."""
+        """Forget the observed Raft history, because the cluster is formed again. No entry may have been applied."""
         self.invariants = Checker()
         self._last_observed.clear()
         self._checked_commits.clear()
@@ -156,7 +156,7 @@ class Oracle:
             self.fail(violation)
 
     def _check_rejoin(self, node: SimNode) -> None:
-        """Check that a node rejoins at most once per rollback, and never without a rollback."""
+        """Check that a node starts the rejoin protocol only after its disk was rolled back, and at most once."""
         if node.consensus._raft.rejoin.stage is None:
             if node.rollback_status == "rejoining":
                 node.rollback_status = None

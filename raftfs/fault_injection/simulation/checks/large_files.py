@@ -104,8 +104,8 @@ class ChunkDurabilityChecker:
         self.replica_counts.record_replica_loss(node.name, lost)
 
     def check_referenced_chunks(self, newest_index: int) -> None:
-        """Check the chunks of all files and old versions at ``newest_index``, if a running node has applied it. Older
-        states and aborted uploads may refer to chunks that were correctly deleted."""
+        """Check that all chunks referenced at log index ``newest_index`` are durable, if a running node has applied
+        that index. Older states and aborted uploads may refer to chunks that were correctly deleted."""
         newest = next((n for n in self._nodes.values() if n.up and n.consensus.applied_index >= newest_index), None)
         if newest is None:
             return
@@ -126,7 +126,7 @@ class ChunkDurabilityChecker:
                 )
 
     def _check_replica_counts(self, newest: SimNode, table: Placement) -> None:
-        """Check that each chunk has its guaranteed number of replicas, on any members."""
+        """Check that each chunk has its guaranteed number of replicas, regardless of which members store them."""
         reader, members = newest.service.reader, newest.consensus.configuration.ids
         self._destroyed = {
             (digest, name)

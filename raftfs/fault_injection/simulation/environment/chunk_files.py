@@ -49,7 +49,7 @@ class SimChunkFiles:
         }
 
     def lose_power(self) -> None:
-        """Leave the files as a power loss would. Whatever remains is durable."""
+        """Simulate a power loss: randomly revert unsynced names, truncate unsynced files, and mark all as durable."""
         if not self.root.exists():
             return
         for directory in sorted(self.root.iterdir()):
@@ -85,7 +85,6 @@ class SimChunkFiles:
         self._forget_unlinked_files()
 
     def destroy_chunk(self, digest: bytes, *, delete: bool) -> None:
-        """Delete a chunk's file if ``delete`` is set; otherwise corrupt one of its bytes."""
         path = chunk_path(self.root, digest)
         if delete:
             path.unlink()

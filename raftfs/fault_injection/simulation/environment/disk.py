@@ -183,7 +183,7 @@ class SimDisk:
 
 
 class SimKernel(Kernel):
-    """Routes each sync to the simulated disk of the calling process."""
+    """Replaces the system calls of ``raftfs.disk.fsync``: each fsync goes to the calling process's simulated disk."""
 
     def sync_data(self, fd: int, path: Path) -> None:
         _current_disk().sync_data(path)
@@ -196,7 +196,7 @@ class SimKernel(Kernel):
 
 
 class SimVolume(Volume):
-    """Reports the free space of a simulated disk. Only a disk with a limited capacity has a reserve."""
+    """Reports a simulated disk's free space to ``Space``. Only a disk with a limited capacity reserves any space."""
 
     def __init__(self, disk: SimDisk) -> None:
         self._disk = disk
@@ -226,7 +226,7 @@ class SimVolume(Volume):
 
 
 class RealSizeSpaceProxy:
-    """Wraps a ``Space`` and undoes ``DISK_SIZE_SCALE``, for code that compares free space with real file sizes."""
+    """Wraps a ``Space`` and divides its sizes by ``DISK_SIZE_SCALE``, for comparisons with real file sizes."""
 
     def __init__(self, space: Space, disk: SimDisk) -> None:
         self._space, self._disk = space, disk
@@ -238,7 +238,7 @@ class RealSizeSpaceProxy:
 
 
 class SimJournal(Journal):
-    """The real journal on a disk that may be full. ``dirty`` is set whenever the log or the term may have changed."""
+    """The real Raft journal on a simulated disk. ``dirty`` is set whenever the log or the term may have changed."""
 
     dirty = True
 

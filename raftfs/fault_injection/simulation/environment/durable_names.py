@@ -82,7 +82,7 @@ class DurabilityTracker:
                     self._durable_names.setdefault(self._file_id(directory), {})[name] = found
 
     def switch_to_restart_copy(self, root: Path, generation: int) -> None:
-        """Switch to ``root``, a copy of the current files that is made for a restart."""
+        """Track the files under ``root`` from now on. It is the copy of the disk's files for the restarted process."""
         new: dict[FileId, FileId] = {self._file_id(self._root): (generation, root.lstat().st_ino)}
         for directory in self._directories():
             for name, found in self._list_names(directory).items():
@@ -113,7 +113,7 @@ class DurabilityTracker:
             link.unlink()
 
     def lose_power(self, rng: random.Random, tear: TearFunction) -> None:
-        """Leave the files as a power loss would. Whatever remains is durable."""
+        """Simulate a power loss: randomly revert unsynced names, ``tear`` unsynced files, and mark all as durable."""
         paths = {
             found: folder / name for folder in self._directories() for name, found in self._list_names(folder).items()
         }

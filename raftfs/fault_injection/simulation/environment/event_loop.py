@@ -74,7 +74,7 @@ class SimProcess:
         return own + (self.loop.now_s - world) * self.clock_rate
 
     def to_loop_time(self, own_s: float) -> float:
-        """Return the loop time at which the process's clock will show ``own_s``."""
+        """Convert ``own_s``, a time on this process's monotonic clock, to the global simulation time."""
         world, own = self._clock_origin
         return world + (own_s - own) / self.clock_rate
 

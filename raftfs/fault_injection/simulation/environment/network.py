@@ -85,7 +85,7 @@ class SimConnection:
 
 
 class SimNetwork:
-    """The connections, cuts and delays between all members. A message normally takes at most ``delay_s``."""
+    """The connections, partitions and delays between all members. A message normally takes at most ``delay_s``."""
 
     def __init__(self, loop: SimLoop, names: Sequence[str], rng: random.Random, trace: TraceCallback) -> None:
         self.loop, self.names, self._trace = loop, list(names), trace
@@ -116,7 +116,7 @@ class SimNetwork:
         self.cut_links |= links
 
     def heal_links(self, links: Iterable[tuple[str, str]]) -> None:
-        """End the cuts on these links, and deliver the messages that were held back."""
+        """Reconnect these partitioned (source, target) links, and deliver the messages that were held back."""
         self.cut_links -= set(links)
         for wire in [wire for member in self.members.values() for wire in member.outgoing.values()]:
             if wire.held_back and self.can_reach(wire.source.name, wire.target.name):
@@ -218,7 +218,7 @@ class SimNetwork:
         return rejection is None and target.name in source.peers and source.name in target.peers
 
     def _exchange_log_positions(self, source: SimTransport, target: SimTransport) -> None:
-        """Exchange the log positions that the handshake carries, each in the context of its receiver's process."""
+        """Pass each side's known log positions to the other, as the real handshake does to detect disk rollbacks."""
         ours, theirs = source.roster.positions, target.roster.positions
         if (position := ours.get(theirs.own_key)) is not None:
             with suppress(ProcessEnded):  # the receiver may die while it writes its rejoin file
@@ -293,7 +293,7 @@ class SimNetwork:
             )
 
     def _drop_in_flight(self, wire: SimConnection) -> None:
-        """Decide for each message in flight whether it is lost, on time, late and out of order, or duplicated."""
+        """Decide whether each message on a broken connection is lost, on time, late and reordered, or duplicated."""
         rng = self.link_rng(wire.source.name, wire.target.name)
         wire.held_back = []
         for number in list(wire.in_flight):

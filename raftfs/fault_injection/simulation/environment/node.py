@@ -227,7 +227,7 @@ class SimNode:
 
     @property
     def label(self) -> str:
-        """The node's name, plus a number after a disk wipe: each data directory is checked as a separate node."""
+        """The name under which the checkers track this node. It gets a new numeric suffix after each disk wipe."""
         return f"{self.name}.{self._wipe_count}" if self._wipe_count else self.name
 
     def wipe_disk(self) -> None:
@@ -238,7 +238,7 @@ class SimNode:
         self.uuid, self.log_positions, self.rollback_status = "", KnownLogPositions(self.name), None
 
     def roll_back(self, image: Path, positions: list[LogPosition]) -> None:
-        """Restore a disk image. ``positions`` are the log positions that the node knew when the image was taken."""
+        """Restore an older disk ``image``, and the members' log ``positions`` that the node knew at that time."""
         self.crash(power=True)
         self.machine.disk.restore_disk_image(image)
         self.log_positions, self.rollback_status = (
@@ -252,7 +252,7 @@ class SimNode:
         self._config = self._config.model_copy(update={"members": members})
 
     def limit_disk(self, free_bytes: int, reserve_bytes: int, packs: PackSizes) -> None:
-        """Limit the capacity of this running node's disk, leaving ``free_bytes`` in addition to the reserve."""
+        """Limit this running node's disk to its current usage plus ``free_bytes`` plus ``reserve_bytes``."""
         disk = self.machine.disk
         if self.process is not None:
             self.process.context.copy().run(self._state.empty_wal)  # or the WAL's size would inflate the capacity
@@ -418,7 +418,7 @@ class SimNode:
         self.machine.disk.syncs_until_crash = None
 
     def _on_process_death(self) -> None:
-        """Schedule the cleanup for later, because the process may have died in the middle of its own code."""
+        """Defer the cleanup after a crash, because the dead process's code may still be on the call stack."""
         self.machine.loop.call_soon(self._handle_death, self.process, context=Context())
 
     def _handle_death(self, process: SimProcess | None) -> None:

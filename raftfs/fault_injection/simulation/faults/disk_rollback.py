@@ -73,8 +73,8 @@ class DiskRollbackInjector:
         return [other for other in self._nodes.values() if other is not node]
 
     def _is_rollback_detectable(self, node: SimNode, image: _DiskImage) -> bool:
-        """Return True if all other nodes can tell that the image is stale, and no other rollback is still undetected.
-        Detecting such a rollback may depend on the log positions that ``node`` would forget."""
+        """Return True if all other nodes can tell that the disk image is stale, and no earlier rollback is undetected.
+        Detecting an earlier rollback may need the log positions that ``node`` would lose with this one."""
         others = self._other_nodes(node)
         known = [other.log_positions.get(node.log_positions.own_key) for other in others]
         undetected = any(other.rollback_status == "undetected" for other in others)

@@ -185,12 +185,12 @@ class EvictionScenarios:
         )
 
     async def _write_file(self) -> None:
-        """Write the file, retrying if the owners are unresponsive."""
+        """Write the scenario's test file, retrying while the owners of its chunk are unresponsive."""
         while not await self._leader().call(_try_write_file):
             pass
 
     async def _delete_file(self) -> None:
-        """Delete the file, and wait until no member references its chunk."""
+        """Delete the scenario's test file, and wait until no member references its chunk."""
         await self._leader().call(_remove_file)
         readers = [node.service.reader for node in self._nodes.values()]
         await self._wait_until(
@@ -247,7 +247,7 @@ async def _push_chunk(service: Service) -> PushResult:
 
 
 async def _commit_upload(pushed: PushResult, service: Service) -> None:
-    """Finish the upload, so that the log refers to the chunk."""
+    """Commit the upload whose chunk ``_push_chunk`` has sent, so that the Raft log refers to the chunk."""
     upload = (await service.proposer.propose(UploadBegin(_FILE_PATH, 10_000))).upload
     assert upload is not None
     chunk = UploadChunk(upload.id, 0, ChunkRef(_DIGEST, len(_CHUNK_DATA)))

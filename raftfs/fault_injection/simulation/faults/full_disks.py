@@ -38,7 +38,7 @@ _LIVENESS_TIMEOUT_S: Final = 60.0
 
 
 class FullDiskScenario:
-    """Runs the scenario on an otherwise fault-free cluster. ``run`` raises ``Violation`` on failure."""
+    """Fills the disks of a healthy cluster, deletes files, and raises ``Violation`` unless the cluster recovers."""
 
     def __init__(
         self, loop: SimLoop, nodes: dict[str, SimNode], network: SimNetwork, rng: random.Random,
@@ -108,7 +108,7 @@ class FullDiskScenario:
         return WriteOptions(key=f"operator {key}", timeout_s=_ATTEMPT_TIMEOUT_S)
 
     async def _write(self, path: str, *, accepts_full: bool) -> bool:
-        """Write a file. Return False if ``accepts_full`` and it is rejected for lack of space."""
+        """Write a file and return True. With ``accepts_full``, return False instead of raising ``StorageFull``."""
         data = self._rng.randbytes(self._rng.randint(*_FILE_SIZE_RANGE_BYTES) // 2).hex().encode()
 
         async def put(service: Service) -> bool:

@@ -87,7 +87,6 @@ class FaultScheduler:
         return self._rng.choice(leaders) if leaders else None
 
     def _pick_node(self) -> SimNode:
-        """Return a random node, with a bias toward the leader."""
         leader = self._pick_leader()
         if leader is not None and self._rng.random() < 0.6:
             return leader

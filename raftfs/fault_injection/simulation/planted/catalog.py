@@ -37,7 +37,7 @@ from raftfs.server.state.commands import LockSet, ReturnDelegation
 
 
 class AcksBeforeDurable(Raft):
-    """Planted bug (rule 1): entries count as stored, locally and in acknowledgements, before they are durable."""
+    """Planted bug: log entries are acknowledged and counted before they are durable (consensus.md, rule 1)."""
 
     def _cap_at_durable_index(self, index: int) -> int:
         return index
@@ -69,14 +69,14 @@ class ResendsOldEntries(Raft):
 
 
 class TruncatesMatchingEntries(ResendsOldEntries):
-    """Planted bug (rule 2): PySyncObj is given entries that the log already has, and truncates the log there."""
+    """Planted bug: a follower truncates its log at entries that it already has (consensus.md, rule 2)."""
 
     def _skip_known_entries(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
         return prev, entries
 
 
 class CountsStaleAcks(Raft):
-    """Planted bug (rule 3): acknowledgements from earlier terms are counted."""
+    """Planted bug: a leader counts acknowledgements from earlier terms (consensus.md, rule 3)."""
 
     def step(self, peer: str, message: m.Message) -> None:
         if isinstance(message, m.AppendAck) and message.term < self.state.term and not message.reset:
@@ -89,14 +89,14 @@ class CountsStaleAcks(Raft):
 
 
 class CommitsUnverifiedEntries(Raft):
-    """Planted bug (rule 4): PySyncObj adopts the leader's commit index without checking that the entries match."""
+    """Planted bug: a follower commits entries without checking that they match the leader's (consensus.md, rule 4)."""
 
     def _capped_leader_commit_index(self, append: m.Append, verified: int) -> int:
         return append.commit_index
 
 
 class IgnoresFlowControl(Raft):
-    """Planted bug (rule 8): the bytes in flight to a follower are unlimited."""
+    """Planted bug: the bytes in flight to a follower are unlimited (consensus.md, rule 8)."""
 
     def _start_replication(self, peer: str) -> None:
         super()._start_replication(peer)
@@ -105,7 +105,7 @@ class IgnoresFlowControl(Raft):
 
 
 class SkipsMessageValidation(Raft):
-    """Planted bug (rule 9): any well-formed message is accepted, even one that no correct member would send."""
+    """Planted bug: even messages that no correct member would send are accepted (consensus.md, rule 9)."""
 
     def _check_entries(self, message: m.Append) -> None:
         pass
@@ -121,14 +121,14 @@ class SkipsMessageValidation(Raft):
 
 
 class VotesDespiteLiveLeader(Elections):
-    """Planted bug (rule 5): pre-votes and votes are granted even while there is a live leader."""
+    """Planted bug: pre-votes and votes are granted even while there is a live leader (consensus.md, rule 5)."""
 
     def _has_live_leader(self) -> bool:
         return self._state.is_leader
 
 
 class SkipsPreVote(Elections):
-    """Planted bug (rule 5): a node that hears no leader starts a new term and requests votes without a pre-vote."""
+    """Planted bug: a node starts a new term and requests votes without a pre-vote (consensus.md, rule 5)."""
 
     def _request_pre_votes(self, now_s: float) -> None:
         self._timer_reset_s, self._timeout_s = now_s, self._random_timeout_s()
@@ -136,14 +136,14 @@ class SkipsPreVote(Elections):
 
 
 class SkipsFastFailover(Elections):
-    """Planted bug (rule 6): losing the connection to the leader does not start an election."""
+    """Planted bug: losing the connection to the leader does not start an election (consensus.md, rule 6)."""
 
     def on_connection_lost(self, peer: str) -> None:
         pass
 
 
 class LeadsWithoutQuorum(Raft):
-    """Planted bug (rule 5, check-quorum): a leader does not step down when it receives no responses."""
+    """Planted bug: a leader does not step down when it receives no responses (consensus.md, rule 5)."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
@@ -191,7 +191,7 @@ class IgnoresProposalTerm(ProposalQueue):
 
 
 class NeverExpiresProposals(ProposalQueue):
-    """Planted bug (rule 7): as in PySyncObj, proposals never time out, nor fail when their entry is overwritten."""
+    """Planted bug: proposals never time out, nor fail when their entry is overwritten (consensus.md, rule 7)."""
 
     async def submit(self, command: bytes, wake: Callable[[], None], *, timeout_s: float) -> Any:
         return await super().submit(command, wake, timeout_s=3e8)
@@ -216,7 +216,7 @@ class ReportsUnknownAsNotApplied(ProposalQueue):
 
 
 class AdmitsNonMembers(Roster):
-    """Planted bug (rule 9): connections from non-members are accepted."""
+    """Planted bug: connections from non-members are accepted (consensus.md, rule 9)."""
 
     def admit(self, name: str, uuid: str, fresh: bool) -> str | None:
         super().admit(name, uuid, fresh)
@@ -331,7 +331,7 @@ class PlantedBugCase:
 
     @property
     def without_bug(self) -> BugSpec:
-        """The same scenario without the bug: a control run that must find no violation."""
+        """This case's scenario without the planted bug, for a control run that must find no violation."""
         defaults = BugSpec()
         return replace(
             self.spec, components=self.intact_components, forgets=None, forgets_names=defaults.forgets_names,

@@ -21,7 +21,7 @@ def is_chunk_path(path: Path) -> bool:
 
 
 class KeepsGarbageMarkOnPut(SimChunkStore):
-    """Planted bug: a chunk that was marked as unreferenced stays marked although it is put again."""
+    """Planted bug: storing a chunk again does not clear the mark that schedules it for garbage collection."""
 
     def write(self, chunks: Mapping[bytes, Data], *, verified: bool = False) -> list[StagedChunk]:
         marks = {digest: self._unreferenced[digest[0]].get(digest) for digest in chunks}

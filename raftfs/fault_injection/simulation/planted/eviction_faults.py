@@ -111,7 +111,7 @@ def evict_without_replica_minimum(service: Service) -> None:
 
 
 class EvictsDespiteNewPut(SimChunkStore):
-    """Planted bug: putting a chunk again does not cancel its pending eviction."""
+    """Planted bug: storing a chunk again does not cancel its pending eviction."""
 
     def evict(self, digests: Iterable[bytes], may_evict: Callable[[bytes], bool]) -> list[bytes]:
         digests = list(digests)

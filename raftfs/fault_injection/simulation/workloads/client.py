@@ -188,7 +188,7 @@ class SimClient:
                 return
 
     async def erase_pruned_data_repeatedly(self) -> None:
-        """Repeatedly make the members wipe pruned data and truncate their logs, as after versions are forgotten."""
+        """Repeatedly make the members erase deleted versions from their disks and truncate their Raft logs."""
 
         async def work(service: Service) -> Result:
             return await service.proposer.propose(Erase(seal=True), timeout_s=_ATTEMPT_TIMEOUT_S_MAX)

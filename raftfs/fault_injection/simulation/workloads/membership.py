@@ -58,12 +58,12 @@ class MembershipOperator:
         """The member that returned with an empty disk and has not yet been replaced."""
 
     async def await_formation(self) -> None:
-        """Wait until every founding member has data: once one of them has, a founder without data never votes."""
+        """Wait until all initial members have Raft data; once one of them has, those without data never vote."""
         if not await self._await_initial_members_data(_SETTLE_TIMEOUT_S):
             raise Violation("liveness", f"no cluster was formed within {_SETTLE_TIMEOUT_S:g} s")
 
     async def _await_initial_members_data(self, timeout_s: float) -> bool:
-        """Wait until all founders have data. Return False on timeout."""
+        """Wait until all initial members have Raft data. Return False on timeout."""
         deadline_s = self._loop.now_s + timeout_s
         while not all(
             self._nodes[name].up and self._nodes[name].consensus._raft.configuration_index for name in self._founders
@@ -104,7 +104,7 @@ class MembershipOperator:
             self._rng.choices(self._change_kinds, self._weights)[0]()
 
     async def complete_changes(self) -> Configuration:
-        """After the faults, wait until all members vote and return the configuration. Raises ``Violation``."""
+        """Once the faults end, wait until all members vote and return the configuration, or raise ``Violation``."""
         deadline_s = self._loop.now_s + _SETTLE_TIMEOUT_S
         while self._loop.now_s < deadline_s:
             await asyncio.sleep(0.3)
@@ -218,7 +218,7 @@ class MembershipOperator:
         self._nodes[name].start()
 
     def _wipe_stale_learners(self, settled: Configuration) -> None:
-        """Wipe new members that received data through a change that was later lost; they are rejected until wiped."""
+        """Wipe learners that got data from a membership change that was later lost; they are rejected until wiped."""
         for record in settled.members:
             node = self._nodes[record.id]
             if not record.voter and not record.uuid and node.up and not node.consensus._has_no_data():
@@ -250,6 +250,6 @@ async def _change_via_consensus(service: Service, *, change: Callable[[Configura
 
 
 async def _run_ignoring_errors(work: Callable[[Service], Coroutine[Any, Any, Any]], service: Service) -> None:
-    """Run a change and ignore its errors, because the configuration shows whether the change was applied."""
+    """Run a membership change and ignore its errors, because the configuration shows whether it was applied."""
     with suppress(RaftfsError):
         await work(service)

@@ -51,7 +51,7 @@ class PlacementOperator:
                 leader.call(partial(propose_placement, self._random_placement(members)))
 
     async def drain_wiped_member(self, wiped_member: Callable[[], str | None]) -> None:
-        """Until cancelled, move the slots of any wiped member to others; it cannot be replaced before that."""
+        """Until cancelled, move the slots of a member whose disk was wiped to others, so that it can be replaced."""
         while True:
             await asyncio.sleep(self._period_s)
             name = wiped_member()
@@ -63,7 +63,7 @@ class PlacementOperator:
                     node.call(partial(propose_placement, self._random_placement(members, leaving=name)))
 
     def _random_placement(self, members: Collection[str], leaving: str | None = None) -> Placement:
-        """Return a random, unnumbered table that drains ``leaving``, or sometimes a random member."""
+        """Return a random placement table that drains the member ``leaving``, or sometimes a random member."""
         staying, copies = sorted(members), min(self._replication_factor, len(members))
         draining = []
         if leaving is not None:
