@@ -1,4 +1,4 @@
-"""The fast path of a node (see ``raftfs.http.fast_path``): writes that need no task, and reads that share a barrier.
+"""The fast path of a node (see ``raftfs.http.fast_path``), which serves small requests without one task each.
 
 The leader proposes a PUT or DELETE immediately. GETs and HEADs that arrive in the same event loop iteration wait for
 one read barrier; those that arrive during that wait share the next.
@@ -47,7 +47,7 @@ def _parse_put_headers(headers: InternedHeaders, parents: bool) -> tuple[CommitF
 
 
 class SlowPathApp(Protocol):
-    """What the fast path needs of ``NodeApp``."""
+    """The methods of ``NodeApp`` that the fast path calls to check a request or hand it to the slow path."""
 
     authenticator: Authenticator | None
     has_audit_log: bool
@@ -102,7 +102,7 @@ class NodeFastPath:
         return resume
 
     def _propose(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:
-        """Propose the write, and return a function with which the slow path can wait for its response."""
+        """Propose the write to Raft. Return a function that awaits its response, in case the slow path takes over."""
         return self._propose_put(call) if call.request.method == "PUT" else self._propose_delete(call, caller)
 
     def _propose_delete(self, call: FastPathCall, caller: Caller | None) -> PreparedWrite:

@@ -135,7 +135,7 @@ def _response_json(spec: ResponseSpec, schemas: _ComponentSchemas) -> dict[str, 
 
 
 class _UntitledFieldsSchema(GenerateJsonSchema):
-    """Omits the title of each field, which would only repeat the field's name."""
+    """A JSON schema generator that omits field titles, which would only repeat the field names."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         return False

@@ -31,7 +31,7 @@ def encode_entry_response(result: Result) -> tuple[int, bytes]:
 
 @lru_cache(16)
 def _response_head_template(code: Code, _second: int) -> tuple[int, bytes]:
-    """Return the status and a %-template of the response head. ``_second`` expires the cached Date header."""
+    """Return the status and a %-template of the headers. ``_second`` is a cache key that keeps Date current."""
     response = entry_response(Result(code, _REVISION_PLACEHOLDER, Stat("/", False, 0, 0, _REVISION_PLACEHOLDER, 0, 0)))
     head = encode_response_head(response, length=_LENGTH_PLACEHOLDER).replace(b"%", b"%%")
     head = head.replace(b"%d" % _REVISION_PLACEHOLDER, b"%(revision)d").replace(

@@ -101,7 +101,7 @@ class ClusterClock:
         return int(self._time_ms)
 
     def cached_time_ms(self) -> int:
-        """Return the cluster time without comparing all clocks on every call, for thousands of commands a second."""
+        """Return the cluster time cheaply: unlike ``time_ms``, do not compare all members' clocks on every call."""
         now_s = self._clock()
         if now_s - self._compared_s < _COMPARE_INTERVAL_S:
             return int(self._time_ms + (now_s - self._time_set_at_s) * 1000)
@@ -137,7 +137,7 @@ class ClusterClock:
 
     @property
     def since_last_step_s(self) -> float:
-        """Seconds since the last step of the cluster time, or since this node started."""
+        """Seconds since the cluster time last jumped, or since this node started."""
         return self._clock() - self._stepped_at_s
 
     def _extrapolated_ms(self) -> float:
@@ -155,7 +155,7 @@ class ClusterClock:
         self._time_ms, self._time_set_at_s = time_ms, now_s
 
     def _record_step(self, jump_ms: float) -> None:
-        """Add a step to ``pending_step``. A correction cancels a step that the state machine has not recorded yet."""
+        """Add a clock jump to ``pending_step`` for the state machine to record. A jump back cancels a pending one."""
         from_ms, before_ms = self.pending_step or (math.ceil(self._extrapolated_ms()), 0)
         length_ms = before_ms + int(jump_ms)
         self.pending_step = (from_ms, length_ms) if length_ms > CLOCK_WRONG_MS else None

@@ -51,7 +51,7 @@ class Applier(Protocol):
 
 
 class MemberEnvironment(msgspec.Struct, frozen=True):
-    """A member's monotonic clock (seconds), wall clock (milliseconds), random numbers and worker threads."""
+    """A member's clocks (monotonic seconds, wall milliseconds), random number generator and worker threads."""
 
     clock: Callable[[], float] = time.monotonic
     wall_ms: Callable[[], int] = wall_ms
@@ -60,7 +60,7 @@ class MemberEnvironment(msgspec.Struct, frozen=True):
 
 
 class LogSizes(msgspec.Struct, frozen=True):
-    """Size limits of the on-disk log. It is compacted to ``segments_kept`` segments when it exceeds 1.5 times that."""
+    """Size limits of the Raft log. Above 1.5 times ``segments_kept`` segments, it is compacted to ``segments_kept``."""
 
     segment_bytes: int = JOURNAL_SEGMENT_BYTES
     segments_kept: int = JOURNAL_SEGMENTS_KEPT

@@ -37,8 +37,8 @@ class WireEntry(msgspec.Struct, frozen=True, array_like=True):
 
 
 class LogPosition(msgspec.Struct, frozen=True, array_like=True):
-    """The progress that the data directory with the UUID ``directory`` has durably stored: the term ``term``, that
-    term's entry ``index`` (0 if none is known), and all committed entries up to ``committed``."""
+    """How far a member has durably advanced. ``directory`` is its data directory's UUID, ``term`` its term, ``index``
+    an entry of that term (0 if none is known), and ``committed`` the last committed entry in its log."""
 
     directory: Annotated[str, msgspec.Meta(max_length=64)]
     term: Count

@@ -39,7 +39,7 @@ class RaftState(msgspec.Struct):
 
     @property
     def last_entry(self) -> tuple[int, int]:
-        """(term, index) of the last log entry, in the order in which Raft compares logs."""
+        """The (term, index) of the last log entry. Comparing these tuples tells which log is more up to date."""
         return self.last_term, self.last_index
 
     @property

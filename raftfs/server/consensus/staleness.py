@@ -30,7 +30,7 @@ class StalenessTracker:
             self._pending_commit = at_s, term, commit_index
 
     def age_s(self, applied_index: int) -> float | None:
-        """Return the seconds since the state last provably had every acknowledged change; None if not since startup."""
+        """Return the seconds since the state was last known to have every acknowledged write; None if it never was."""
         self._refresh_if_commit_applied(applied_index)
         return None if self._up_to_date_at_s == _NEVER else max(0.0, self._clock() - self._up_to_date_at_s)
 

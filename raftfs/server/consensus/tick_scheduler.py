@@ -32,7 +32,7 @@ class TickScheduler:
         self.request_work()
 
     def request_work(self) -> None:
-        """Request ``work`` at the end of this iteration, unless a tick runs anyway."""
+        """Schedule ``work``, the cheap subset of a tick, for the end of this loop iteration, unless a tick will run."""
         if not self.is_scheduled:
             self.is_scheduled = True
             asyncio.get_running_loop().call_soon(self._run)

@@ -84,8 +84,8 @@ class FrontendApp:
                 return page_response(request)
 
     async def _authenticate_via_node(self, request: Request) -> Response | None:
-        """Have a node authenticate the caller, and return its rejection or None. While no node responds, recently
-        accepted callers are still accepted, and others get Unavailable."""
+        """Have a node authenticate the caller. Return the node's error response, or None if the caller is accepted.
+        While no node responds, recently accepted callers are still accepted, and others get Unavailable."""
         credentials = request.headers.get("Authorization"), request.client.certificate
         whoami = replace(
             request, method="GET", target="/v1/whoami", route="whoami",

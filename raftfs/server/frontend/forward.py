@@ -109,8 +109,8 @@ class Forwarder:
     async def _try_read(
         self, request: Request, node: str, silence_s: float, left_s: float, pending: PendingAttempt | None
     ) -> NodeResponse:
-        """Send a read to one node and wait until the node has been silent for ``silence_s``. Raises ATTEMPT_ERRORS, and
-        Overloaded if too many requests are in flight."""
+        """Send a read to one node and return its response, giving up if the node is silent for ``silence_s``. Raises
+        ATTEMPT_ERRORS, and Overloaded if too many requests are in flight."""
         needed = ProbeResult.READY if _is_linearizable(request) else ProbeResult.RUNNING
         framed = request.route in _FRAMED_ROUTES
         async with self.upstream.request_permit(left_s) if framed and pending is None else contextlib.nullcontext():

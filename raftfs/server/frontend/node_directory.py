@@ -124,7 +124,7 @@ class NodeDirectory:
             self._nodes[url].backoff.start()
 
     def note_success(self, url: str, since_s: float | None = None) -> None:
-        """End the backoff of a node that responded. ``since_s``: when the request was sent, for small requests only."""
+        """End the backoff of a node that responded. ``since_s``, a small request's send time, tracks latency."""
         if since_s is not None:
             self.adaptive_timeout.record_delay(time.monotonic() - since_s)
         if url in self._nodes:
@@ -222,7 +222,7 @@ class NodeDirectory:
         return None
 
     def _highest_term_leader(self, claims: dict[str, int], without: set[str | None]) -> str | None:
-        """Return the URL with the highest term, or None. Excludes ``without`` and leaders from before a recovery."""
+        """Return the claimant with the highest term, or None. Skips ``without`` and leaders from before a recovery."""
         oldest = max(self._newest_term, self._own_term()) - limits.RECOVERY_TERMS // 2
         usable = {url: term for url, term in claims.items() if url not in without and term > oldest}
         return max(usable, key=lambda url: usable[url]) if usable else None

@@ -24,7 +24,7 @@ from raftfs.server.frontend.upstream import Upstream, forward_headers
 
 
 class ResumablePut(NamedUpload):
-    """A PUT that is sent in parts: either of a file, or of a named upload that the client does not resume itself.
+    """Sends one large PUT to the leader in parts: a file, or a named upload that the client does not resume itself.
     Create it before any of the body is sent, and ``close`` it at the end."""
 
     total_part_bytes: ClassVar[int] = 0
@@ -131,7 +131,7 @@ class ResumablePut(NamedUpload):
         self.offset = offset
 
     def detect_legacy_leader(self, response: Response) -> bool:
-        """If an older release has just rejected a part, switch to ``PUT /v1/uploads`` and return True."""
+        """If a leader on an older release rejected this part, switch to ``PUT /v1/uploads`` and return True."""
         body = response.body if response.status == 400 and isinstance(response.body, bytes) else b""
         rejected = not self._is_legacy_leader and b"unknown query parameter 'size'" in body
         self._is_legacy_leader |= rejected

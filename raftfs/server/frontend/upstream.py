@@ -35,8 +35,8 @@ _NOT_FORWARDED = header_names.HOP_BY_HOP | {"host", "content-length", "expect", 
 
 
 class Upstream:
-    """A frontend's connections to nodes. ``tls``: the current credentials for new HTTPS connections; None uses the
-    system trust store. ``in_flight_max``: the limit on concurrent exchanges that await a response."""
+    """A frontend's connections to nodes. ``tls`` holds the credentials for new HTTPS connections; None uses the system
+    trust store. At most ``in_flight_max`` requests await a response at once; each holds a permit."""
 
     def __init__(self, tls: Contexts | None = None, in_flight_max: int = limits.UPSTREAM_REQUESTS_MAX) -> None:
         self._in_flight_max, self._permits = in_flight_max, WeightedSemaphore(in_flight_max)
@@ -79,8 +79,8 @@ class Upstream:
 
     @asynccontextmanager
     async def request_permit(self, timeout_s: float) -> AsyncIterator[None]:
-        """Hold a permit, which limits concurrency, for an ``exchange`` until the response starts. Raises Overloaded if
-        none is, or would be, free in time. The wait for a permit must not count as silence of the node."""
+        """Hold one of the permits that limit concurrent requests, until the node's response starts. Raises Overloaded
+        if none would be free in time. The wait for a permit must not count as silence of the node."""
         if not self._permits.try_acquire(1):
             await self._acquire_or_shed(timeout_s)
         try:
@@ -135,8 +135,8 @@ class Upstream:
         self, node: str, method: str, target: str, headers: CIMultiDict[str], body: bytes = b"",
         on_connected: Callable[[], None] | None = None, pending: asyncio.Future[FramedResponse] | None = None,
     ) -> NodeResponse:  # fmt: skip
-        """Like ``send``, but use a frame if possible. The caller should hold a ``permit``. ``pending``: the future
-        response, if ``start_fast_request`` has already sent the request."""
+        """Like ``send``, but use the multiplexed connection if possible. The caller should hold ``request_permit``.
+        ``pending`` is the future response if ``start_fast_request`` has already sent the request."""
         by_http = partial(self.send, node, method, target, headers, body, on_connected=on_connected)
         return await self._pool.send(
             node, self._tls_context(node), method, target, headers, body, by_http, on_connected, pending
@@ -174,8 +174,8 @@ class Upstream:
         return await self.send_prefer_multiplexed(node, "GET", PROBE_TARGET, CIMultiDict())
 
     async def get_small_body(self, node: str, target: str, *, timeout_s: float) -> bytes:
-        """GET a small body without a ``permit``, because a silent node may hold all of them. Raises ATTEMPT_ERRORS,
-        including for any status other than 200."""
+        """GET a small body, bypassing the concurrency limit, which requests to a silent node may have exhausted. Raises
+        ATTEMPT_ERRORS, including for any status other than 200."""
         async with asyncio.timeout(timeout_s):
             response = await self.send(node, "GET", target, CIMultiDict(), None)
             try:

@@ -54,7 +54,7 @@ class PendingAttempt(NamedTuple):
 
 
 class _NoResponse(Exception):
-    """The wait for a leader's response was abandoned. ``expired``: the write's deadline has passed."""
+    """Raised when a write stops waiting for the leader's response. ``expired`` means that its deadline has passed."""
 
     def __init__(self, reason: str, *, expired: bool = False) -> None:
         super().__init__(reason)
@@ -62,8 +62,8 @@ class _NoResponse(Exception):
 
 
 class ForwardedWrite:
-    """The retry state of one write. ``data``: the body, if it is small enough to buffer. ``local``: used while this
-    node is the leader. ``pending``: the fast path's attempt, if any."""
+    """One write that is forwarded to the leader, with its retry state. ``data`` is the body, if small enough to buffer.
+    ``local`` executes the write while this node leads. ``pending`` is the fast path's attempt, if any."""
 
     def __init__(
         self, directory: NodeDirectory, upstream: Upstream, request: Request, data: bytes | None,
@@ -177,7 +177,7 @@ class ForwardedWrite:
             return None
 
     def _handle_local_error(self, error: errors.RaftfsError) -> None:
-        """Return if the write should be retried after this server's own error; otherwise raise the final error."""
+        """Raise the final error, unless the write should be retried after ``error``, which arose on this server."""
         attempt = self._classify_response(error.status, error.code, error.outcome or "not_applied")
         expired = False
         if error.code == errors.Unavailable.code:
@@ -192,7 +192,7 @@ class ForwardedWrite:
         return classify_response(status, code, outcome, retried=repeated, has_key=self._request.route != "upload")
 
     async def _try_node(self, leader: str) -> Response | None:
-        """Return the response for the client, or None to retry."""
+        """Send the write to ``leader`` once. Return the response for the client, or None to retry."""
         self._last_leader = leader
         if self._data is None and self._resumable is None and ResumablePut.supports(self._request):
             self._resumable = ResumablePut(self._upstream, self._request, requires_auth=self._requires_auth)

@@ -63,14 +63,14 @@ class Authenticator:
         return response
 
     def authorize_from_local_state(self, request: Request) -> Caller | None:
-        """Return the caller if this node knows its token and the token permits this file request. Otherwise return
-        None: ``run_authenticated`` must decide."""
+        """Return the caller if its token is already in this node's state and permits this file request. Otherwise
+        return None, and the request must go through ``run_authenticated``."""
         header = request.headers.get("Authorization")
         caller = None if header is None else self._lookup_token(_bearer_token_digest(header))
         return caller if caller is not None and caller.has_role(_REQUIRED_ROLES[request.write], request.path) else None
 
     def admit_known_caller(self, request: Request, caller: Caller) -> None:
-        """Rate-limit and record a request of a caller from ``authorize_from_local_state``. Raises TooManyRequests."""
+        """Apply the rate limit, and record the caller and path for the audit log. Raises TooManyRequests."""
         self._identify_client_and_proxy(request)
         request.client.name, request.client.touched = caller.name, caller.touched
         caller.record_path(request.path)
@@ -94,8 +94,8 @@ class Authenticator:
         return caller
 
     def _identify_client_and_proxy(self, request: Request) -> tuple[Set[str], bool]:
-        """Set the client's address on the request, and apply that address's rate limit. Return the members that the
-        peer's certificate names, and whether its headers about the client are trusted. Raises TooManyRequests."""
+        """Set the client's address on the request and apply its rate limit. Return the member ids in the connection's
+        certificate, and whether to trust the forwarded headers that describe the client. Raises TooManyRequests."""
         client, peer_names = request.client, dns_names(request.peer.certificate)
         members = peer_names & self._access.member_ids if peer_names else peer_names
         trusted = bool(request.hop_count() and (members or peer_names & self._frontends))

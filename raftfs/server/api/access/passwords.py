@@ -30,8 +30,8 @@ def password_cookie_value(password_hash: bytes, digest: bytes) -> str:
 
 @dataclass
 class _PasswordAttempts:
-    """The password attempts for one share link on this node. ``penalty_until_s``: when its failed attempts stop
-    counting. ``correct_mac``: an HMAC of the password, once a visitor has entered it correctly."""
+    """The password attempts for one share link on this node. Failed attempts count against the limit until
+    ``penalty_until_s``. ``correct_mac`` is an HMAC of the password, set once a visitor has entered it correctly."""
 
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
     penalty_until_s: float = -math.inf

@@ -107,7 +107,7 @@ def render_directory(location: PageLocation, page: Page) -> bytes:
 
 
 def render_file(location: PageLocation, stat: Stat, preview: bytes) -> bytes:
-    """Return the HTML page of a file. ``preview``: its first bytes, if it is text."""
+    """Return the HTML page of a file. For a text file, ``preview`` holds its first bytes."""
     fields = f"<p>{_format_size(stat.size)}, {_render_date(stat)}</p>"
     return _render_document(
         location.names[-1], _render_header(location, "Download"), fields, _render_preview(stat, preview)
@@ -147,7 +147,7 @@ def _render_document(title: str, *parts: str) -> bytes:
 
 
 def _render_header(location: PageLocation, download: str) -> str:
-    """Return the breadcrumbs and the download button."""
+    """Return the breadcrumbs and the download button as HTML."""
     *above, name = location.names
     steps = len(above) - (1 if location.last_segment else 0)
     links = "".join(

@@ -115,7 +115,7 @@ def _node_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 
 
 def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
-    """Yield one series per member, omitting values that this node does not know."""
+    """Yield the metrics that have one series per cluster member, omitting values that this node does not know."""
     text = "Seconds by which the member's clock is ahead of the cluster time"
     clocks = GaugeMetricFamily("raftfs_member_clock_ahead_seconds", text, labels=["member"])
     for member in status.members:
@@ -155,7 +155,7 @@ def _member_metrics(status: models.ClusterStatus) -> Iterator[Metric]:
 
 
 def _standby_metrics(service: Service, *, shows_standbys: bool) -> Iterator[Metric]:
-    """Yield the latest lag reports of replicators, with one series per source and target."""
+    """Yield metrics for the lag of asynchronous replication, with one series per pair of source and target."""
     text = "1 if this cluster is a read-only standby of another cluster"
     yield GaugeMetricFamily("raftfs_follow_read_only", text, value=service.reader.are_standby_paths_read_only())
     reports, now_ms = service.reader.lag_reports() if shows_standbys else [], service.access.lease_time_ms()

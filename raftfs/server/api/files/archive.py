@@ -108,7 +108,7 @@ def _drop_nested_paths(selected: Sequence[str]) -> list[str]:
 async def _stream_download(
     files: Files, pieces: AsyncGenerator[bytes, None], revision: int, caller: Caller | None
 ) -> AsyncGenerator[bytes, None]:
-    """Yield the pieces of a ZIP file while holding a download slot and pinning the revision. Raises Overloaded."""
+    """Yield a ZIP file's pieces, holding a download slot and protecting ``revision`` from expiry. Raises Overloaded."""
     clock, ready = asyncio.get_running_loop().time, b""
     with files.archive_slots.acquire(caller) as slot, files.holds.hold_for_download(revision, "archive"):
         async with aclosing(pieces):

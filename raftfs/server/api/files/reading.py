@@ -244,7 +244,7 @@ def file_response(opened: OpenFile, request: Request) -> Response:
 def _build_list_query(
     path: str, query: QueryParameters, revision: int | None, tops: Sequence[str]
 ) -> Callable[[Reader], Page]:
-    """Return a function that reads the requested page. ``tops``: as in ``Reader.list``. Raises InvalidRequest."""
+    """Return a function that lists the requested page, limited to the roots ``tops``. Raises InvalidRequest."""
     limit, recursive = query.get("limit"), query.get("recursive")
     cursor, glob = query.get("cursor"), query.get("glob")
     prefix, after = query.get("prefix"), query.get("after")
@@ -276,8 +276,8 @@ def _build_list_query(
 
 
 def _page_at_current_revision(query: ListQuery, cursor: str, limit: int, reader: Reader) -> Page:
-    """Return the page after the cursor, ignoring the cursor's revision. A client can forge that revision, and a share
-    must not expose deleted files."""
+    """Return the listing page after ``cursor`` from the current revision, not the one encoded in the cursor. A visitor
+    could forge the encoded revision to see deleted files through a share."""
     current = encode_cursor(query, reader.revision(), decode_cursor(query, cursor)[1])
     return reader.list(query.path, limit=limit, cursor=current, recursive=query.recursive, glob=query.glob)
 
@@ -356,8 +356,8 @@ def _content_response(
 async def _stream_range(
     opened: OpenFile, start: int, stop: int, zero_copy: bool
 ) -> AsyncGenerator[bytes | LocalPart, None]:
-    """Yield bytes [start, stop), and raise Unavailable if the length is wrong. ``zero_copy``: some pieces may be file
-    parts that a thread sends directly to the socket (not with TLS)."""
+    """Yield bytes [start, stop) of a file; raise Unavailable if it delivers another number of bytes. With ``zero_copy``
+    (never under TLS), a piece may be a range of a local file, which a thread sends directly to the socket."""
     left = stop - start
     async with aclosing(opened.read_parts(start, stop) if zero_copy else opened.read(start, stop)) as source:
         async for piece in source:

@@ -110,8 +110,8 @@ class TransactionRoutes(RouteGroup):
 def _parse_transaction(
     body: shapes.TransactionRequest,
 ) -> tuple[state.Transaction, dict[int, str], dict[int, list[ComposePart]]]:
-    """Return the command, and the upload names and compose parts of its operations, by operation index. Raises
-    InvalidRequest and similar errors, prefixed with the index of the failing item."""
+    """Return the transaction's command, plus each operation's upload name and compose parts, keyed by its index. Raises
+    InvalidRequest and similar errors, whose message starts with the index of the invalid item."""
     conditions, operations, uploads, composed = [], [], {}, {}
     where = ""
     try:

@@ -1,4 +1,4 @@
-"""``/v1/watch`` streams changes as server-sent events with revisions as IDs. ``/v1/bookmark`` marks a revision."""
+"""``/v1/watch`` streams changes as server-sent events. ``/v1/bookmark`` returns the current position in history."""
 
 from __future__ import annotations
 
@@ -135,7 +135,7 @@ async def _stream_events(watch: Watch, reader: Reader, stack: AsyncExitStack) ->
 
 
 def _encode_position(revision: int, timeline: str | None) -> bytes:
-    """Return the SSE fields that report the progress of the watch. Browsers ignore ``timeline``."""
+    """Return the server-sent event fields from which a client resumes a watch. Browsers ignore ``timeline``."""
     return b"id: %d\n" % revision + (b"" if timeline is None else b"timeline: %s\n" % timeline.encode())
 
 

@@ -224,7 +224,7 @@ def put_file_command(headers: Headers, parents: bool) -> CommitFile:
 
 
 async def put_response(command: CommitFile, put: Awaitable[Result]) -> Response:
-    """Wait for a PUT and return its response. Raises its rejection, except for a failed If-None-Match."""
+    """Await a PUT's result and return the response. Raises if it was rejected; a failed If-None-Match returns 412."""
     try:
         result = raise_if_rejected(await put)
     except errors.AlreadyExists as error:
@@ -245,7 +245,7 @@ def metadata_command(path: str, patch: models.MetadataPatch, if_match: int | Non
 
 
 def entry_response(result: Result, *, status: int | None = None) -> Response:
-    """Return the response to a write of one entry. ``status`` defaults to 201 if it was created, otherwise 200."""
+    """Return the response to a write of one file or directory. ``status`` defaults to 201 if it is new, else 200."""
     assert result.stat is not None, "the state machine answers these commands with a stat"
     headers = {"ETag": header_names.etag(result.stat.revision), **revision_headers(result)}
     status = status or (201 if result.code is Code.CREATED else 200)
@@ -302,7 +302,7 @@ def _check_body_headers(request: Request) -> None:
 
 
 def _parse_partial_upload(request: Request, upload: str | None, offset: int) -> tuple[bool, int | None]:
-    """Return whether more data follows this body, and the file's total size if known. Raises InvalidRequest."""
+    """Return whether more parts of the upload follow, and the file's total size if known. Raises InvalidRequest."""
     if (text := request.query.get("size")) is None:
         return False, None
     if upload is None:

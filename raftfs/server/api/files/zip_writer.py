@@ -34,8 +34,8 @@ class ZipEntry(NamedTuple):
 
 
 class ZipWriter:
-    """Each method returns the next bytes of the ZIP file. For each entry, call either ``add_entry``, or
-    ``start_entry``, ``add_data`` repeatedly, and ``end_entry``. Call ``finish`` last."""
+    """A streaming ZIP encoder, whose methods each return the next bytes of the output. For each entry, call either
+    ``add_entry``, or ``start_entry``, ``add_data`` repeatedly, and ``end_entry``. Call ``finish`` last."""
 
     def __init__(self) -> None:
         self._offset = self._entry_count = 0

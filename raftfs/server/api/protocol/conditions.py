@@ -23,7 +23,7 @@ Headers = Mapping[str, str]
 
 
 def parse_etags(name: str, text: str) -> list[tuple[bool, str]] | None:
-    """Return (is weak, quoted tag) for each ETag, or None for ``*``. Skips empty items. Raises InvalidRequest."""
+    """Parse ETags into (is weak, quoted tag) pairs, or None for ``*``. Skips empty items. Raises InvalidRequest."""
     if text.strip() == "*":
         return None
     tags, position = [], 0
@@ -65,7 +65,7 @@ def should_send_content(headers: Headers, stat: Stat) -> bool:
 
 
 def if_range_matches(headers: Headers, stat: Stat) -> bool:
-    """Return True if If-Range permits a partial response. A date never does: it misses changes within one second."""
+    """Return True if If-Range permits a partial response. A date never does: one second is too coarse."""
     text = headers.get("If-Range")
     return text is None or text.strip() == etag(stat.revision)
 
@@ -101,7 +101,7 @@ def parse_if_absent(headers: Headers) -> bool:
 
 
 def reject_conditional_headers(headers: Headers) -> None:
-    """Raise InvalidRequest if there is a conditional header. For writes that support none."""
+    """Raise InvalidRequest if the request has a conditional header. Used by writes that support no conditions."""
     for name in ("If-Match", "If-None-Match"):
         if name in headers:
             raise InvalidRequest(

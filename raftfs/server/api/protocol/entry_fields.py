@@ -99,7 +99,7 @@ def check_metadata(metadata: Mapping[str, str | None]) -> None:
 
 
 def check_content_type(text: str | None) -> str:
-    """Return the content type to store (the default for None). Raises InvalidRequest if no header could carry it."""
+    """Return the content type, or the default for None. Raises InvalidRequest if it is not a valid header value."""
     if text is None:
         return "application/octet-stream"
     if len(text) > limits.CONTENT_TYPE_BYTES_MAX or not text.isascii() or not text.isprintable() or not text.strip():

@@ -125,7 +125,7 @@ def all_operations() -> Iterator[ApiOperation]:
 
 
 class BoundHandler(NamedTuple):
-    """A handler method bound to its ``RouteGroup``, with the facts that ``NodeApp`` needs to dispatch to it."""
+    """A handler method bound to its ``RouteGroup``, with whether it writes and which parameters it accepts."""
 
     run: Callable[..., Any]  # takes a Request
     is_write: bool  # ``run`` returns a ``PreparedWrite`` instead of a response

@@ -36,7 +36,7 @@ def upload_options(query: QueryParameters) -> tuple[str | None, int]:
 
 
 def write_options(request: Request) -> WriteOptions:
-    """Return the options of a write that starts now."""
+    """Return the options of a write request, with the timeout that remains at this moment."""
     # With a complete body, the remaining time bounds the whole write; otherwise the full timeout bounds each step.
     timeout_s = max(0.01, request.remaining_s()) if request.body.is_complete else request.timeout_s
     return WriteOptions(

@@ -82,7 +82,7 @@ class Elections:
     # --- as a candidate ------------------------------------------------------------------------------------------
 
     def tick(self) -> None:
-        """Request pre-votes if the election timeout has expired, and grant a postponed one if the leader is lost."""
+        """Request pre-votes if the election timeout has expired. If the leader is lost, grant a postponed pre-vote."""
         now_s = self._clock()
         if self._has_live_leader():
             self._pre_vote_term = 0
@@ -143,7 +143,7 @@ class Elections:
     # --- as a voter ----------------------------------------------------------------------------------------------
 
     def receive_pre_vote(self, peer: str, message: m.PreVote) -> None:
-        """Grant, reject or postpone a pre-vote. A grant only delays this member's own election; term and vote stay."""
+        """Grant, reject or postpone a pre-vote. A grant restarts the election timer, but changes no term or vote."""
         if message.term <= self._state.term:
             self._emit(peer, m.StaleTerm(self._state.term))
             return

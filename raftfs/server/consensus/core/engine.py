@@ -81,7 +81,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
         return True
 
     def deliver_message(self, peer: str, **message: Any) -> None:
-        """Deliver a message from ``peer``, given in PySyncObj's own fields."""
+        """Pass a message from ``peer`` to PySyncObj. The keyword arguments are the fields of its message format."""
         self._onMessageReceived(Node(peer), message)
         self._refresh_state()
 
@@ -105,7 +105,7 @@ class RaftEngine(Transport):  # type: ignore[misc]  # PySyncObj has no types
             responded_s[Node(peer)] = self._context.clock()
 
     def append(self, data: bytes) -> int:
-        """As leader, append an entry and return its index. PySyncObj's queue is not needed: it counts every entry."""
+        """As leader, append an entry directly to the log, bypassing PySyncObj's command queue. Return its index."""
         self._journal.add(data, self._journal.last_index + 1, self._state.term)
         self._refresh_state()
         return self._state.last_index

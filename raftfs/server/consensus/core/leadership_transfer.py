@@ -13,11 +13,9 @@ from raftfs.server.consensus.raft_state import RaftContext
 
 
 class LeadershipTransfer:
-    """A transfer, which may try several voters. Each attempt pauses proposals for at most the minimum election timeout.
-
+    """One leadership transfer. Each attempt on a voter pauses proposals for at most the minimum election timeout.
     ``successors(index)`` returns the voters whose log is durable up to ``index``, best first. ``notify`` tells a voter
-    to start an election immediately. ``to`` is the desired leader, or None for the best successor.
-    """
+    to start an election immediately. ``to`` is the desired leader, or None for the best successor."""
 
     def __init__(
         self,

@@ -18,7 +18,7 @@ send entries. ``snapshot``: like ``probe``, but the follower is known to lack th
 
 
 class FollowerProgress(msgspec.Struct):
-    """Replication progress over one connection to one peer in ``term``. ``0 <= match_index <= sent_index``."""
+    """The leader's replication progress for one peer, per connection and term. ``0 <= match_index <= sent_index``."""
 
     term: int
     sent_index: int

@@ -35,7 +35,7 @@ class _Proposal(msgspec.Struct, eq=False):
 
 
 class ProposalQueue:
-    """Unresolved proposals. ``append(data)`` appends a log entry and returns (index, term), or None on a non-leader."""
+    """Proposals that await a result. ``append(data)`` logs an entry and returns (index, term); None if not leader."""
 
     def __init__(self, append: Callable[[bytes], tuple[int, int] | None]) -> None:
         self._append = append
@@ -87,10 +87,9 @@ class ProposalQueue:
     async def submit_entry(
         self, append: Callable[[], tuple[int, int] | None], wake: Callable[[], None], *, timeout_s: float
     ) -> None:
-        """Append a separate entry with ``append``, which returns (index, term) or None, and wait until it is applied.
-
-        Raises the errors of ``append``, NotLeader, Unavailable (another leader replaced the entry) or UnknownOutcome.
-        """
+        """Add an unbatched log entry with ``append``, which returns (index, term) or None, and wait until it is
+        applied. Raises the errors of ``append``, NotLeader, Unavailable (another leader replaced the entry) or
+        UnknownOutcome."""
         entry_id = append()
         if entry_id is None:
             raise NotLeader("this node is not the leader", outcome="not_applied")

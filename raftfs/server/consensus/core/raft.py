@@ -251,7 +251,7 @@ class Raft:
 
     @property
     def leader_matched_index(self) -> int:
-        """The index up to which this log is durable and matches the current leader's; 0 if unknown."""
+        """The index up to which this node's log is durable and matches the current leader's log; 0 if unknown."""
         term, index = self._verified_prefix
         return min(index, self.journal.durable_index) if term == self.state.term else 0
 
@@ -261,7 +261,7 @@ class Raft:
         return None if progress is None or progress.term != self.state.term else progress.match_index
 
     def match_index_for_quorum(self, peer: str) -> int:
-        """Like ``match_index``, but return 0 if ``peer`` is disconnected or excluded from majorities by a rejoin."""
+        """Return the match index of ``peer``, or 0 if it is disconnected or still rejoining and so does not count."""
         progress = self._progress.get(peer)
         return self.match_index(peer) or 0 if progress is not None and progress.counts_in_quorum else 0
 
@@ -304,7 +304,7 @@ class Raft:
             raise ValueError("the leader cannot remove itself; transfer the leadership to another member first")
 
     def update_configuration(self) -> None:
-        """Switch to the newest configuration in the log, or else to ``base``. Call after each change of the log."""
+        """Adopt the newest configuration in the log, or else the state machine's. Call after each change of the log."""
         newest = self.journal.configuration
         if newest is self._configuration_entry:
             return
@@ -364,8 +364,8 @@ class Raft:
         self._engine.deliver_message(peer, type="request_vote", term=term, last_log_index=-1, last_log_term=-1)
 
     def adopt_term(self, term: int) -> None:
-        """Enter ``term`` and vote for this node, so that no other member can get the vote. PySyncObj is sent a vote
-        request from this node with the longest possible log, which it grants unless it has voted in that term."""
+        """Enter ``term`` and vote for this node, so that no other member can get its vote. To do so, send PySyncObj a
+        vote request from this node with the longest possible log, which succeeds unless it has voted in that term."""
         self._is_adopting_term = True
         me, longest = self.state.me, 2**63
         self._engine.deliver_message(me, type="request_vote", term=term, last_log_index=longest, last_log_term=longest)
@@ -469,7 +469,7 @@ class Raft:
         self._emit(peer, m.Append(progress.term, self._seq, prev, self.journal.term(prev), commit, taken, None, known))
 
     def _take_entries(self, progress: FollowerProgress, size_max: int) -> list[m.WireEntry]:
-        """Return a few entries for the next message (disk reads block the loop), and count them as sent."""
+        """Return the next entries to send, and record them as sent. Takes only a few, as disk reads block the loop."""
         taken, size, first = list[m.WireEntry](), 0, progress.sent_index + 1
         for index in range(first, min(self.state.last_index + 1, first + PEER_ENTRIES_PART_MAX)):
             if not progress.can_send_entry or size >= size_max:
@@ -508,7 +508,7 @@ class Raft:
         self._acknowledge(peer, message, verified)
 
     def _check_entries(self, message: m.Append) -> None:
-        """Rule 9: reject entries that no leader can have written. A separate method, so that tests can disable it."""
+        """Reject entries that no correct leader can have written (rule 9). Tests override this to disable the check."""
         check_entries(message)
 
     def _has_entry(self, index: int, term: int) -> bool:
@@ -537,7 +537,7 @@ class Raft:
         self._emit_ack(peer, message.term, message.seq, max(1, hint), reset=True)
 
     def _skip_known_entries(self, prev: int, entries: list[m.WireEntry]) -> tuple[int, list[m.WireEntry]]:
-        """Rule 2: skip the entries that this log already has, up to the first that conflicts or is new."""
+        """Skip the entries that this log already has (rule 2). Return the last skipped index and the rest."""
         known = 0
         for entry in entries:
             if not self._has_entry(prev + known + 1, entry.term):
@@ -560,11 +560,11 @@ class Raft:
         )
 
     def _capped_leader_commit_index(self, append: m.Append, verified: int) -> int:
-        """Rule 4: return the leader's commit index, capped at ``verified``, the last index known to match its log."""
+        """Return the leader's commit index, capped at ``verified``, the last index known to match its log (rule 4)."""
         return min(append.commit_index, verified)
 
     def _acknowledge(self, peer: str, append: m.Append, verified: int) -> None:
-        """Rules 1 and 3: acknowledge entries that are verified against this leader, once they are durable here."""
+        """Acknowledge the entries known to match the leader's, once they are durable here (rules 1 and 3)."""
         if self.journal.last_index < verified:
             raise SafetyViolation(f"PySyncObj did not accept the entries up to index {verified}")
         known_in, known = self._verified_prefix
@@ -585,7 +585,7 @@ class Raft:
     # --- the leader's side: acknowledgements ---------------------------------------------------------------------
 
     def _receive_ack(self, peer: str, message: m.AppendAck) -> None:
-        """Rule 3: accept only acknowledgements of this term that do not exceed the end of this leader's log."""
+        """Handle an acknowledgement, if it is from this term and within this leader's log (rule 3 of this module)."""
         progress = self._progress.get(peer)
         if progress is None or not self.state.is_leader or progress.term != message.term:
             return

@@ -54,11 +54,11 @@ class ReadIndex:
         return f"<ReadIndex, {self._round or self._pending_request}, {len(self._waiting)} reads after it>"
 
     def request(self, callback: ReadIndexCallback) -> None:
-        """Request a read index (at least the current commit index) for ``callback``, starting at the next ``tick``."""
+        """Queue a request for the next ``tick``. ``callback`` later receives the read index, or None on failure."""
         self._waiting.append(callback)
 
     def tick(self) -> None:
-        """Start a round or request for waiting reads. Fail it if its leader is gone; retry it if it is overdue."""
+        """Obtain a read index for waiting reads. Retry an overdue attempt, or fail it if the leader is gone."""
         self._fail_or_retry_round()
         self._fail_or_retry_request()
         if not self._waiting:

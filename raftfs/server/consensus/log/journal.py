@@ -164,12 +164,12 @@ class Journal:
 
     @property
     def term_start_indexes(self) -> list[tuple[int, int]]:
-        """(index of its first entry, term) for each term in the log, in order."""
+        """Return (first index, term) for each term in the log, in order."""
         return list(zip(self._term_starts, self._terms, strict=True))
 
     @property
     def configuration(self) -> tuple[int, bytes] | None:
-        """(index, data) of the newest configuration entry, if any. It is the same object until that entry changes."""
+        """The (index, data) of the newest configuration entry, or None. Returns the same tuple until that changes."""
         return self._configurations[-1] if self._configurations else None
 
     @property
@@ -178,8 +178,8 @@ class Journal:
 
     @property
     def durable_files(self) -> list[tuple[Path, int | None]]:
-        """(file, offset of its last durable record) for each segment with durable entries, oldest first. The offset is
-        None for all but the newest segment, because they are fully durable."""
+        """Return (path, offset of its last durable record) for each segment with durable entries, oldest first. The
+        offset is None for all but the newest segment, because the older ones are fully durable."""
         if not self._first_index <= self.durable_index <= self.last_index:
             return []
         newest, last = self._segment_of(self.durable_index), self._offsets[self.durable_index - self._first_index]
@@ -244,7 +244,7 @@ class Journal:
                 os.ftruncate(fd, end)  # the disk is full: leave the space for data
 
     def _truncate_padding(self) -> bool:
-        """Remove the zeros from the last written segment. Return True if there were any."""
+        """Remove the preallocated zeros from the last written segment. Return True if there were any."""
         (number, end), padded = self._written_end, self._padding_end
         self._padding_end = 0
         if padded > end:
@@ -257,7 +257,7 @@ class Journal:
             self._has_begun_file = True
 
     def mark_durable(self, flush: RecordGroup) -> None:
-        """Advance ``durable_index`` after ``write`` has succeeded for ``flush``."""
+        """Advance ``durable_index`` past the records in ``flush``, after ``write`` has succeeded for them."""
         assert flush is self._writing
         self._writing = None
         self.durable_index = max(self.durable_index, flush.last_index)
@@ -316,14 +316,14 @@ class Journal:
             self._append_offset = max(self._append_offset, self._segment_bytes)
 
     def seal_segment_containing(self, index: int) -> int | None:
-        """Stop appending to the segment with the entry ``index``. Return the first index of a later one, if any."""
+        """Stop appending to the segment that holds entry ``index``. Return the next segment's first index, if any."""
         at = bisect_right(self._segment_starts, index)
         if self._segments[at - 1] == self._active_segment:
             self.seal_segment(0)
         return self._segment_starts[at] if at < len(self._segments) else None
 
     def expire_segments(self, below: int) -> None:
-        """Make ``compact`` drop all segments before the one with the entry ``below``, despite ``keep_segments``."""
+        """Make the next ``compact`` drop all segments before the one that holds index ``below``, however few remain."""
         if below > self._first_index:
             self._last_expired_segment = max(self._last_expired_segment, self._segment_of(below) - 1)
 
@@ -457,7 +457,7 @@ class Journal:
             self._terms.append(term)
 
     def _truncate(self, index: int) -> None:
-        """Drop the entries from ``index`` on from memory. Their records stay on disk until they are superseded."""
+        """Drop entry ``index`` and all later ones from memory. Their records stay on disk until superseded."""
         while self._tail and self._tail_first + len(self._tail) > index:
             self._tail_bytes -= len(self._tail.pop()) + _TAIL_OVERHEAD_BYTES
         del self._offsets[max(0, index - self._first_index) :]

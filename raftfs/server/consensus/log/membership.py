@@ -92,7 +92,7 @@ def _check_configuration(configuration: Configuration) -> None:
 
 
 def check_transition(old: Configuration, new: Configuration) -> None:
-    """Raise ValueError if ``new`` may not follow ``old``."""
+    """Raise ValueError if changing the cluster's configuration from ``old`` to ``new`` in one step is not allowed."""
     _check_configuration(new)
     changed = old.voters ^ new.voters
     if len(changed) > 1:

@@ -30,7 +30,7 @@ _MAGIC: Final = b"RFTV"
 
 
 class VoteRecord(NamedTuple):
-    """The content of a slot. ``sequence`` counts writes to the file. ``voted_for`` is None if no vote was cast."""
+    """One of the two copies in the term file. ``sequence`` counts writes. ``voted_for`` is None if no vote was cast."""
 
     sequence: int
     term: int

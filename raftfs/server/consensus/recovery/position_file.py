@@ -44,7 +44,7 @@ class _ChecksummedContent(msgspec.Struct, frozen=True):
 
 
 class PositionFile:
-    """Loads and saves the positions in ``known``. ``own`` is the key of this node's data directory."""
+    """Loads and saves ``known``, the log position that each member has reached. ``own`` identifies this node's data."""
 
     def __init__(self, data_dir: Path, own: str) -> None:
         self._path = data_dir / FILE_NAME

@@ -17,7 +17,7 @@ _POSITIONS_MAX: Final = 2 * MEMBERS_MAX  # allows for members that this node's l
 
 
 def is_rolled_back(position: LogPosition, term: int, last_entry: tuple[int, int]) -> bool:
-    """Return True if a member in ``term`` with the last log entry (term, index) has fallen behind ``position``."""
+    """Return True if a member's current term and last entry are older than a ``position`` that it once reached."""
     last_term, last_index = last_entry
     if last_term > position.term:  # a later leader has given it all committed entries
         return False

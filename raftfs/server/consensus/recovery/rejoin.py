@@ -57,8 +57,8 @@ class RejoinState:
 
 
 class _CatchUpTarget(msgspec.Struct, frozen=True):
-    """A leader's response: this member's log has caught up at ``last_index``, and its state machine at ``commit_index``
-    (None if the leader does not know it yet)."""
+    """The indexes that a rejoining member must reach, as reported by the leader: ``last_index`` for its log, and
+    ``commit_index`` for its state machine (None if the leader does not know it yet)."""
 
     leader: str
     term: int
@@ -116,11 +116,11 @@ class Rejoin:
 
     @property
     def may_campaign(self) -> bool:
-        """False if this member's log is older than its vote floor, the oldest log that it may vote for."""
+        """Whether this member may campaign: False if its log is older than it requires of any candidate."""
         return self._vote_floor is None or self._state.last_entry >= self._vote_floor
 
     def start_after_rollback(self, detail: str) -> None:
-        """Start a rejoin because the data directory is an older copy. Raises OSError if the mark cannot be written."""
+        """Start a rejoin because the data directory is an older copy. Raises OSError if that cannot be recorded."""
         log.error(
             "this member is running on an older copy of its data directory (a restored snapshot or image): %s. It "
             "neither votes nor serves reads until it has caught up; keep all other members running",
@@ -196,7 +196,7 @@ class Rejoin:
             self._poll_voters()
 
     def _poll_voters(self) -> None:
-        """Poll all voters periodically, because they may complete their own rejoin or remove a silent voter."""
+        """Request the term of all voters periodically, as they may finish their own rejoin or remove a silent voter."""
         if self._clock() - self._polled_s >= self._retry_interval_s:
             self._polled_s = self._clock()
             for peer in sorted(self._possible_voters()):
@@ -212,7 +212,7 @@ class Rejoin:
         return frozenset(voters - {self._state.me})
 
     def _compute_min_log_for_vote(self) -> tuple[int, int] | None:
-        """Return the vote floor (see the module docstring): (term, index) of the last entry in the newest voter's log.
+        """Return the (term, index) that a candidate's log must reach: the end of the newest log among the voters.
         Return None unless this member was rolled back, all voters have responded, none is corrupt, and the intact
         voters are not a majority."""
         voters = self._possible_voters()
@@ -225,8 +225,8 @@ class Rejoin:
         return max([self._state.last_entry, *((one.last_term, one.last_index) for one in logs)])
 
     def _update_min_log_for_vote(self) -> None:
-        """Set or lower the vote floor, and resume voting. The floor can fall because the newest log may have ended with
-        entries that were not durable."""
+        """Set or lower the minimum log that this member requires of candidates, and resume voting. The minimum can fall
+        because the newest log may have ended with entries that were not durable."""
         newest = self._compute_min_log_for_vote()
         if newest is None:
             return
@@ -280,7 +280,7 @@ class Rejoin:
         return True
 
     def _current_target(self) -> _CatchUpTarget | None:
-        """Return the response of the current leader in the current term, if any. Older responses do not count."""
+        """Return the indexes to catch up to, if the current leader has reported them in the current term."""
         target = self._target
         if target is None or (target.leader, target.term) != (self._state.leader_id, self._state.term):
             return None
@@ -304,14 +304,14 @@ class Rejoin:
         return target is not None and target.commit_index is not None and self._applied_index >= target.commit_index
 
     def _enter_stage(self, stage: RejoinStage | None) -> None:
-        """Enter a stage, or finish with None. The mark is made durable before the member acts on it, so that a crash
-        never restores a stage earlier than the one in which the member voted."""
+        """Enter a rejoin stage, or finish with None. The stage is made durable before the member acts on it, so that a
+        crash never restores a stage earlier than the one in which the member voted."""
         self._mark.set_stage(stage)
         self._vote_floor = None
         self._state.is_participating = self.may_participate
 
     def receive_response(self, peer: str, message: m.RejoinAnswer) -> None:
-        """Record a response if it belongs to the pending request."""
+        """Record a peer's response to this member's rejoin request, unless it belongs to an earlier request."""
         if message.number != self._request_number:
             return
         self._responses[peer] = message

@@ -34,7 +34,7 @@ _ROLLBACK_PREFIX: Final = "the data directory is an older copy (a restored snaps
 
 
 class RejoinRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The content of the mark: the stage, when corruption was found (Unix ms), and a description of each finding."""
+    """The content of ``rejoin.json``: the stage, when corruption was found (Unix ms), and each finding as text."""
 
     stage: RejoinStage
     since_ms: int
@@ -53,8 +53,8 @@ class _ChecksummedRecord(msgspec.Struct, frozen=True, forbid_unknown_fields=True
 
 
 class RejoinFile(RejoinState):
-    """The rejoin mark stored in ``data_dir``; ``content`` is None if there is none. Raises CorruptData if the file is
-    corrupt. ``reclaim_space()`` is called when the disk is full and returns True if it freed space."""
+    """The rejoin state stored in ``data_dir``; ``content`` is None if no rejoin is in progress. Raises CorruptData if
+    the file is corrupt. ``reclaim_space()`` is called when the disk is full and returns True if it freed space."""
 
     def __init__(self, data_dir: Path, reclaim_space: Callable[[], bool] = lambda: False) -> None:
         self._path, self._reclaim_space = data_dir / FILE_NAME, reclaim_space

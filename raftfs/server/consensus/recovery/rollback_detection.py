@@ -14,7 +14,7 @@ from raftfs.server.consensus.recovery.rejoin import Rejoin
 
 
 class RollbackDetector:
-    """Keeps ``known_positions`` up to date, and starts a rejoin if this member is behind its own known position."""
+    """Tracks the log position that each member has reached, and starts a rejoin if this member falls behind its own."""
 
     def __init__(
         self,
@@ -32,7 +32,7 @@ class RollbackDetector:
         known.on_own_position = self.check_position
 
     def set_configuration(self, configuration: Configuration, *, require_uuids: bool) -> None:
-        """Track a configuration's data directories. Without ``require_uuids``, names replace missing UUIDs."""
+        """Track the data directory of each member: by its UUID or, unless ``require_uuids``, by name if it has none."""
         self._directories = {m.id: m.uuid or m.id for m in configuration.members if m.uuid or not require_uuids}
         self.known_positions.prune(self._directories.values())
 
@@ -68,8 +68,8 @@ class RollbackDetector:
         self._last_sent.pop(peer, None)
 
     def check_position(self, position: LogPosition) -> bool:
-        """Compare this member with a position that it is known to have reached, and return True if that starts a
-        rejoin. Raises OSError if the rejoin mark cannot be written."""
+        """Start a rejoin if this member is behind a position that it once reached, and return True if one was started.
+        Raises OSError if the rejoin cannot be recorded on disk."""
         state, rejoin = self._state, self._rejoin
         if position == self._detected_position or not is_rolled_back(position, state.term, state.last_entry):
             return False

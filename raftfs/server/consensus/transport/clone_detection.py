@@ -42,7 +42,7 @@ class LocalInstance:
 
 
 class _Clone(msgspec.Struct):
-    """A rejected instance. It is ``reported`` only when it reconnects: one handshake may come from a dead process."""
+    """A process rejected as a clone. It is ``reported`` only if it reconnects, which proves that it is alive."""
 
     host: str
     seen_s: float

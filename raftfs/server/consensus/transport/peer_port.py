@@ -342,7 +342,7 @@ class PeerTransport:
             self._awaiting_hello.remove(connection)
 
     def _on_admitted_lost(self, connection: Connection, peer: _Peer, channel: Channel) -> None:
-        """Handle the loss of an admitted incoming connection. Only the newest connection of a channel matters."""
+        """Handle the loss of an incoming connection after its handshake. Only a channel's newest one matters."""
         self._on_incoming_lost(connection)
         if peer.incoming.get(channel) is connection:
             del peer.incoming[channel]
@@ -373,7 +373,7 @@ class PeerTransport:
         task.add_done_callback(lambda _: self._handshake_tasks.pop(subject))
 
     async def _admit_unless_clone(self, connection: PacedConnection, peer: _Peer, hello: PeerHello) -> None:
-        """Complete the handshake with a member's second process, which is a clone or has replaced the first."""
+        """Accept the handshake of a member's new process if the member restarted; reject it if it is a clone."""
         host = _remote_host(connection)
         if await peer.guard.is_clone(hello.instance, host):
             self._reject_hello(connection, clone_detection.describe_clone(peer.id, host), peer.guard.uptime_s)
@@ -393,7 +393,7 @@ class PeerTransport:
         connection.close()
 
     def _accept_hello(self, connection: PacedConnection, peer: _Peer, hello: PeerHello) -> None:
-        """Accept a handshake. A rollback is detected here, before the first message on the connection."""
+        """Accept a handshake, and check the peer's reported log positions for a rollback of this node's data."""
         roster = self._roster
         if hello.receiver_position is not None:
             roster.positions.merge([hello.receiver_position])
@@ -546,7 +546,7 @@ class PeerTransport:
         return connection
 
     async def _check_welcome(self, peer: _Peer, welcome: PeerWelcome, connection: Connection) -> tuple[str | None, str]:
-        """Return the reason to reject the connection (or None), and a log phrase that says which side rejected it."""
+        """Handle a handshake response. Return the rejection reason or None, and a phrase saying who rejected whom."""
         peer.guard.record_process_at_address(welcome.instance)
         peer.guard.record_own_clone_uptime(welcome.rival_uptime_s, self._instance.describe())
         if peer.guard.must_yield_to_older_clone:

@@ -127,7 +127,7 @@ class Roster:
 
     @property
     def outdated_reason(self) -> str | None:
-        """The problem and its remedy, if members that are unknown to this node have a newer configuration."""
+        """A message with the remedy if unknown members have a newer configuration than this node; otherwise None."""
         index, name = self._newer_member
         if index <= max(self.index, self._peer_configuration[0], self._commit_index):
             return None
@@ -167,7 +167,7 @@ class Roster:
 
     @property
     def may_vote(self) -> bool:
-        """Whether this node may vote: its log has a configuration, or it is a founder."""
+        """Whether this node may vote: its log has a configuration, or it has seen all bootstrap members empty."""
         return not self.checks_uuids or self.index > 0 or self.is_founder
 
     @property
@@ -177,14 +177,14 @@ class Roster:
         return not self.checks_uuids or all(m.uuid or not m.voter for m in self.configuration.members)
 
     def try_bootstrap_as_founder(self) -> None:
-        """Become a founder if all bootstrap members, this one included, were seen empty. May raise OSError."""
+        """Durably let this node vote if it and all other bootstrap members were seen empty. May raise OSError."""
         if not self.may_vote and self.is_fresh() and not self.awaited_bootstrap_members:
             self._save_founder()
             self.is_founder = True
 
     @property
     def awaited_bootstrap_members(self) -> list[str]:
-        """The members that this node has not yet seen without data."""
+        """The members of the bootstrap configuration that have not yet connected with an empty data directory."""
         return sorted(self.configuration.ids - self._seen_empty - {self.me})
 
     def configuration_with_uuids(self, is_connected: Callable[[str], bool] = lambda name: True) -> Configuration:

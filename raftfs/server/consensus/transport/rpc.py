@@ -44,8 +44,8 @@ class _ResponseHeader(msgspec.Struct, frozen=True, array_like=True):
 
 
 class BulkClient:
-    """Sends requests on one connection. With ``immediate``, the peer responds without delay, so the response time
-    measures the network latency, and timeouts grow with it."""
+    """Sends requests to a member over one connection. ``immediate`` means that its handlers respond without delay, so
+    response times measure the network latency, and the timeouts adapt to them."""
 
     def __init__(self, peer: str, connection: PacedConnection, *, immediate: bool = False) -> None:
         self._peer = peer
