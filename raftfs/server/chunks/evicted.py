@@ -23,7 +23,7 @@ def move_file_into_directory(path: Path, directory: Path) -> None:
 
 
 class EvictedReplicas:
-    """The directory of evicted replicas. ``space``: the disk on which they must leave free space for new chunks."""
+    """The directory of evicted replicas. ``space`` monitors the disk, which must keep free space for new chunks."""
 
     def __init__(self, directory: Path, space: Space | None) -> None:
         self.directory, self._space = directory, space
@@ -50,7 +50,7 @@ class EvictedReplicas:
         return self._space is not None and (self._space.full or self._shortfall_bytes(limits.TRIMMED_FREE_PERCENTS) > 0)
 
     def _shortfall_bytes(self, free_percents: int) -> int:
-        """Return how many bytes must be freed for ``free_percents`` of the disk to be free on top of the reserve."""
+        """Return how many bytes must be freed so that ``free_percents`` % of the disk is free, besides its reserve."""
         if self._space is None:
             return 0
         needed_bytes = self._space.reserve_bytes + self._space.total_bytes * free_percents // 100
@@ -59,8 +59,7 @@ class EvictedReplicas:
         return max(shortfall_bytes, limits.TRIM_PAGE_BYTES) if self._space.full else shortfall_bytes
 
     def delete_expired(self) -> int:
-        """Delete replicas older than a day, and more if space is low (oldest first, with headroom); return the
-        count."""
+        """Delete replicas older than a day and, while disk space is low, the oldest others. Return the count."""
         now_s, deleted = time.time(), 0
         shortfall_bytes = self._shortfall_bytes(limits.TRIMMED_FREED_PERCENTS) if self.is_low_on_space else 0
         files = []

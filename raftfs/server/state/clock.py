@@ -74,8 +74,8 @@ class ClockCorrection:
         return Result(Code.OK, self._meta.revision)
 
     def _adjust_leases(self, times: dict[str, int]) -> None:
-        """Delete expired leases, so that they stay expired, and let the others keep their remaining time. A lease that
-        may predate the clock error keeps its expiry, which is correct or late, but never early."""
+        """Before the clock is rewound, delete expired leases and shift the others so that they keep their remaining
+        time. A lease that may predate the clock error keeps its expiry, which is correct or late, but never early."""
         self._db.execute("DELETE FROM lease WHERE expires_at_ms <= :was", times)
         self._db.execute(
             "UPDATE lease SET expires_at_ms = expires_at_ms - :was + :now, acquired_ms = min(acquired_ms, :now)"

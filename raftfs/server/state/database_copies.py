@@ -22,10 +22,10 @@ from raftfs.server.state.storage.schema import (
 
 
 def copy_database(source: Path, target: Path) -> bool:
-    """Copy the database into the new file ``target`` without an fsync. Blocks only the calling thread.
+    """Copy the database, including the contents of its pack files, into the new file ``target``, without an fsync.
 
-    The copy needs no packs, because its rows hold all bytes. Return False if some contents are corrupt: the copy marks
-    them as missing, and its recipient fetches them separately. Raises StorageFull, CorruptData.
+    Return False if some contents are corrupt: the copy marks them as missing, and its recipient fetches them
+    separately. Blocks only the calling thread. Raises StorageFull, CorruptData.
     """
     with closing(open_reader(source)) as db, closing(open_reader(source)) as before:
         try:

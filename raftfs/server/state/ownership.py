@@ -120,8 +120,8 @@ class OwnershipGuard:
         return handler(command)
 
     def _guard_delegation_return(self, command: ReturnDelegation, handler: CommandHandler) -> Result:
-        """Apply the command if the caller may change the file's locks. The client has already granted these locks, so
-        they may exceed its fair share by a quarter of the limit."""
+        """Return a delegation if the caller may change the file's locks. The locks that it reports were already granted
+        locally, so they may exceed the caller's fair share by a quarter of the limit on locks."""
         self._check_file_lock_access(command)
         if command.locks and self._is_fair_share_enforced():
             limit = self._meta.rules.leases_max
@@ -210,7 +210,7 @@ class OwnershipGuard:
 
     def _guard_snapshot_change(self, command: SnapshotCreate | SnapshotDelete, handler: CommandHandler) -> Result:
         """Create or delete a snapshot, and record the owner of a new one. An administrator may change any snapshot. A
-        reader of the whole tree, whose snapshots protect backups, may not change those of other tokens."""
+        token that may only read the whole tree (such as a backup job's) may not change other tokens' snapshots."""
         if self._is_fair_share_enforced():
             if self._db.execute("SELECT 1 FROM snapshot WHERE name = ?", (command.name,)).fetchone() is None:
                 if isinstance(command, SnapshotCreate):

@@ -62,7 +62,7 @@ class MarkerChange(_Record, frozen=True):
 
 
 class StoredMarker(_Record, frozen=True):
-    """A standby marker with its version. ``local_revision``: the revision of this cluster that the marker describes."""
+    """A standby marker as stored, with its update counter and this cluster's corresponding ``local_revision``."""
 
     version: int
     marker: StandbyMarker

@@ -11,9 +11,11 @@ _SWEEPS_MAX: Final = 3
 
 
 def wipe_state(machine: StateMachine) -> Iterator[bool]:
-    """Wipe everything deleted before the first step. Each iteration is one bounded step, to be run between two entries.
-    It yields False if it made no progress because a reader or a full disk prevents emptying the WAL. After a crash or
-    an exception (CorruptData, StorageFull, OSError), the data is intact and wiping starts over."""
+    """Overwrite all data that was deleted before the first iteration. Each iteration is one bounded step, to be run
+    between two log entries. It yields False if a reader or a full disk prevents emptying the WAL.
+
+    After a crash or an exception (CorruptData, StorageFull, OSError), the data is intact and wiping starts over.
+    """
     # Pages come first, because this also verifies the pages from which the dead bytes of packs are determined.
     for _ in range(_SWEEPS_MAX):
         # SQLite may swap an unwiped page with a wiped one, so sweep repeatedly. A sweep skips unchanged pages.

@@ -45,8 +45,8 @@ def list_shares(db: sqlite3.Connection, now_ms: int) -> list[Share]:
 
 
 def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Share]:
-    """Return the shares, even expired ones, that the token with this name created, excluding earlier tokens of that
-    name. If there is no such token now, return the shares of all earlier ones. ``version``: the active format."""
+    """Return all shares, even expired ones, created by the current token named ``name``. If no token has that name now,
+    return the shares of all former tokens of that name. ``version`` is the active data format."""
     token = db.execute("SELECT id, created_ms FROM token WHERE name = ?", (name,)).fetchone()
     if token is None:
         condition, values = "maker = ? AND maker != ''", [name]
@@ -60,7 +60,7 @@ def shares_of_token(db: sqlite3.Connection, name: str, version: int) -> list[Sha
 
 
 def is_share_active(db: sqlite3.Connection, share: Share, now_ms: int) -> bool:
-    """Return True unless the share has expired, or is tied to contents that have been replaced."""
+    """Return False if the share has expired, or is bound to a file revision whose contents were overwritten."""
     if share.expires_at_ms is not None and share.expires_at_ms <= now_ms:
         return False
     return share.revision is None or _contents_revision(db, share.path) == share.revision
@@ -131,7 +131,7 @@ class Shares:
         return [Share(*row) for row in rows]
 
     def _ensure_capacity(self, rules: Rules) -> None:
-        """If the table is full, delete inactive shares. Reject the command if there are none."""
+        """If the limit on shares is reached, delete the inactive shares, or reject the command if all are active."""
         if self._db.execute("SELECT count(*) FROM share").fetchone()[0] < rules.shares_max:
             return
         inactive = "expires_at_ms <= ? OR (inode IS NOT NULL AND inode NOT IN (SELECT inode FROM version))"

@@ -81,7 +81,7 @@ class Tokens:
         self._meta = meta
 
     def check(self, token: int) -> None:
-        """Reject a command whose token is no longer valid. 0 means that the caller has no token in the state."""
+        """Reject the command if the token with this id is revoked or expired. The id 0 (no stored token) passes."""
         if token and not is_token_valid(self._db, token, self._meta.clock_ms):
             raise Rejected(Code.NOT_ALLOWED, "the token or certificate was revoked, or has expired")
 

@@ -33,7 +33,7 @@ def load_placement(db: sqlite3.Connection, cached: Placement = FULL_REPLICATION)
 
 
 class PlacementTable:
-    """Applies placement changes, which leave the tree's revision alone, and checks the replica count of new chunks."""
+    """Applies ``SetPlacement``, which does not change the tree's revision, and checks that chunks are replicated."""
 
     def __init__(self, db: sqlite3.Connection, meta: StateMeta) -> None:
         self._db, self._meta = db, meta
@@ -53,7 +53,7 @@ class PlacementTable:
         return Result(Code.OK, self._meta.revision)
 
     def require_enough_replicas(self, held_by: list[str]) -> None:
-        """Reject a reference to a chunk that has too few replicas on members that are not draining."""
+        """Reject a new chunk unless a write quorum of non-draining members is among those that store it."""
         if self._meta.format < PLACEMENT_SINCE:
             return
         table = load_placement(self._db)

@@ -132,7 +132,6 @@ class Uploads:
         return self._set_size(upload, end)
 
     def _set_size(self, upload: UploadState, end: int) -> Result:
-        """Store the new size of an upload, and extend its lifetime."""
         self._db.execute(
             "UPDATE upload SET offset = ?, expires_at_ms = ? + expires_ms WHERE id = ?",
             (end, self._meta.clock_ms, upload.id),
@@ -189,7 +188,7 @@ class Uploads:
             raise Rejected(Code.OFFSET_MISMATCH, detail, upload)
 
     def finish(self, upload_id: int) -> int:
-        """Close a checked upload and return its content id, which the caller must attach to a file."""
+        """End an upload that passed ``check_complete``. Return its content id for the caller to attach to a file."""
         self._db.execute("DELETE FROM upload WHERE id = ?", (upload_id,))
         return upload_id
 

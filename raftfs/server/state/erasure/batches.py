@@ -29,15 +29,15 @@ _IN_SNAPSHOT: Final = (
 
 
 class ErasureLogIndexes(NamedTuple):
-    """The log indexes of the last ``Forget`` that queued a version, and of the last seal; 0 if there was none."""
+    """The log indexes of the last ``Forget`` that queued a version and of the last sealing ``Erase``; 0 if none."""
 
     requested: int = 0
     sealed: int = 0
 
 
 class ErasureProgress(NamedTuple):
-    """The state of the queue at log index ``applied``. All versions forgotten up to index ``covered`` were sealed by
-    index ``sealed``, except for ``in_snapshots`` versions that are still visible in client snapshots."""
+    """The progress of erasure at log index ``applied``: versions forgotten up to index ``covered`` were removed from
+    all rows by index ``sealed``. ``in_snapshots`` counts the exceptions, which snapshots still retain."""
 
     applied: int
     sealed: int
@@ -52,7 +52,7 @@ def load_erasure_log_indexes(db: sqlite3.Connection) -> ErasureLogIndexes:
 
 
 def load_progress(db: sqlite3.Connection) -> ErasureProgress:
-    """Compute the progress by scanning the whole queue, whose table must exist."""
+    """Compute the progress of erasure by scanning the whole table ``erasure_queue``, which must exist."""
     applied, sealed = db.execute("SELECT applied_index, sealed FROM meta, erasure").fetchone()
     first, in_snapshots = db.execute(
         "SELECT min(CASE WHEN NOT is_shown THEN log_index END), count(CASE WHEN is_shown THEN 1 END)"
@@ -73,8 +73,8 @@ def enqueue_version_for_erasure(db: sqlite3.Connection, meta: StateMeta, version
 
 
 def enqueue_earlier_versions(db: sqlite3.Connection, meta: StateMeta) -> None:
-    """Queue the versions that were forgotten before the upgrade to ERASURE_SINCE. Versions that are already deleted
-    have left no trace, so if any version was ever deleted, a placeholder row makes the members wipe once."""
+    """Queue for erasure the versions forgotten before the data format ERASURE_SINCE. Already deleted versions cannot be
+    identified, so if there were any, a placeholder row makes each member wipe its files once."""
     rows = db.execute(
         "SELECT p.* FROM forgotten f JOIN version_past p ON p.inode = f.inode AND p.rev_from = f.revision"
         " ORDER BY p.inode, p.rev_from"
@@ -100,7 +100,6 @@ def is_truncated_by_erasure(db: sqlite3.Connection, meta: StateMeta, content: in
 
 
 def without_metadata(result: Result) -> Result:
-    """Return a stored result without the metadata of its file or upload."""
     replace, stat, upload = msgspec.structs.replace, result.stat, result.upload
     if upload is not None and upload.plan is not None:
         upload = replace(upload, plan=replace(upload.plan, metadata={}, note=""))

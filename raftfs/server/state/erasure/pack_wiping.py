@@ -41,7 +41,7 @@ class _LiveRanges:
             self._ranges.append(start << _OFFSET_BITS | stop)
 
     def gaps(self) -> Iterator[tuple[int, int]]:
-        """Yield (start, stop) of the dead ranges, split so that each fits into one step."""
+        """Yield (start, stop) of the pack's unreferenced ranges, split so that each can be wiped in one step."""
         at = 0
         for packed in (*sorted(self._ranges), self.size << _OFFSET_BITS):
             start, stop = divmod(packed, 2**_OFFSET_BITS)
@@ -61,7 +61,7 @@ class PackWiper:
         self._to_wipe: dict[int, _LiveRanges] = {}
 
     def scan(self) -> Iterator[None]:
-        """Find the dead ranges in the fsynced part of each pack. The rest is skipped: the table holds its checksum."""
+        """Find the unreferenced ranges of each pack. Skip unsynced tails, whose checksums wiping would break."""
         rows = self._db.execute("SELECT number, synced, live FROM pack WHERE live != size").fetchall()
         self._to_wipe = {number: _LiveRanges(*rest) for number, *rest in rows if self._wiped.get(number) != tuple(rest)}
         self._wiped = {number: self._wiped[number] for number, _, _ in rows if number in self._wiped}

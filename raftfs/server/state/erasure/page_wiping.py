@@ -66,7 +66,7 @@ class PageWiper:
 
 
 class _DatabaseFile:
-    """A view of the database file for one step, during which SQLite does not modify it."""
+    """Raw page access to the database file. Valid for one wiping step, during which SQLite does not write to it."""
 
     def __init__(self, database: Path, fd: int) -> None:
         self._database, self._fd, self._sums = database, fd, PageChecksums(database)

@@ -37,7 +37,7 @@ class PartialChunk(NamedTuple):
 
 
 def find_next_batch(db: sqlite3.Connection) -> list[QueuedVersion]:
-    """Return the next queued versions whose rows have been deleted."""
+    """Return the next batch of versions in the erasure queue whose own rows pruning has already deleted."""
     rows = db.execute(
         "SELECT id, inode, revision, content, last_patch, has_metadata FROM erasure_queue q WHERE NOT EXISTS"
         " (SELECT 1 FROM version_past p WHERE p.inode = q.inode AND p.rev_from = q.revision) ORDER BY id LIMIT ?",
@@ -59,10 +59,10 @@ def find_contents_to_compact(db: sqlite3.Connection, batch: Sequence[QueuedVersi
 
 
 def find_unreachable_content_tails(db: sqlite3.Connection, batch: Sequence[QueuedVersion]) -> dict[int, int]:
-    """Return the contents of these versions that are longer than every version sharing them, each mapped to the size of
-    its longest version. That size cannot grow later, because an append to such a version creates a new content.
+    """Return {content id: size of its longest version} for the contents of ``batch`` that extend past that size.
 
-    The base of a patch series is excluded, because patched contents may expose more of it.
+    That size cannot grow later, because an append to such a version creates a new content. The base of a patch series
+    is excluded, because patched contents may expose more of it.
     """
     sizes = {}
     for one in batch:

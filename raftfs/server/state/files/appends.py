@@ -81,8 +81,8 @@ class Appends:
         return resolved
 
     def _needs_fork(self, old: VersionRow) -> bool:
-        """Return True if an append needs a new content, because appends to another version have extended the shared
-        content beyond this version (even if erasure has truncated it since)."""
+        """Return True if appending to ``old`` needs a separate content, because another version that shares its content
+        has already appended to it (even if erasure has since truncated those bytes)."""
         assert old.content is not None
         return old.size > 0 and (
             content_size(self._db, old.content) > old.size or is_truncated_by_erasure(self._db, self._meta, old.content)

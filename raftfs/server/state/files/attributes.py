@@ -24,7 +24,7 @@ INHERIT_OWNER_SINCE: Final = 5
 
 
 def without_stale_ctime(metadata: Mapping[str, str], version: int) -> dict[str, str]:
-    """Return a file's metadata after a metadata change. ``version``: the active format."""
+    """Return the metadata without its ctime attribute, unless the data format ``version`` predates that rule."""
     return {name: value for name, value in metadata.items() if name != CTIME or version < DROP_STALE_TIMES_SINCE}
 
 

@@ -59,7 +59,7 @@ def _walk(db: sqlite3.Connection, roots: Sequence[str], after: str) -> Iterator[
 def _rebuild_stack(
     db: sqlite3.Connection, inode: int, above: str, visited: list[str]
 ) -> list[tuple[str, Iterator[Any]]]:
-    """Return the stack of a walk that reached ``visited`` below ``inode``: each ancestor with its remaining entries."""
+    """Rebuild the stack for resuming a walk of the directory ``inode`` after the path components ``visited``."""
     stack = []
     for name in visited:
         stack.append((above, _entries_after(db, inode, name)))

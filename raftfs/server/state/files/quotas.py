@@ -64,7 +64,7 @@ class Quotas:
         """True during a replicator's transaction: the source has accepted its changes, so the standby must too"""
 
     def discard_changes(self) -> None:
-        """Drop the unflushed changes, because their commands are being rolled back."""
+        """Drop the usage changes that are not yet written to the database, after their commands were rolled back."""
         self._changes.clear()
         self._limits = None
 
@@ -92,7 +92,7 @@ class Quotas:
             self._changes[inode] = Usage(before[0] + files, before[1] + size)
 
     def delete_directory_rows(self, inode: int) -> None:
-        """Delete the rows of a pruned directory."""
+        """Delete the stored usage and quota of a directory that was pruned from the history."""
         self._changes.pop(inode, None)
         self._db.execute("DELETE FROM below WHERE inode = ?", (inode,))
         self._db.execute("DELETE FROM quota WHERE inode = ?", (inode,))

@@ -48,7 +48,7 @@ class RenameAndCopy:
         return Result(code, self._meta.revision, namespace.to_stat(command.target, copied))
 
     def add_copy(self, path: str, original: VersionRow, target: ResolvedPath, at: int | None = None) -> VersionRow:
-        """Copy an entry as of revision ``at`` (None: now) to ``path``, already resolved and checked as ``target``."""
+        """Copy ``original`` as of revision ``at`` (None: now) to ``path``. ``target`` is the validated ``path``."""
         if not original.is_directory:
             self._tree.check_quota(path, target, Usage(1, original.size))
             return self._copy_file(original, target)
@@ -136,7 +136,7 @@ class RenameAndCopy:
         return amount
 
     def _entries(self, directory: int, at: int | None) -> list[tuple[str, VersionRow]]:
-        """Return a directory's entries at revision ``at`` (None: now), at most one more than a command may copy."""
+        """List a directory at revision ``at`` (None: now), stopping one entry past the limit on copied entries."""
         limit = self._meta.rules.copy_entries_max + 1
         if at is None:
             return namespace.children(self._db, directory, "", limit)

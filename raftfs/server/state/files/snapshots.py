@@ -31,7 +31,7 @@ def load_read_hold_snapshot_names(db: sqlite3.Connection) -> set[str]:
 
 
 def reader_visible_revision(db: sqlite3.Connection) -> int | None:
-    """Return the revision that readers of a standby see while a replicator's unfinished change is hidden, if any."""
+    """Return the revision to which a standby pins reads during a multi-transaction replicated change, if any."""
     row = db.execute("SELECT revision FROM snapshot WHERE name = ?", (SHOWN_SNAPSHOT,)).fetchone()
     return None if row is None else int(row[0])
 
@@ -112,7 +112,6 @@ class Snapshots:
         return Result(Code.OK, self._meta.revision, snapshot=existing)
 
     def expire(self) -> int:
-        """Delete expired snapshots, and return their number."""
         expired = self._db.execute(
             "SELECT * FROM snapshot WHERE expires_at_ms <= ? ORDER BY name", (self._meta.clock_ms,)
         ).fetchall()
@@ -121,7 +120,7 @@ class Snapshots:
         return len(expired)
 
     def _check_name(self, name: str) -> None:
-        """Reject a name that is not a valid file name, ignoring READ_HOLD_PREFIX."""
+        """Reject a snapshot name that is not a valid file name after any READ_HOLD_PREFIX is removed."""
         if self._meta.format >= READ_HOLDS_SINCE:
             name = name.removeprefix(READ_HOLD_PREFIX)
         check_path(f"/{name}", self._meta.rules)

@@ -1,7 +1,7 @@
 """The state of a standby cluster: the standby marker, the paths that only replicators may change, and lag reports.
 
-While a replicator applies one change of the source in several transactions, these are *hidden*: a snapshot with a
-reserved name retains the revision before them, and readers see that revision as the current one.
+A replicator may need several transactions to apply one change of the source. These are *hidden* until the last one: a
+snapshot with a reserved name retains the revision before them, and readers see that revision as the current one.
 """
 
 from __future__ import annotations
@@ -50,14 +50,14 @@ def load_replicated_objects(db: sqlite3.Connection) -> ReplicatedObjects:
 
 
 def list_failed_paths(db: sqlite3.Connection, version: int) -> list[FailedPath] | None:
-    """Return the paths that replicators have skipped; None if the format ``version`` cannot store them."""
+    """Return the paths that failed to replicate; None if the data format ``version`` cannot store them."""
     if version < FAILED_PATHS_SINCE:
         return None
     return [FailedPath(*row) for row in db.execute("SELECT path, reason, files FROM failed_path ORDER BY path")]
 
 
 def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
-    """Return the lag reports, except for a replication direction that the standby marker shows to have ended."""
+    """Return the replication lag reports, omitting any whose replication has ended according to the standby marker."""
     rows = db.execute("SELECT * FROM lag ORDER BY source, target")
     found = [
         LagReport(source, target, msgspec.convert((ms, revisions, size, *since_format_5), Lag, strict=False), time_ms)
@@ -70,12 +70,12 @@ def list_lag_reports(db: sqlite3.Connection) -> list[LagReport]:
 
 
 def are_standby_paths_read_only(db: sqlite3.Connection, marker: StandbyMarker) -> bool:
-    """Return True if only replicators may change the paths of this standby marker."""
+    """Return True if the paths listed in ``marker`` are still replicated, and thus read-only for clients."""
     return not marker.is_promoted or reader_visible_revision(db) is not None
 
 
 def is_replicated(db: sqlite3.Connection, path: str) -> bool:
-    """Return True if only replicators may change the path or something below it. Requires STANDBY_SINCE."""
+    """Return True if the path, or anything below it, is read-only on this standby. Needs format STANDBY_SINCE."""
     stored = load_marker(db)
     return (
         stored is not None
@@ -106,7 +106,7 @@ class StandbyState:
         self._is_hidden = self.is_read_only and reader_visible_revision(self._db) is not None
 
     def check(self, command: Command) -> None:
-        """Reject a command that would change a replicated path. Only needed if ``is_read_only``."""
+        """Reject a client command that would change a replicated path of this standby."""
         for path, with_all_below in _changed_paths(command):
             self.require_path_writable(path, with_all_below=with_all_below)
         if isinstance(command, commands.Forget):
@@ -117,7 +117,7 @@ class StandbyState:
                 self.require_path_writable(command.path, advice="" if is_excepted else FORGET_ADVICE)
 
     def require_path_writable(self, path: str, *, with_all_below: bool = True, advice: str = "") -> None:
-        """Reject a change of this path by a client that is not a replicator."""
+        """Reject a client's change of ``path`` (or, ``with_all_below``, of its subtree) if it is replicated."""
         if self._stored is None or not self.is_read_only:
             return
         marker = self._stored.marker
@@ -154,7 +154,7 @@ class StandbyState:
                 check_range("date", date, 0, rules.clock_ms_max)
 
     def store_marker(self, change: MarkerChange, before: int, done: Sequence[AppliedOperation]) -> None:
-        """Store the standby marker and file times of an applied transaction. ``before``: the preceding revision."""
+        """Store the new standby marker, and set the timestamps of the files written after the revision ``before``."""
         self._db.executemany(
             "UPDATE version SET created_ms = ?, modified_ms = ? WHERE inode = ? AND rev_from = ? AND rev_from > ?",
             [

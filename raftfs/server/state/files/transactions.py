@@ -44,8 +44,8 @@ class Transactions:
         return self._apply_replicated(command, command.marker)
 
     def _apply_replicated(self, command: Transaction, change: MarkerChange) -> Result:
-        """Apply a replicator's transaction. Its revisions must exceed the source's, because metadata can refer to
-        revisions (as in a versioned bucket), and versions written after a promotion must be newer than those."""
+        """Apply a replicator's transaction, at revisions above the source cluster's: metadata can refer to source
+        revisions (as in a versioned bucket), and versions written after a failover must be newer than those."""
         self._standby.check_marker(change, len(command.operations))
         before = self._meta.revision
         first = self._meta.revision = max(before, change.marker.revision or 0, change.marker.goal or 0)

@@ -75,7 +75,7 @@ class Tree:
         self._chain_cache: dict[str, tuple[int, ...]] = {}  # directory → inodes from the root to it
 
     def clear_cache(self) -> None:
-        """Invalidate the cache after a directory was moved or removed, or after a rollback."""
+        """Invalidate the cached directory lookups after a directory was moved or removed, or after a rollback."""
         self._chain_cache.clear()
 
     def make_directory(self, command: MakeDirectory) -> Result:
@@ -125,7 +125,7 @@ class Tree:
         return resolved
 
     def commit(self, command: CommitFile, resolved: ResolvedPath, content: int) -> Result:
-        """Store a new version with this content; the command must have passed ``check_commit``."""
+        """Store a new file version with the content id ``content``. ``resolved`` must come from ``check_commit``."""
         old, revision = resolved.present, self.meta.allocate_revision()
         metadata = self.inherit_metadata(command.metadata, command.content_type, old)
         new = VersionRow(
@@ -158,7 +158,7 @@ class Tree:
         return metadata
 
     def with_inherited_metadata(self, original: VersionRow, old: VersionRow | None) -> VersionRow:
-        """Return ``original`` with the metadata that a copy over ``old`` inherits; the same object if there is none."""
+        """Return ``original`` with any metadata that it inherits when it is copied over the file ``old``."""
         if old is None or old.is_directory:
             return original
         given = namespace.decode_metadata(original.metadata)[0]
@@ -166,7 +166,7 @@ class Tree:
         return original if metadata == given else original._replace(metadata=namespace.encode_metadata(metadata))
 
     def _can_skip_checks(self, command: CommitFile) -> bool:
-        """Return True if creating the file cannot fail, given valid content and an unused name."""
+        """Return True if the command has inline data and no ``if_match``, and no quota exists that could reject it."""
         return command.data is not None and command.if_match is None and not self.quotas.has_any
 
     def _create_file_fast(self, command: CommitFile, chain: tuple[int, ...], name: str) -> Result:
@@ -302,8 +302,8 @@ class Tree:
         return tuple(chain), missing
 
     def check_quota(self, path: str, resolved: ResolvedPath, amount: Usage, source: ResolvedPath | None = None) -> None:
-        """Reject the command if replacing the entry at ``path`` with ``amount`` would exceed a quota. ``source``: the
-        path from which the data is moved, if any."""
+        """Reject the command if storing ``amount`` of usage at ``path``, in place of any entry there, would exceed a
+        quota. ``source``: the path from which the data is moved, if any."""
         replaced = NO_USAGE if resolved.present is None else self.quotas.usage_of(resolved.present)
         self.quotas.check(path, resolved.chain, amount.minus(replaced), () if source is None else source.chain)
 
@@ -322,8 +322,8 @@ class Tree:
         return created
 
     def enforce_copy_entry_limit(self, number: int, rejection: str) -> None:
-        """Count copied entries, and reject the command with the message ``rejection`` if there are too many: every node
-        must apply the command in a single transaction."""
+        """Add ``number`` to the count of copied entries. If the limit is exceeded, reject the command with the message
+        ``rejection``: every node must apply the whole command in a single transaction."""
         self.copied_entries += number
         if self.copied_entries > self.meta.rules.copy_entries_max:
             raise Rejected(Code.INVALID, rejection)
@@ -341,7 +341,7 @@ class Tree:
         self._rows.names.add((chain[-1], resolved.name))
 
     def link_entry(self, resolved: ResolvedPath, new: VersionRow, revision: int) -> None:
-        """Link an inode that has no name at the given path."""
+        """Put the unlinked inode of ``new`` at the resolved path, creating parents and updating quota usage."""
         chain = self.create_parents(resolved, revision)
         self.quotas.add_usage(chain, self.quotas.usage_of(new))
         namespace.add_name(self.db, chain[-1], resolved.name, new.inode, revision)

@@ -126,7 +126,7 @@ class VersionForgetter:
     def _restore_previous(
         self, path: str, resolved: ResolvedPath | None, requested: frozenset[int], past: PathHistory
     ) -> Result:
-        """If the path's newest version or removal is being forgotten, make the newest remaining one current."""
+        """If the path's newest version or deletion is being forgotten, make the newest remaining one current."""
         history = (
             one
             for one in past.history_of(path)
@@ -165,7 +165,7 @@ class VersionForgetter:
         return Result(resolved.success_code, revision, namespace.to_stat(path, restored))
 
     def _find_spans(self, binding: NameBinding, requested: frozenset[int]) -> list[_VersionSpan]:
-        """Return the ``requested`` versions that the path had during a binding."""
+        """Return the versions with the ``requested`` revisions that the path had while it referred to one inode."""
         rows = self._db.execute(
             f"SELECT {VERSION_COLUMNS}, :never FROM version WHERE {_IS_REQUESTED} AND rev_from < :until UNION ALL"
             f" SELECT {VERSION_COLUMNS}, rev_to FROM version_past"
@@ -188,8 +188,8 @@ class VersionForgetter:
         return [_VersionSpan(span.binding, VersionRow(*columns), until) for *columns, until in rows.fetchall()]
 
     def _forget_versions(self, path: str, spans: Iterable[_VersionSpan]) -> str:
-        """Remove the versions from the path's history, and delete them or leave them to pruning. A version that moved
-        with its file to another path stays there. Return a message about a snapshot that still contains one, or ""."""
+        """Hide the versions from the path's history, and delete them now or leave that to pruning. A version whose file
+        was renamed stays in the new path's history. Return a warning if a snapshot retains a version, else ""."""
         detail = ""
         by_number = self._db.execute("SELECT by_number FROM pruning").fetchone()[0]
         for span in spans:
@@ -224,8 +224,8 @@ class VersionForgetter:
         return None if row is None else row[0]
 
     def _move_removed_file_to_history(self, path: str, span: _VersionSpan) -> bool:
-        """Move a removed file's last version to the past tables; otherwise it would stay among the live rows until it
-        is pruned. Return False if the file was moved rather than removed, and so may still be live."""
+        """Move a deleted file's last version to ``version_past``; otherwise it would stay among the live rows until it
+        is pruned. Return False if the file was renamed rather than deleted, and so may still be live."""
         binding, directory, ancestors, was_removed = span.binding, ROOT_INODE, list[int](), False
         for name in paths.components(path):
             if was_removed:

@@ -72,7 +72,7 @@ class _HistoryRow(NamedTuple):
 
 
 class _Cutoffs(NamedTuple):
-    """Rows that ended by these times are due for pruning by age and by count, respectively."""
+    """Two times in ms. History rows that ended by the first are pruned by age; by the second, by version count."""
 
     age_ms: int
     count_ms: int
@@ -103,8 +103,8 @@ def is_prune_due(db: sqlite3.Connection, now_ms: int, rules: Rules) -> bool:
 
 
 def _past_rows_after(db: sqlite3.Connection, after: int, limit: int) -> Iterator[_HistoryRow]:
-    """Return about ``limit`` past rows that ended after revision ``after``, in the order in which they ended. The rows
-    of one revision are never split."""
+    """Return about ``limit`` old versions and names that were superseded after revision ``after``, oldest first. The
+    rows of one revision are never split."""
     rows = db.execute(_SELECT_PAST_ROWS, {"after": after, "until": INTEGER_MAX, "limit": limit}).fetchall()
     if len(rows) == limit:
         last = rows[-1][1]
@@ -169,11 +169,10 @@ class _PruneStep:
             self.rows_done += delete_obsolete_forgotten_rows(self._db, self._rows_left)
 
     def free_contents(self) -> None:
-        """Delete the chunk references and appended bytes of contents that no version references."""
         self.rows_done += self._contents.delete_unreferenced(self._rows_left)
 
     def clear_removed_directories(self) -> None:
-        """End the names and inodes below removed directories whose own names have been pruned."""
+        """Prune the entries that were left behind below deleted directories which have themselves been pruned."""
         while self._rows_left:
             directory = self._db.execute("SELECT * FROM directory_gone ORDER BY inode LIMIT 1").fetchone()
             if directory is None:
@@ -194,7 +193,7 @@ class _PruneStep:
             self.rows_done += len(children) + 1
 
     def prune_by_age(self, cutoff_ms: int) -> None:
-        """Delete rows that ended by ``cutoff_ms``, unless they are visible in a snapshot."""
+        """Delete the old versions and names superseded by ``cutoff_ms``, unless a snapshot includes them."""
         if not self._rows_left:
             return
         for past in _past_rows_after(self._db, self._age_cursor, self._rows_left):
@@ -207,7 +206,7 @@ class _PruneStep:
             self.rows_done += 1
 
     def prune_by_count(self, cutoff_ms: int, versions: int) -> None:
-        """For each row that ended by ``cutoff_ms``, keep at most ``versions`` old versions of its file or name."""
+        """Keep at most ``versions`` old versions of each file or name that was superseded by ``cutoff_ms``."""
         if not self._rows_left:
             return
         for past in _past_rows_after(self._db, self._count_cursor, self._rows_left):
@@ -226,7 +225,7 @@ class _PruneStep:
         return at < len(self._snapshot_revisions) and self._snapshot_revisions[at] < rev_to
 
     def _prune_row(self, past: _HistoryRow) -> None:
-        """Delete an expired row, unless a snapshot needs it."""
+        """Delete an old version or name that is past its retention, unless a snapshot includes it."""
         is_retained = self._is_in_snapshot(past.rev_from, past.rev_to)
         if past.name is None:
             if not is_retained:
@@ -241,7 +240,7 @@ class _PruneStep:
             self._db.execute("UPDATE dirent_past SET gone = 0 WHERE parent = ? AND name = ? AND rev_from = ?", row)
 
     def _retire_removed_inode(self, inode: int, rev_to: int, ended_ms: int) -> None:
-        """End the still-live last version of a removed inode: delete it, or move it to the past for a snapshot."""
+        """Delete the last version of a deleted inode, or move it to ``version_past`` if a snapshot includes it."""
         last = namespace.current_version(self._db, inode)
         self._db.execute("DELETE FROM version WHERE inode = ?", (inode,))
         if self._is_in_snapshot(last.rev_from, rev_to):
@@ -270,7 +269,7 @@ class _PruneStep:
         return True
 
     def _drop_excess_versions(self, newest: _HistoryRow, versions: int) -> None:
-        """Delete an inode's past versions, up to ``newest``, that exceed the limit ``versions``."""
+        """Of the inode's old versions up to the row ``newest``, delete the oldest beyond the limit of ``versions``."""
         counted = _VERSION_NOT_FORGOTTEN if self._has_forgotten else ""
         query = (
             f"SELECT rev_from, rev_to, content, size FROM version_past p WHERE inode = ? AND rev_from <= ?{counted}"
@@ -291,8 +290,8 @@ class _PruneStep:
                 self._oldest_complete = max(self._oldest_complete, rev_to)
 
     def _drop_oldest_name(self, newest: _HistoryRow, versions: int) -> None:
-        """Delete the oldest file that had this name, up to ``newest``, if there are more than ``versions``. Directories
-        are pruned only by age."""
+        """If more than ``versions`` files had this name up to the row ``newest``, delete the oldest of them.
+        Directories are pruned only by age."""
         counted = _NAME_NOT_FORGOTTEN if self._version >= FORGOTTEN_SINCE else ""
         row = self._db.execute(
             "SELECT inode, rev_from, rev_to, ended_ms, gone FROM dirent_past d WHERE parent = ? AND name = ?"
@@ -336,9 +335,9 @@ class _PruneStep:
 def _excess_versions(
     rows: list[_PastVersion], versions: int, following: tuple[int | None, int] | None
 ) -> list[_PastVersion]:
-    """Return the past versions of a file beyond the limits: ``versions`` per distinct content, and ``versions``
-    distinct contents. ``rows``: all past versions, newest first. ``following``: (content, size) of their successor,
-    whose data does not count as an old content."""
+    """Return a file's old versions that exceed the limit of ``versions`` distinct contents, or of ``versions`` metadata
+    changes per content. ``rows``: all old versions, newest first. ``following``: (content, size) of the version after
+    them, whose content does not count as old."""
     found, beyond = Counter[tuple[int | None, int]](), []
     for row in rows:
         contents = row[2:]

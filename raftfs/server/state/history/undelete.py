@@ -102,7 +102,6 @@ class Undeleter:
         return row
 
     def _restore_name(self, found: VersionRow, removed: tuple[int, str, int], resolved: ResolvedPath) -> VersionRow:
-        """Link a removed file or directory into the tree again."""
         revision = self._meta.allocate_revision()
         if resolved.present is not None:
             self._tree.unlink_entry(resolved, revision)

@@ -23,12 +23,12 @@ def lock_key(path: str, inode: int | None) -> str:
 
 
 def parse_lock_key(key: str) -> tuple[str, int | None]:
-    """Return (path, None) or ("", inode)."""
+    """Parse a lock key into (path, None) for a lock on a path, or ("", inode) for a lock on an inode."""
     return ("", int(key.removeprefix(_INODE_PREFIX))) if key.startswith(_INODE_PREFIX) else (key, None)
 
 
 def conflicting_keys(db: sqlite3.Connection, version: int, path: str, inode: int | None) -> list[str]:
-    """Return the keys whose locks can conflict with a request, its own first. ``version``: the active format."""
+    """Return the lock key for ``path`` and ``inode``, then any that conflict with it in data format ``version``."""
     keys = [lock_key(path, inode)]
     if version >= INODE_LOCKS_SINCE and (present := namespace.find(db, path)) is not None:
         if inode is None:

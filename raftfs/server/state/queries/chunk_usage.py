@@ -57,7 +57,7 @@ def find_chunk_uses(db: sqlite3.Connection, digests: Set[bytes]) -> list[ChunkUs
 
 
 def find_content_uses(db: sqlite3.Connection, contents: Iterable[int]) -> dict[int, list[ChunkUse]]:
-    """Return the uses of each of these small contents, which are the initial bytes of files or patches."""
+    """Return the files and old versions that use each of these inline contents (a file's first bytes or a patch)."""
     requested = set(contents)
     users = {content: {content} for content in requested}  # a version's content → the requested contents in it
     if supports_patches(db):

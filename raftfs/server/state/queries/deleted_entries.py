@@ -35,8 +35,8 @@ def list_deleted_entries(
 
 
 def _past_names(db: sqlite3.Connection, directory: int, path: str, after: str) -> Iterator[tuple[str, bool]]:
-    """Yield each past name in a directory, and whether it was deleted and is still unused. Skip names from when the
-    directory had another path: they are not in this path's history, and a page that ended at one would leak it."""
+    """Yield (name, is still deleted) for each former entry of a directory. Skip entries from when the directory was not
+    at ``path``: they are not in this path's history, and a page cursor would leak their names."""
     bindings = (
         [binding for binding in name_bindings(db, path) if binding and binding.inode == directory]
         if path != paths.ROOT

@@ -232,6 +232,6 @@ def _piece_chunks(db: StateConnection, piece: Piece, start: int, size: int) -> I
 
 
 def _chunk_cache_key(piece: Piece, start: int, length: int) -> bytes:
-    """Return a digest of everything that determines ``length`` bytes of a piece, from byte ``start`` of the file on."""
+    """Return a cache key that identifies the data of a piece's ``length`` bytes at the file offset ``start``."""
     patches = [(patch.offset - piece.offset, patch.data) for patch in piece.patches]
     return blake3(msgspec.msgpack.encode((piece.digest, piece.data, start - piece.offset, length, patches))).digest()

@@ -271,9 +271,9 @@ def read_page(walk: PathWalk, query: ListingQuery, directory: int, last: list[st
 
 
 class _KeyWalkFrame(msgspec.Struct):
-    """One directory on the stack of a ``KeyWalk``. ``key``: its own key. ``only``: the prefix of the names to list.
-    ``held``: a heap of subdirectories, with trailing slashes, that were read but are not due yet, because the slash
-    sorts after characters such as ``-``. The other fields are as in ``_WalkFrame``."""
+    """One directory on the stack of a ``KeyWalk``. ``key``: the directory's key. ``only``: the prefix of the names to
+    list. ``held``: a heap of subdirectory keys that were read but must wait, because their trailing slash sorts after
+    characters such as ``-``. The other fields are as in ``_WalkFrame``."""
 
     inode: int
     key: str
@@ -380,8 +380,8 @@ class KeyWalk:
 def read_key_page(
     walk: KeyWalk, path: str, directory: VersionRow, prefix: str, after: str | None, limit: int, revision: int
 ) -> Page:
-    """Return a page of up to ``limit`` entries whose ``next`` is the last key. If ``after`` is None, start with the
-    directory itself if it has metadata or is empty, because it would not appear otherwise."""
+    """Return a page of up to ``limit`` entries in S3 key order; its ``next`` is the last key. The first page starts
+    with the directory itself if it has metadata or is empty, because it would not appear otherwise."""
     found = list[tuple[str, VersionRow]]()
     size = 0
     entries = walk.entries(directory.inode, prefix, after or "")

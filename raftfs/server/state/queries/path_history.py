@@ -37,7 +37,7 @@ class NameBinding(NamedTuple):
 
 class PastVersion(msgspec.Struct, frozen=True):
     """A version that was at a path during the revisions [``since``, ``until``); ``until`` is None if it is current.
-    ``ended_ms``: the time of ``until``. ``removed``: it was deleted, not replaced. ``at``: a revision to read it at."""
+    ``ended_ms``: when it ended. ``removed``: it was deleted, not replaced. ``at``: a revision where it is readable."""
 
     stat: Stat
     since: int
@@ -196,8 +196,8 @@ class PathHistory:
             newer = binding.since
 
     def ends_in_deletion(self, path: str, binding: NameBinding, newer: int | None) -> bool:
-        """Return True if a binding ended with the deletion of a file, and a read could have seen the path empty
-        afterwards. ``newer``: the revision at which the next binding started, or None if there is none."""
+        """Return True if the path lost its inode through a file deletion, and a read could have seen it missing
+        afterwards. ``newer``: the revision at which the path next referred to an inode, or None if it never did."""
         if binding.inode == PRUNED_INODE or binding.until in (newer, INTEGER_MAX):
             return False
         if binding.until <= self._oldest_revision:  # the next binding may have been pruned
@@ -210,7 +210,7 @@ class PathHistory:
             return False
 
     def _last_readable_revision(self, since: int, until: int) -> int | None:
-        """Return the last revision in [since, until) that was ever visible and is not pruned or about to be, if any."""
+        """Return the last revision in [since, until) that clients can read and that is not due for pruning, if any."""
         last = self._current if until > self._current else last_visible_before(self._db, until)
         if last >= self._oldest_revision:
             return last if last >= since else None

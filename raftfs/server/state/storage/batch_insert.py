@@ -19,9 +19,9 @@ _ROWS_PER_INSERT: Final = 32  # one multi-row INSERT is much cheaper than severa
 
 
 class InsertBuffer:
-    """Rows waiting to be inserted. Call ``flush`` before reading a table in ``_COLUMN_COUNTS``, unless ``names`` (the
-    buffered files, as (parent, name)) or ``keys`` (the buffered idempotency keys) shows that the read is unaffected.
-    ``prefetcher`` looks up all other names."""
+    """Rows waiting to be inserted. Call ``flush`` before reading a buffered table (see ``_COLUMN_COUNTS``). A lookup
+    needs no flush if it is not in ``names`` (buffered files, as (parent, name)) or ``keys`` (buffered idempotency
+    keys); ``prefetcher`` serves such name lookups."""
 
     def __init__(self, db: sqlite3.Connection) -> None:
         self._db = db

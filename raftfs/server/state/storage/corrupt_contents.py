@@ -23,7 +23,7 @@ class LocalTransactions(Protocol):
 
 
 def mark_content_prefix_unknown(db: StateConnection, content: int, length: int) -> None:
-    """Mark the first ``length`` bytes of a content, which are in ``content_appended``, as unknown."""
+    """Add a placeholder that makes reads of the content's first ``length`` bytes fail until they are repaired."""
     stored = placeholder_location(length)
     db.execute("INSERT INTO content VALUES (?, ?)", (content, stored))
     db.packs.on_corruption(db.packs.missing_content_error(content, stored))

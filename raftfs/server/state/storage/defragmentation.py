@@ -28,7 +28,7 @@ class Defragmenter:
         self._pruned_rows += rows
 
     def step(self, budget: StepBudget) -> bool:
-        """Run one step. Return False if there is nothing to do. SQLite errors are not translated."""
+        """Defragment one batch of rows. Return False if there is nothing to do. Raises raw SQLite errors."""
         if self._table_index == len(_PER_FILE_TABLES):
             if self._pruned_rows * 100 <= self._scanned_rows * limits.DEFRAGMENT_PRUNED_PERCENTS:
                 return False

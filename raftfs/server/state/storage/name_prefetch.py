@@ -27,7 +27,7 @@ class NamePrefetcher:
         self._cache: dict[tuple[int, str], int | None] = {}  # (parent, name) → inode
 
     def expect_paths(self, files: Iterable[str]) -> None:
-        """Announce the paths that will be looked up, in approximately this order."""
+        """Register the paths that upcoming commands will look up, in approximately this order."""
         self._expected.clear()
         self._cache.clear()
         for path in files:

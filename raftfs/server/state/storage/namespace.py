@@ -126,7 +126,7 @@ def add_name(db: sqlite3.Connection, parent: int, name: str, inode: int, revisio
 
 
 def retire_name(db: sqlite3.Connection, parent: int, name: str, revision: int, now_ms: int, *, moved: bool) -> None:
-    """Move a live name to ``dirent_past``. Unless the inode ``moved`` to another name, this deletes the entry and its
+    """Move a directory entry to ``dirent_past``. ``moved`` marks a rename. Otherwise this deletes the entry and its
     subtree: from ``revision`` on, they exist only in the history."""
     db.execute(
         "INSERT INTO dirent_past SELECT parent, name, inode, rev_from, ?, ?, ? FROM dirent"

@@ -44,8 +44,8 @@ class PackSizes(NamedTuple):
 
 @dataclass(slots=True)
 class _PendingPack:
-    """A pack that the current entry appends to. ``size``, ``synced`` and ``crc`` mirror its row in the ``pack`` table.
-    ``end`` also counts ``records``, which are not written yet."""
+    """A pack that the current log entry appends to. ``size``, ``synced`` and ``crc`` mirror its row in the ``pack``
+    table. ``end`` is the pack's size once the buffered ``records`` are written."""
 
     number: int
     size: int = 0
@@ -105,7 +105,7 @@ class PackWriter(PackReader):
         return self.is_wal_droppable and self._meta.format >= PACKS_SINCE and self._packs[-1].number < PACK_NUMBER_LIMIT
 
     def add(self, content: int, data: bytes) -> bytes | int:
-        """Append a content to the newest pack if possible. Return the value for its row: its location, or ``data``."""
+        """Append a content to the newest pack and return its location. Return ``data`` if it must stay in its row."""
         if not self.sizes.content_bytes_min <= (length := len(data)) <= PACKED_LENGTH_MAX:
             return data
         if not self.is_writable:
@@ -139,7 +139,7 @@ class PackWriter(PackReader):
         return self._live_deltas.copy()
 
     def roll_back_to(self, savepoint: Counter[int]) -> None:
-        """Count the bytes added since ``savepoint`` as dead, and the bytes released since then as live."""
+        """Restore the packs' live byte counts to ``savepoint``. Records appended since then become dead bytes."""
         self._live_deltas = Counter({**dict.fromkeys(self._live_deltas, 0), **savepoint})
 
     def mark_record_dead(self, stored: bytes | int) -> None:
@@ -204,7 +204,7 @@ class PackWriter(PackReader):
             self._needs_directory_sync = True
 
     def discard(self) -> None:
-        """Discard the pending additions and releases, because the entry was rolled back."""
+        """Discard the buffered records and live byte count changes, because the log entry was rolled back."""
         self._unwritten.clear()
         self._live_deltas.clear()
         self.first_unpacked, self._packs_to_shrink = 0, None
@@ -246,8 +246,8 @@ class PackWriter(PackReader):
         return self._packs_to_shrink is None or bool(self._packs_to_shrink)
 
     def _rewrite_unsynced_tails(self) -> None:
-        """Rewrite the bytes that an earlier process may have left unsynced. If its fsync failed, the kernel has marked
-        them clean, and the next fsync would succeed without writing them."""
+        """Rewrite the pack bytes that an earlier process may have left unsynced. If its fsync failed, the kernel has
+        marked them clean, and the next fsync would succeed without writing them."""
         for number, size, synced, _ in load_pack_rows(self._db):
             if synced < size:
                 path = self.path(number)

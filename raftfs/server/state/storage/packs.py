@@ -62,7 +62,7 @@ def encode_location(number: int, offset: int, length: int) -> int:
 
 
 def placeholder_location(length: int) -> int:
-    """Return the location that marks the first ``length`` appended bytes as unknown; see ``corrupt_contents``."""
+    """Return a fake pack location that marks a content's first ``length`` bytes as lost; see ``corrupt_contents``."""
     return encode_location(NO_PACK, _ALIGNMENT, length)
 
 
@@ -184,7 +184,6 @@ class PackReader:
             self._tolerated_errors = None
 
     def is_incomplete(self, number: int, size: int) -> bool:
-        """Return True if a pack is missing, or has fewer than ``size`` bytes."""
         try:
             return self.path(number).stat().st_size < size
         except FileNotFoundError:
@@ -214,7 +213,7 @@ class PackReader:
         """Make all packs durable, before the WAL is copied into the database."""
 
     def on_wal_emptied(self) -> None:
-        """Hook for an emptied WAL: the database file alone holds the state, and every transaction sees that state."""
+        """Called once the write-ahead log is empty, so that all transactions read only the database file."""
 
     def close(self) -> None:
         self.close_files()

@@ -79,7 +79,7 @@ def sidecar_path(database: Path, suffix: str) -> Path:
 
 
 def read_wal_state(database: Path) -> WalState:
-    """Return how much of the WAL SQLite accepted on opening it. Some connection must be in a read transaction."""
+    """Return the WAL's salts and its number of valid frames. Some connection must be in a read transaction."""
     wal = sidecar_path(database, "-wal")
     if not wal.exists() or wal.stat().st_size == 0:
         return WalState(b"", 0)

@@ -123,7 +123,7 @@ def apply_patches(data: bytes | memoryview, offset: int, patches: Iterable[Patch
 
 
 def _clip_piece(piece: Piece, start: int, stop: int, size: int) -> Piece:
-    """Clip a piece of a base to ``size``. Clip inline bytes to [start, stop), the range whose patches are read."""
+    """Clip a piece of a patch base to the file's ``size``, and inline bytes also to the range [start, stop)."""
     if piece.data is None:
         return piece._replace(length=min(piece.length, size - piece.offset))
     first = max(start, piece.offset)

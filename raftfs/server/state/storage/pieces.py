@@ -119,7 +119,7 @@ def append_inline(db: sqlite3.Connection, content: int, offset: int, data: bytes
 
 def find_inline_run(db: StateConnection, content: int, own_start: int, stop: int) -> InlineByteRun | None:
     """Return up to CHUNK_BYTES of the inline bytes that follow the last chunk before ``stop``, or None if there are
-    none. ``own_start``: the offset of the content's first own piece."""
+    none. ``own_start``: the offset at which the content's own pieces start, after any bytes from a patch base."""
     before = db.execute(
         "SELECT offset + length FROM content_chunk WHERE content = ? AND offset < ? ORDER BY offset DESC LIMIT 1",
         (content, stop),

@@ -121,7 +121,7 @@ class Repacker:
         return bool(chosen)
 
     def _next_scan_stop(self, after: int) -> int:
-        """Return the last content id that one step scans. Ids have gaps, so this counts rows."""
+        """Return the content id at which the next scan step ends. It is found by counting rows, as ids have gaps."""
         query = "SELECT id FROM content WHERE id > ? ORDER BY id LIMIT 1 OFFSET ?"
         found = self._db.execute(query, (after, limits.REPACK_SCANNED_ROWS_MAX)).fetchone()
         return self._meta.last_content if found is None else int(found[0])
@@ -191,7 +191,7 @@ class Repacker:
         return 0 if number in self._corrupt_packs else left
 
     def _move_row_contents_to_pack(self, budget: StepBudget) -> bool:
-        """Pack the contents that were stored in rows while no pack was writable. Return False if there are none."""
+        """Move contents that were stored in rows, while no pack was writable, into a pack. False if there are none."""
         if self._packs.first_unpacked is None:
             return False
         after = max(self._packs.first_unpacked - 1, 0)

@@ -22,7 +22,7 @@ def visible_revision(db: sqlite3.Connection, revision: int) -> int:
 
 
 def last_visible_before(db: sqlite3.Connection, revision: int) -> int:
-    """Return the last revision at which a read does not yet see the change made at ``revision``."""
+    """Return the last revision before the command that used ``revision``, so a read at it sees none of its changes."""
     around = _enclosing_span(db, revision - 1)
     return revision - 1 if around is None else around[0] - 1
 
