@@ -89,17 +89,14 @@ class _LazyCommands(Mapping[str, Any]):
             panel = next(panel for panel, words in _COMMANDS_BY_HEADING.items() if word in words)
             if isinstance(found, typer.Typer):
                 for command in found.registered_commands:
-                    command.cls, command.callback = (
-                        help_text.CliCommand,
-                        connection.with_hidden_options(command.callback),
-                    )
+                    command.cls = help_text.CliCommand
+                    command.callback = connection.with_hidden_options(command.callback)
                 alone.add_typer(
                     found, name=word, cls=help_text.CliGroup, rich_help_panel=panel, callback=connection.group_callback
                 )
             else:
-                alone.command(word, cls=help_text.CliCommand, rich_help_panel=panel)(
-                    connection.with_hidden_options(found)
-                )
+                register = alone.command(word, cls=help_text.CliCommand, rich_help_panel=panel)
+                register(connection.with_hidden_options(found))
             self._loaded[word] = typer.main.get_group(alone).commands[word]
         return self._loaded[word]
 
@@ -186,10 +183,7 @@ def run(arguments: list[str]) -> int:
     output.set_json_mode(False)
     output.set_command_name("")
     if arguments and ("://" in arguments[0] or arguments[0].startswith(":/")):
-        arguments = [
-            "mount",
-            *arguments,
-        ]  # mount(8) passes these arguments for an /etc/fstab entry of type fuse.raftfs
+        arguments = ["mount", *arguments]  # mount(8) passes these arguments for an /etc/fstab entry of type fuse.raftfs
     if arguments[:1] == ["help"]:
         arguments = [*arguments[1:], "--help"]
     try:

@@ -156,9 +156,7 @@ def with_hidden_options(command: Any) -> Callable[..., None]:
 
 
 def _add_options(
-    command: Callable[..., None],
-    *declared: Callable[..., None],
-    change: Callable[[Any], None] | None = None,
+    command: Callable[..., None], *declared: Callable[..., None], change: Callable[[Any], None] | None = None
 ) -> Callable[..., None]:
     own = inspect.signature(command, eval_str=True).parameters
     offered = [one for options in declared for one in inspect.signature(options, eval_str=True).parameters.values()]

@@ -29,9 +29,8 @@ def for_node(config: NodeConfig) -> list[str]:
             )
     if config.peer_listen is not None:
         found += _address_warnings("peer_listen", config.peer_listen)
-    return found + _address_warnings(
-        "client_listen" if config.client_listen else f"url of {config.id}", config.client_address
-    )
+    setting = "client_listen" if config.client_listen else f"url of {config.id}"
+    return found + _address_warnings(setting, config.client_address)
 
 
 def for_frontend(config: FrontendConfig) -> list[str]:

@@ -193,11 +193,8 @@ def set_up_logging(level: str, log_format: str, server: str) -> None:
     if log_format == "json":
         handler.setFormatter(_JsonLogFormatter(server))
     else:
-        handler.setFormatter(
-            logging.Formatter(
-                f"%(asctime)s.%(msecs)03d %(levelname)-7s {server} %(name)s: %(message)s", "%Y-%m-%d %H:%M:%S"
-            )
-        )
+        template = f"%(asctime)s.%(msecs)03d %(levelname)-7s {server} %(name)s: %(message)s"
+        handler.setFormatter(logging.Formatter(template, "%Y-%m-%d %H:%M:%S"))
     logging.basicConfig(level=level, handlers=[handler], force=True)
     logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False  # no log format uses these fields
     logging.captureWarnings(True)

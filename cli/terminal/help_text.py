@@ -104,10 +104,7 @@ def _format_help_tables(shown: Iterable[HelpRow], width: int) -> list[str]:
     column = max((len(part.name) for rows in tables.values() for part in rows), default=0)
     return [
         "\n".join(
-            [
-                f"{heading}:",
-                *(_wrap(row.help, width, f"  {row.name:{column}}  ", " " * (column + 4)) for row in rows),
-            ]
+            [f"{heading}:", *(_wrap(row.help, width, f"  {row.name:{column}}  ", " " * (column + 4)) for row in rows)]
         )
         for heading, rows in tables.items()
     ]

@@ -214,11 +214,7 @@ def _exit_code_and_error_json(error: BaseException) -> tuple[int, dict[str, Any]
         else:
             where = "" if error.filename is None else f"{error.filename}: "
             detail = f"{where}{error.strerror or error}{_error_hint_suffix('local_error')}"
-        return exit_codes.for_error(error), {
-            "title": "Operating system error",
-            "detail": detail,
-            "code": "local_error",
-        }
+        return exit_codes.for_error(error), {"title": "Operating system error", "detail": detail, "code": "local_error"}
     if os.environ.get("RAFTFS_DEBUG", "").lower() not in ("", "0", "false", "no", "off"):
         traceback.print_exception(error)
     detail = (
@@ -318,11 +314,7 @@ def _usage_error_json(error: _UsageError) -> dict[str, Any]:
     command = context.command_path if context is not None else "raftfs"
     message = _misplaced_option_message(error) or error.format_message().rstrip(".").replace("Value error, ", "")
     named = "" if command == "raftfs" else f"{command.removeprefix('raftfs ')}: "
-    return {
-        "title": "Invalid command line",
-        "detail": f"{named}{message}; see `{command} --help`",
-        "code": "usage",
-    }
+    return {"title": "Invalid command line", "detail": f"{named}{message}; see `{command} --help`", "code": "usage"}
 
 
 def _misplaced_option_message(error: _UsageError) -> str | None:

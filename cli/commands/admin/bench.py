@@ -84,16 +84,8 @@ def bench(
     that is more.
     """
     top = f"/bench-{os.urandom(4).hex()}"
-    plan = WorkerPlan(
-        connection.client_kwargs(),
-        top,
-        "put",
-        range(clients),
-        _files_per_client(size, clients),
-        size,
-        seconds,
-        consistency,
-    )
+    files = _files_per_client(size, clients)
+    plan = WorkerPlan(connection.client_kwargs(), top, "put", range(clients), files, size, seconds, consistency)
     connection.run_with_client(lambda client: client.mkdir(top))
     if not output.is_json_mode():
         output.say(f"writing to {top} for {seconds:g} s, then reading for {seconds:g} s")

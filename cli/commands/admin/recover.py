@@ -35,8 +35,7 @@ def recover(
     ] = False,
     verify: Annotated[bool, typer.Option("--verify", help="Also verify the content of every chunk.")] = False,
     compare: Annotated[
-        list[Path] | None,
-        typer.Option(help="Output file of --dry-run --json from another surviving node; repeatable."),
+        list[Path] | None, typer.Option(help="Output file of --dry-run --json from another surviving node; repeatable.")
     ] = None,
     join: Annotated[
         bool,

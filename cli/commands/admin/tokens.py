@@ -59,8 +59,7 @@ def create(
         ),
     ] = False,
     s3: Annotated[
-        bool,
-        typer.Option("--s3", help="Create an S3 access key with the ID NAME, and print its secret."),
+        bool, typer.Option("--s3", help="Create an S3 access key with the ID NAME, and print its secret.")
     ] = False,
     expires: Annotated[
         str | None, typer.Option(metavar="TIME", help="Expire after this time, such as 90s, 15m, 12h or 30d.")
@@ -136,9 +135,8 @@ def revoke(
     """Revoke tokens and certificates, effective from the next request. Use --shares if a token was stolen; it also
     works after the token has been revoked."""
     should_prompt = shares is None and sys.stdin.isatty() and sys.stderr.isatty() and not output.is_json_mode()
-    has_auth = connection.run_with_client(
-        _has_access_control
-    )  # checked first, because the caller may revoke its own token
+    # Checked first, because the caller may revoke its own token.
+    has_auth = connection.run_with_client(_has_access_control)
     revoked: dict[str, list[ShareEntry]] = {}
     kept: dict[str, list[ShareEntry]] = {}
     for name in names:
@@ -151,19 +149,13 @@ def revoke(
         "revoked_shares": [one.name for found in revoked.values() for one in found],
         "kept_shares": [one.name for found in kept.values() for one in found],
     }
-    output.result(
-        fields,
-        *(
-            f"{name}: revoked" + (f", with {_share_count_text(found)}" if found else "")
-            for name, found in revoked.items()
-        ),
-    )
+    suffixes = {name: f", with {_share_count_text(found)}" if found else "" for name, found in revoked.items()}
+    output.result(fields, *(f"{name}: revoked{suffix}" for name, suffix in suffixes.items()))
     for name, found in kept.items():
         if found and shares is None and not output.is_json_mode():
             output.say(
-                f"raftfs: {_share_count_text(found)} created by {name} can still be used. If the "
-                "token was stolen, run: "
-                f"raftfs token revoke --shares {name}"
+                f"raftfs: {_share_count_text(found)} created by {name} can still be used. "
+                f"If the token was stolen, run: raftfs token revoke --shares {name}"
             )
     _warn_if_auth_disabled(has_auth)
 

@@ -86,8 +86,7 @@ def quota(
         str | None, typer.Option(metavar="N", help="Maximum number of files in the directory tree, or `none`.")
     ] = None,
     size: Annotated[
-        str | None,
-        typer.Option("--bytes", metavar="N", help="Maximum total size, such as 500000 or 10G, or `none`."),
+        str | None, typer.Option("--bytes", metavar="N", help="Maximum total size, such as 500000 or 10G, or `none`.")
     ] = None,
     all_: Annotated[bool, typer.Option("--all", help="List all directories that have a quota.")] = False,
 ) -> None:
@@ -119,9 +118,8 @@ def _limit_text(limit: int | None) -> int | str:
 
 def _print_quotas(quotas: list[Quota]) -> None:
     rows = [(one.files, _limit_text(one.files_max), one.bytes, _limit_text(one.bytes_max), one.path) for one in quotas]
-    output.result(
-        {"quotas": quotas}, *output.format_table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4))
-    )
+    table = output.format_table(("FILES", "LIMIT", "BYTES", "LIMIT", "PATH"), rows, right=range(4))
+    output.result({"quotas": quotas}, *table)
 
 
 def _parse_limit(text: str) -> int | None:

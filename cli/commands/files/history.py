@@ -29,8 +29,7 @@ def history(
         int | None, typer.Option(metavar="REVISION", help="Show only versions before this revision.")
     ] = None,
     forget: Annotated[
-        int | None,
-        typer.Option(metavar="REVISION", help="Permanently delete the version at this revision."),
+        int | None, typer.Option(metavar="REVISION", help="Permanently delete the version at this revision.")
     ] = None,
     as_replicator: Annotated[
         bool,
@@ -40,8 +39,7 @@ def history(
         bool, typer.Option("--wait", help="With --forget: wait until the data is erased from all members.")
     ] = False,
     at: Annotated[
-        str | None,
-        typer.Option("--at", metavar="TIME", help=f"Start with the version as of {revisions.AT_HELP}."),
+        str | None, typer.Option("--at", metavar="TIME", help=f"Start with the version as of {revisions.AT_HELP}.")
     ] = None,
 ) -> None:
     """List the versions of a file with their revisions, newest first.
@@ -83,11 +81,8 @@ def _forget_version(path: str, revision: int, *, as_replicator: bool, wait: bool
     done = connection.run_with_client(forget)
     if not done.versions:
         raise NotFound(f"the history has no version of {path} at revision {revision}")
-    output.result(
-        done,
-        f"permanently deleted the version of {path} at revision {revision}",
-        *([done.detail] if done.detail else []),
-    )
+    details = [done.detail] if done.detail else []
+    output.result(done, f"permanently deleted the version of {path} at revision {revision}", *details)
     if wait:
         # An empty ``detail`` means that no snapshot contains this version.
         connection.run_with_client(lambda client: wait_until_erased(client, ignores_snapshots=not done.detail))
@@ -170,9 +165,8 @@ def _show_snapshots(snapshots: list[SnapshotEntry]) -> None:
         (one.name, one.revision, output.local_time(one.created_ms), output.local_time(one.expires_ms))
         for one in snapshots
     ]
-    output.result(
-        {"snapshots": snapshots}, *output.format_table(("NAME", "REVISION", "CREATED", "EXPIRES"), rows, right=[1])
-    )
+    table = output.format_table(("NAME", "REVISION", "CREATED", "EXPIRES"), rows, right=[1])
+    output.result({"snapshots": snapshots}, *table)
 
 
 @snapshot_app.command()

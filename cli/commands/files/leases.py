@@ -60,8 +60,7 @@ def run(
     if sys.platform != "linux":
         raise ConfigError(
             "`raftfs lease run` requires Linux, where it can track all child processes of the command. On other "
-            "systems, "
-            "use the Python library: `with raftfs.connect().lease(NAME): ...`"
+            "systems, use the Python library: `with raftfs.connect().lease(NAME): ...`"
         )
 
     async def hold(client: AsyncClient) -> int:
@@ -111,9 +110,8 @@ def list_() -> None:
         (one.name, one.token, one.holder, output.local_time(one.acquired_ms), output.local_time(one.expires_ms))
         for one in found
     ]
-    output.result(
-        {"leases": found}, *output.format_table(("NAME", "TOKEN", "HOLDER", "ACQUIRED", "EXPIRES"), rows, right=[1])
-    )
+    table = output.format_table(("NAME", "TOKEN", "HOLDER", "ACQUIRED", "EXPIRES"), rows, right=[1])
+    output.result({"leases": found}, *table)
 
 
 @app.command()

@@ -54,8 +54,7 @@ def ls(
         bool, typer.Option("--null", "-0", help="Print names unescaped and terminated by NUL instead of a newline.")
     ] = False,
     deleted: Annotated[
-        bool,
-        typer.Option("--deleted", help="List deleted entries under PATH that can be restored, newest first."),
+        bool, typer.Option("--deleted", help="List deleted entries under PATH that can be restored, newest first.")
     ] = False,
     everything: Annotated[bool, typer.Option("--all", "-a", hidden=True)] = False,  # no effect, but many users type it
 ) -> None:

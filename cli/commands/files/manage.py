@@ -14,7 +14,7 @@ from raftfs.errors import InvalidRequest, IsADirectory, NotFound
 from raftfs_cli.arguments import connection, store_paths, targets
 from raftfs_cli.arguments.completion import complete_remote
 from raftfs_cli.commands.files import transfer
-from raftfs_cli.commands.files.transfer import is_store_directory
+from raftfs_cli.commands.files.transfer import Recursive, is_store_directory
 from raftfs_cli.terminal import output
 
 if TYPE_CHECKING:
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
 SourcesAndTarget = Annotated[
     list[str], typer.Argument(metavar="SRC... DST", help="Paths in the store.", autocompletion=complete_remote)
 ]
-Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
 _COMPOSE_PART: Final = re.compile(r"(.*?)(?:@([0-9]{1,15})(?:\+([0-9]{1,15}))?)?", re.DOTALL)
 NoReplace = Annotated[bool, typer.Option("--no-replace", "-n", help="Fail if DST is an existing file.")]
 

@@ -91,9 +91,8 @@ def _print_shares(shares: list[ShareEntry]) -> None:
         )
         for one in shares
     ]
-    output.result(
-        {"shares": shares}, *output.format_table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows)
-    )
+    table = output.format_table(("NAME", "ACCESS", "CREATOR", "CREATED", "EXPIRES", "PATH"), rows)
+    output.result({"shares": shares}, *table)
 
 
 def _parse_expiry(text: str | None) -> float | None:

@@ -104,8 +104,7 @@ def sync(
         bool, typer.Option("--dry-run", "-n", help="Show what would change, without changing it.")
     ] = False,
     other_token: Annotated[
-        str | None,
-        typer.Option(metavar="TOKEN", help="Access token, or @FILE, for the cluster specified by URL."),
+        str | None, typer.Option(metavar="TOKEN", help="Access token, or @FILE, for the cluster specified by URL.")
     ] = None,
     jobs: Jobs = limits.CLIENT_TRANSFERS_AT_ONCE_DEFAULT,
     quiet: Quiet = False,

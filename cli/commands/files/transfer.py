@@ -25,6 +25,9 @@ if TYPE_CHECKING:
     from raftfs.models import Entry
 
 Ack = Literal["quorum", "all"]
+AckOption = Annotated[
+    Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
+]
 Recursive = Annotated[bool, typer.Option("--recursive", "-r", help="Include directories and their contents.")]
 Jobs = Annotated[
     int,
@@ -39,9 +42,7 @@ def put(
         typer.Argument(metavar="SRC... [DST]", help="Local files, or - for standard input, then a path in the store."),
     ],
     recursive: Recursive = False,
-    ack: Annotated[
-        Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
-    ] = "quorum",
+    ack: AckOption = "quorum",
     if_absent: Annotated[bool, typer.Option("--if-absent", help="Fail if the file exists.")] = False,
     if_match: Annotated[
         int | None, typer.Option(metavar="REVISION", help="Fail unless the existing file is at this revision.")
@@ -175,9 +176,7 @@ def append(
     if_match: Annotated[
         int | None, typer.Option(metavar="REVISION", help="Fail unless the file is at this revision.")
     ] = None,
-    ack: Annotated[
-        Ack, typer.Option(help="Wait until the data is on disk on a majority of nodes (quorum) or on every node (all).")
-    ] = "quorum",
+    ack: AckOption = "quorum",
 ) -> None:
     """Append data to a file atomically. Concurrent appends are never interleaved.
 
@@ -203,9 +202,7 @@ def get(
     arguments: Annotated[
         list[str],
         typer.Argument(
-            metavar="SRC... [DST]",
-            help="Paths in the store, then a local path.",
-            autocompletion=complete_remote,
+            metavar="SRC... [DST]", help="Paths in the store, then a local path.", autocompletion=complete_remote
         ),
     ],
     recursive: Recursive = False,

@@ -38,8 +38,7 @@ def up(
         typer.Option("--tls", help="Use TLS on all ports, with a new CA in DIR/tls. Only for a new cluster."),
     ] = None,
     auth: Annotated[
-        bool | None,
-        typer.Option("--auth/--no-auth", help="Enable access control. The admin token is in DIR/token."),
+        bool | None, typer.Option("--auth/--no-auth", help="Enable access control. The admin token is in DIR/token.")
     ] = None,
     s3: Annotated[bool | None, typer.Option("--s3/--no-s3", help="Also run an S3 gateway, on port P+10.")] = None,
     detach: Annotated[bool, typer.Option("--detach", help="Run in the background.")] = False,
@@ -95,9 +94,8 @@ def _start_detached(cluster: LocalCluster) -> None:
 def _run_in_foreground(cluster: LocalCluster, dir: Path) -> None:
     if running := _running_servers(cluster):
         output.say(
-            f"raftfs: a cluster is already running in {dir} ({', '.join(running)}): inspect it with `raftfs dev "
-            f"status{_dir_option(dir)}`, "
-            f"or stop it with `raftfs dev down{_dir_option(dir)}`"
+            f"raftfs: a cluster is already running in {dir} ({', '.join(running)}): inspect it with "
+            f"`raftfs dev status{_dir_option(dir)}`, or stop it with `raftfs dev down{_dir_option(dir)}`"
         )
         raise typer.Exit(exit_codes.CONFLICT)
     previous = [signal.signal(number, _on_stop_signal) for number in (signal.SIGINT, signal.SIGTERM)]
@@ -284,11 +282,8 @@ def _show_next_steps(cluster: LocalCluster, dir: Path, *, foreground: bool) -> N
     _print_status(cluster.status())
     if output.is_json_mode():
         return
-    output.emit(
-        "",
-        f"Logs and data are in {cluster.dir}. Try these commands next"
-        + (", in another terminal:" if foreground else ":"),
-    )
+    where = ", in another terminal" if foreground else ""
+    output.emit("", f"Logs and data are in {cluster.dir}. Try these commands next{where}:")
     default_url = f"http://127.0.0.1:{DEFAULT_PORT}"
     option = _dir_option(dir)
     steps = [f"export {name}={value}" for name, value in cluster.environment.items() if value != default_url]

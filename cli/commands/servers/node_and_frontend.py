@@ -31,7 +31,7 @@ HostName = Annotated[
     list[str] | None,
     typer.Option(
         help="Additional host name that clients use for this server; repeatable. Needed only without TLS and "
-        "access control.",
+        "access control."
     ),
 ]
 
@@ -106,13 +106,8 @@ def check_node(
         "auth": values.auth is not None,
         "members": [member.model_dump() for member in values.members],
     }
-    _report_config_valid(
-        config,
-        f"node {values.id} of cluster {values.cluster_id}, {plural(len(values.members), 'member')}",
-        shown,
-        files,
-        notes,
-    )
+    what = f"node {values.id} of cluster {values.cluster_id}, {plural(len(values.members), 'member')}"
+    _report_config_valid(config, what, shown, files, notes)
 
 
 @frontend_app.command("check")

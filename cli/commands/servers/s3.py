@@ -25,13 +25,11 @@ app = typer.Typer(help="Run an S3-compatible gateway.")
 def run(
     listen: Listen = LISTEN_DEFAULT,
     domain: Annotated[
-        list[str] | None,
-        typer.Option(help="Accept virtual-hosted-style requests to BUCKET.DOMAIN; repeatable."),
+        list[str] | None, typer.Option(help="Accept virtual-hosted-style requests to BUCKET.DOMAIN; repeatable.")
     ] = None,
     region: Annotated[str, typer.Option(help="Region name reported to clients.")] = "us-east-1",
     notify: Annotated[
-        list[str] | None,
-        typer.Option(metavar="NAME=URL", help="Webhook for bucket notifications; repeatable."),
+        list[str] | None, typer.Option(metavar="NAME=URL", help="Webhook for bucket notifications; repeatable.")
     ] = None,
     notify_secret: Annotated[
         Path | None, typer.Option(metavar="FILE", help="File with the secret used to sign notifications.")
