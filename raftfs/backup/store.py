@@ -109,9 +109,8 @@ class BackupDirectory:
             raise NotFound(f"{path} does not exist")
         if not marker.exists():
             raise InvalidRequest(f"{path} is not a raftfs backup directory: {MARKER_FILE} is missing")
-        self._lock_fd = os.open(
-            marker, os.O_RDWR if exclusive else os.O_RDONLY
-        )  # NFS needs O_RDWR for an exclusive lock
+        # NFS needs O_RDWR for an exclusive lock.
+        self._lock_fd = os.open(marker, os.O_RDWR if exclusive else os.O_RDONLY)
         try:
             fcntl.flock(self._lock_fd, (fcntl.LOCK_EX if exclusive else fcntl.LOCK_SH) | fcntl.LOCK_NB)
             self.mark = parse_marker_file(marker.read_bytes(), str(marker))
@@ -201,21 +200,14 @@ class BackupDirectory:
         known = {MARKER_FILE, OBJECTS_DIR, BACKUPS_DIR, UNFINISHED_DIR}
         yield from (name for name in sorted(os.listdir(self.path)) if name not in known)
         with suppress(FileNotFoundError):
-            yield from (
-                f"{BACKUPS_DIR}/{n}"
-                for n in sorted(os.listdir(self.path / BACKUPS_DIR))
-                if not n.endswith(MANIFEST_SUFFIX)
-            )
+            names = sorted(os.listdir(self.path / BACKUPS_DIR))
+            yield from (f"{BACKUPS_DIR}/{name}" for name in names if not name.endswith(MANIFEST_SUFFIX))
         with suppress(FileNotFoundError):
-            yield from (
-                f"{OBJECTS_DIR}/{n}" for n in sorted(os.listdir(self.path / OBJECTS_DIR)) if not _is_shard_name(n)
-            )
+            names = sorted(os.listdir(self.path / OBJECTS_DIR))
+            yield from (f"{OBJECTS_DIR}/{name}" for name in names if not _is_shard_name(name))
         for shard in self._shard_directories():
-            yield from (
-                f"{OBJECTS_DIR}/{shard.name}/{name}"
-                for name in sorted(os.listdir(shard))
-                if not _is_object_name(shard, name)
-            )
+            names = sorted(os.listdir(shard))
+            yield from (f"{OBJECTS_DIR}/{shard.name}/{name}" for name in names if not _is_object_name(shard, name))
 
     def notes(self) -> Iterator[str]:
         with suppress(FileNotFoundError):

@@ -336,19 +336,12 @@ def find_problems(first: ClusterStatus, probes: list[MemberProbe], goal: int | N
         *_check_clocks(probes),
     ]
     if best.slots_short:
-        findings.append(
-            _UNDER_REPLICATED.make_problem(
-                "cluster",
-                f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)",
-            )
-        )
+        what = f"{best.slots_short} of 256 placement slots are under-replicated (too few complete replicas)"
+        findings.append(_UNDER_REPLICATED.make_problem("cluster", what))
     if best.time_ahead_ms:
         ahead = timedelta(seconds=best.time_ahead_ms // 1000)
-        findings.append(
-            _CLUSTER_TIME_AHEAD.make_problem(
-                "cluster", f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"
-            )
-        )
+        what = f"the cluster time is {ahead} ahead of the members' clocks, so age-based expiry is suspended"
+        findings.append(_CLUSTER_TIME_AHEAD.make_problem("cluster", what))
     for view in probes:
         findings += _check_node(view)
     return findings
@@ -397,11 +390,9 @@ def _check_reachable(first: ClusterStatus, probes: list[MemberProbe]) -> Iterato
 
 def _describe_peer_port(probe: MemberProbe) -> str:
     """Describe whether an unresponsive member's peer port is reachable. A firewall may block it for non-members."""
-    return (
-        f"its peer port is also unreachable: {probe.peer_error}"
-        if probe.peer_error
-        else "its peer port accepts connections"
-    )
+    if probe.peer_error:
+        return f"its peer port is also unreachable: {probe.peer_error}"
+    return "its peer port accepts connections"
 
 
 def _check_leader(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
@@ -513,11 +504,9 @@ def _check_cloned_members(probes: list[MemberProbe]) -> Iterator[HealthProblem]:
 
 def _check_member_list(report: NodeReport | None) -> Iterator[HealthProblem]:
     if report is not None:
-        yield from (
-            _STALE_MEMBER_LIST.make_problem(report.id, one.text)
-            for one in report.checks
-            if one.name == "members" and not one.ok
-        )
+        for check in report.checks:
+            if check.name == "members" and not check.ok:
+                yield _STALE_MEMBER_LIST.make_problem(report.id, check.text)
 
 
 def _check_state_divergence(probes: list[MemberProbe]) -> Iterator[HealthProblem]:

@@ -125,16 +125,11 @@ class GatewayClient(AsyncClient):
         after: str | None = None,
     ) -> KeyPage:  # fmt: skip
         """Return one page of a directory in S3 key order (by full path). Pass its ``next`` as ``after`` to continue."""
-        query = {
-            "order": "keys",
-            "limit": str(limit),
-            "prefix": prefix,
-            **encoding.query_from_flags(recursive=recursive),
-        }
+        flags = encoding.query_from_flags(recursive=recursive)
+        query = {"order": "keys", "limit": str(limit), "prefix": prefix, **flags}
         query |= {} if after is None else {"after": after}
-        return await self._transport.send(
-            Request("GET", encoding.directory_url_path(path), query=query), _read_key_page
-        )
+        request = Request("GET", encoding.directory_url_path(path), query=query)
+        return await self._transport.send(request, _read_key_page)
 
     async def list_versions_page(
         self, path: StorePath, *, limit: int = limits.PAGE_ENTRIES_DEFAULT, prefix: str = "", after: str = "",
@@ -144,9 +139,8 @@ class GatewayClient(AsyncClient):
         continue, pass the page's ``after`` as ``after`` and its ``next`` as ``before``."""
         query = {"limit": str(limit), "prefix": prefix, "after": after, **encoding.query_from_flags(recursive=True)}
         query |= {} if before is None else {"before": str(before)}
-        return await self._fetch_json(
-            Request("GET", f"/v1/history{encoding.quote_path(path)}", query=query), VersionList
-        )
+        request = Request("GET", f"/v1/history{encoding.quote_path(path)}", query=query)
+        return await self._fetch_json(request, VersionList)
 
     async def create_upload(self, name: str, path: StorePath, metadata: Mapping[str, str]) -> None:
         """Create an empty upload for ``path``. It expires after the time in the cluster setting ``upload_expiry_s``."""

@@ -29,9 +29,8 @@ class ClusterConfigReplicator:
         self._warned_tokens: set[str] = set()
 
     async def replicate(self) -> None:
-        for kind, work in zip(
-            EXTRAS, (self._replicate_quotas, self._replicate_settings, self._replicate_tokens), strict=True
-        ):
+        steps = (self._replicate_quotas, self._replicate_settings, self._replicate_tokens)
+        for kind, work in zip(EXTRAS, steps, strict=True):
             if kind in self._target.status.copied.extras:
                 await work()
 

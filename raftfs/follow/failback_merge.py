@@ -43,12 +43,8 @@ class FailbackMerge:
     def __init__(
         self, reader: SourceReader, revision: int, promoted: AsyncClient, common: int | None, name: str
     ) -> None:
-        self._reader, self._old_tree, self._promoted, self._name = (
-            reader,
-            RemoteTree(reader.source, revision),
-            promoted,
-            name,
-        )
+        self._reader, self._promoted, self._name = reader, promoted, name
+        self._old_tree = RemoteTree(reader.source, revision)
         self._common = None if common is None else RemoteTree(promoted, common)
 
     async def run(self, roots: Sequence[str]) -> None:

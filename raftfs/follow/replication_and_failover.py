@@ -110,11 +110,8 @@ async def _run_until_promoted(standby: Standby, replicator: Replicator) -> Marke
             return standby.marker
         if replicator.accepts_loss:  # otherwise it would wait forever for a replicator that does not compare
             await break_lease(standby.client, REPLICATOR_LEASE)
-        return (
-            standby.marker
-            if await run_with_lease(standby.client, REPLICATOR_LEASE, lambda _: replicator.run())
-            else None
-        )
+        result = await run_with_lease(standby.client, REPLICATOR_LEASE, lambda _: replicator.run())
+        return standby.marker if result else None
 
     return await retry_until_result(attempt)
 
@@ -145,12 +142,10 @@ async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicato
             return None
         if not await replicator.may_lack_snapshots_or_config():
             return standby.marker
-        await break_lease(
-            target, REPLICATOR_LEASE
-        )  # the marker does not show when the other replicator finishes that work
-        return (
-            standby.marker if await run_with_lease(target, REPLICATOR_LEASE, lambda _: replicator.run(until)) else None
-        )
+        # The marker does not show when the other replicator finishes that work.
+        await break_lease(target, REPLICATOR_LEASE)
+        result = await run_with_lease(target, REPLICATOR_LEASE, lambda _: replicator.run(until))
+        return standby.marker if result else None
 
     return await retry_until_result(attempt)
 

@@ -159,11 +159,8 @@ class Replicator:
         if source.marker is None:
             raise advice.source_mismatch_error(self.enrollment.request, target.marker, source)
         snapshot = await snapshots.preserve_revision(target.client, "returned", target.status.newest)
-        log.info(
-            "merging the changes that only %s has%s",
-            name,
-            f"; its snapshot {snapshot} preserves its current state" if snapshot else "",
-        )
+        preserved = f"; its snapshot {snapshot} preserves its current state" if snapshot else ""
+        log.info("merging the changes that only %s has%s", name, preserved)
         async with AsyncExitStack() as stack:
             common = None
             with suppress(Pruned):
@@ -245,11 +242,8 @@ class Replicator:
                 for batch in split_into_batches(events, self._roots, retained, stops):
                     assert batch.last_event is not None
                     reached = batch.last_event.revision
-                    if (
-                        batch.items
-                        or time.monotonic() > saved_s + _IDLE_SAVE_INTERVAL_S
-                        or (until or reached + 1) <= reached
-                    ):
+                    is_save_due = time.monotonic() > saved_s + _IDLE_SAVE_INTERVAL_S
+                    if batch.items or is_save_due or (until or reached + 1) <= reached:
                         await replay.apply_batch(reader, target, batch)
                         saved_s = time.monotonic()
                     if reached in stops:

@@ -27,11 +27,9 @@ OriginCheck = Callable[[Sequence[RemoteTree]], Awaitable[bool]]
 
 def is_marker_source(marker: Marker | None, cluster: FollowStatus) -> bool:
     """Return True if the marker's source has this cluster's ID and, if one is recorded, its identity."""
-    return (
-        marker is not None
-        and marker.source == cluster.cluster_id
-        and marker.source_identity in (None, cluster.identity)
-    )
+    if marker is None:
+        return False
+    return marker.source == cluster.cluster_id and marker.source_identity in (None, cluster.identity)
 
 
 async def verify_source(
@@ -49,9 +47,8 @@ async def verify_source(
         and not await feed.has_marker_revision(source, marker)
     ):
         revisions = {marker.revision, marker.goal, status.shown if status.is_hidden else status.newest}
-        if not await origin_check(
-            [RemoteTree(source, one) for one in revisions if one is not None and one <= status.newest]
-        ):
+        trees = [RemoteTree(source, one) for one in revisions if one is not None and one <= status.newest]
+        if not await origin_check(trees):
             raise advice.source_mismatch_error(request, marker, status)
     completed = marker.model_copy(update={"source_identity": status.identity})
     if accepts_loss:
@@ -62,9 +59,8 @@ async def verify_source(
         raise advice.source_lost_changes_error(request, marker) from None
     if marker.timeline is None and marker.revision is not None:
         # An earlier timestamp does not indicate lost changes, only that the source's clock was set back.
-        if (time_ms := await feed.revision_time_ms(source, marker.revision)) is not None and time_ms > (
-            marker.time_ms or 0
-        ):
+        time_ms = await feed.revision_time_ms(source, marker.revision)
+        if time_ms is not None and time_ms > (marker.time_ms or 0):
             raise advice.source_lost_changes_error(request, marker)
         completed.timeline, completed.time_ms = timeline, time_ms or marker.time_ms
     return completed

@@ -160,9 +160,8 @@ class ReplicationStep:
             ))  # fmt: skip
         else:
             named = sum(len(path.encode()) * isinstance(part, Slice) + _OPERATION_JSON_BYTES // 3 for part in content)
-            await self._commit_if_transaction_full(
-                1, size + named + new.size * (new.size <= limits.INLINE_BYTES_MAX)
-            )  # in the log
+            inline_bytes = new.size if new.size <= limits.INLINE_BYTES_MAX else 0  # stored in the log
+            await self._commit_if_transaction_full(1, size + named + inline_bytes)
             self._txn.compose(path, content, content_type=kind, metadata=metadata, parents=True)
             self._composed_files += 1
         self._file_bytes += new.size

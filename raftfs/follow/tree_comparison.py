@@ -53,12 +53,8 @@ class EntryDiff(NamedTuple):
 
 
 def is_same_entry(new: TreeEntry, old: TreeEntry) -> bool:
-    return (new.type, new.content_type, new.metadata, new.chunks) == (
-        old.type,
-        old.content_type,
-        old.metadata,
-        old.chunks,
-    )
+    has_same_attributes = (new.type, new.content_type, new.metadata) == (old.type, old.content_type, old.metadata)
+    return has_same_attributes and new.chunks == old.chunks
 
 
 def _sort_key(entry: TreeEntry) -> list[bytes]:

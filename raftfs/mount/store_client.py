@@ -94,11 +94,9 @@ class MountClient(AsyncClient):
 
         async def consume(response: NodeResponse) -> EntryAtRevision:
             url = str(response.url)
-            revision = (
-                responses.parse_int_header(response.headers, _REVISION_HEADER, url)
-                if self.pinned_revision is None
-                else self.pinned_revision
-            )
+            revision = self.pinned_revision
+            if revision is None:
+                revision = responses.parse_int_header(response.headers, _REVISION_HEADER, url)
             return EntryAtRevision(responses.parse_entry(path, response.headers, url), revision, sent_s)
 
         query = encoding.query_for_read("linearizable", None, self.pinned_revision)
@@ -114,9 +112,8 @@ class MountClient(AsyncClient):
             entry = responses.parse_entry(path, response.headers, url)
             if entry.size > limits.INLINE_BYTES_MAX or len(data := await read_response(response)) != entry.size:
                 return None
-            return EntryAtRevision(
-                entry, responses.parse_int_header(response.headers, _REVISION_HEADER, url), sent_s
-            ), data
+            revision = responses.parse_int_header(response.headers, _REVISION_HEADER, url)
+            return EntryAtRevision(entry, revision, sent_s), data
 
         if self.pinned_revision is not None:
             return None
@@ -200,12 +197,9 @@ class MountClient(AsyncClient):
 
         async def consume(response: NodeResponse) -> int | None:
             await read_response(response)
-            has_revision = _REVISION_HEADER in response.headers
-            return (
-                responses.parse_int_header(response.headers, _REVISION_HEADER, str(response.url))
-                if has_revision
-                else None
-            )
+            if _REVISION_HEADER not in response.headers:
+                return None
+            return responses.parse_int_header(response.headers, _REVISION_HEADER, str(response.url))
 
         return await self._transport.send(
             replace(json_request("POST", target, body, None), ok_statuses=frozenset({204})), consume

@@ -26,14 +26,7 @@ from raftfs import limits, paths
 from raftfs.client import Transaction
 from raftfs.client.api.leases import HeldLease
 from raftfs.disk.file_attributes import CTIME, MTIME, time_text
-from raftfs.errors import (
-    AlreadyExists,
-    LeaseLost,
-    NotADirectory,
-    NotFound,
-    PreconditionFailed,
-    RaftfsError,
-)
+from raftfs.errors import AlreadyExists, LeaseLost, NotADirectory, NotFound, PreconditionFailed, RaftfsError
 from raftfs.models import Entry, EntryType
 from raftfs.mount.cache.inodes import IDENTITY_KEY, Inode
 from raftfs.mount.cache.view import CachedView
@@ -297,9 +290,8 @@ class Writeback:
         try:
             for item in batch:
                 _add_create_operations(transaction, item)
-            committed = await self._store.commit(
-                transaction, lease=min(leases, key=lambda lease: lease.token, default=None)
-            )
+            oldest_lease = min(leases, key=lambda lease: lease.token, default=None)
+            committed = await self._store.commit(transaction, lease=oldest_lease)
         except TRANSIENT_ERRORS:
             raise
         except RaftfsError as error:
@@ -400,9 +392,8 @@ class Writeback:
         content_hash = hash((item.path, item.data, str(error)))
         if before is not None and before.content_hash == content_hash:
             return content_hash, before.folder
-        directory = self._write_local_copy(
-            item, str(error).removeprefix("do[0]: ")
-        )  # the transaction had no other file
+        reason = str(error).removeprefix("do[0]: ")  # the transaction had no other file
+        directory = self._write_local_copy(item, reason)
         if before is not None:
             self._unsaved.delete_copy(before.folder)
         return content_hash, directory

@@ -82,9 +82,8 @@ class LocalCluster:
     ) -> None:
         self._temporary = dir is None
         directory = Path(tempfile.mkdtemp(prefix="raftfs-") if dir is None else dir)
-        self._may_change_ports = not port and not ClusterLayout.exists(
-            directory
-        )  # only a new cluster can change its ports, because they are part of the members' addresses
+        # Only a new cluster can change its ports, because they are part of the members' addresses.
+        self._may_change_ports = not port and not ClusterLayout.exists(directory)
         self._layout = ClusterLayout.load_or_create(directory, nodes, port, node_options, tls, auth, s3)
         self._exit_pipe: ParentExitPipe | None = None
         self._detach = detach

@@ -137,13 +137,8 @@ class ClusterLayout:
             raise ConfigError(f"there is no {node!r} in this cluster; it has {known}") from None
 
     def ports(self) -> list[int]:
-        numbers = range(1, self.nodes + 1)
-        return [
-            self.port,
-            self.port + _PEER_PORT_OFFSET,
-            *(self.port + n for n in numbers),
-            *(self.port + _PEER_PORT_OFFSET + n for n in numbers),
-        ]
+        bases = (self.port, self.port + _PEER_PORT_OFFSET)
+        return [*bases, *(base + number for base in bases for number in range(1, self.nodes + 1))]
 
     def write(self) -> None:
         """Write cluster.json and all configuration files. Raise ConfigError for options that NodeConfig rejects."""

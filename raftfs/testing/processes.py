@@ -158,11 +158,7 @@ class ParentExitPipe:
 
 
 def spawn(
-    arguments: Sequence[str],
-    *,
-    log: Path,
-    exit_pipe: ParentExitPipe | None,
-    program: Sequence[str] | None = None,
+    arguments: Sequence[str], *, log: Path, exit_pipe: ParentExitPipe | None, program: Sequence[str] | None = None
 ) -> Process:
     """Start ``raftfs ARGUMENTS``, and append its output to ``log``. ``program`` replaces the ``raftfs`` command; it
     must ``exec`` the server, not start it as a child.

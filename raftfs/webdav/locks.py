@@ -140,11 +140,8 @@ class ActiveLocks:
             above = paths.split(path)[0]
             applicable += [lock for lock in self.locks_covering(above) if lock not in covering]
         if below:
-            applicable += [
-                lock
-                for lock in self._drop_conflicting_later_locks(self.locks_at_or_below(path))
-                if lock not in applicable
-            ]
+            effective = self._drop_conflicting_later_locks(self.locks_at_or_below(path))
+            applicable += [lock for lock in effective if lock not in applicable]
         held = [lock for lock in applicable if self._is_held(lock)]
         missing = []
         for root, locks in groupby(
@@ -166,9 +163,8 @@ class ActiveLocks:
         at, below = defaultdict[str, set[DavLock]](set), defaultdict[str, set[DavLock]](set)
         effective = []
         for lock in found:
-            kind = lock._replace(
-                root="", caller="", owner="", id="", fencing_token=0, expires_ms=0
-            )  # only scope and depth matter here, which keeps the sets small
+            # Only scope and depth matter here, which keeps the sets small.
+            kind = lock._replace(root="", caller="", owner="", id="", fencing_token=0, expires_ms=0)
             lineage = [lock.root, *paths.ancestors(lock.root)]
             earlier = {one for path in lineage for one in at[path] if one.deep or path == lock.root}
             if lock.deep:

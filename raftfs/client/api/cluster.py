@@ -81,10 +81,8 @@ class ClusterCalls(BaseCalls):
         Conflict if the member is still running.
         """
         uuid, left_s = await self._find_data_directory_uuid(member, timeout)
-        target, body = (
-            f"{_member_url_path(member)}/replace",
-            build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid),
-        )
+        target = f"{_member_url_path(member)}/replace"
+        body = build_model(MoveMemberRequest, peer=peer, url=url, uuid=uuid)
         request = json_request("POST", target, body, left_s, query=encoding.query_from_flags(force=force))
         return await self._fetch_json(replace(request, on_retry=on_wait), Member)
 
@@ -201,9 +199,8 @@ class ClusterCalls(BaseCalls):
         query = encoding.query_from_flags(plan=plan) | ({} if copies is None else {"copies": str(copies)})
         query |= {} if without is None else {"without": ",".join(without)}
         query |= {"with_members": ",".join(with_members)} if with_members else {}
-        return await self._fetch_json(
-            Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout), PlacementReport
-        )
+        request = Request("GET", "/v1/cluster/placement", query=query, timeout_s=timeout)
+        return await self._fetch_json(request, PlacementReport)
 
     async def cluster_place(
         self, *, copies: int | None = None, without: Collection[str] | None = None, with_members: Collection[str] = (),

@@ -194,13 +194,8 @@ class TransferCalls(StoreCalls):
 
         small = [size for size in sizes.values() if size <= limits.INLINE_BYTES_MAX]
         if together and len(small) > 1:
-            exported = self.export_pages(
-                top,
-                revision=revision,
-                data_since=0,
-                limit=transfer.export_page_size_for(small),
-                consistency=consistency,
-            )
+            limit = transfer.export_page_size_for(small)
+            exported = self.export_pages(top, revision=revision, data_since=0, limit=limit, consistency=consistency)
             step = limits.CLIENT_BUNDLE_FILES_MAX
             # Public paths can be listed and read without a token, but not exported.
             with suppress(Unauthorized, Forbidden):

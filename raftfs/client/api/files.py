@@ -119,9 +119,8 @@ class FileCalls(ListingCalls):
         Raises NotFound if the parent directory does not exist, IsADirectory, NotADirectory, StorageFull, Unavailable,
         UnknownOutcome.
         """
-        headers = encoding.content_headers(content_type, metadata) | encoding.condition_headers(
-            if_match, if_absent, lease
-        )
+        headers = encoding.content_headers(content_type, metadata)
+        headers |= encoding.condition_headers(if_match, if_absent, lease)
         with translate_if_absent_failure(if_absent):
             return await self._upload("PUT", path, data, headers, parents, ack, checksum, timeout)
 

@@ -51,12 +51,8 @@ class HeldLease:
     def check(self) -> None:
         """Raise LeaseLost if the lease may have expired or passed to another client."""
         if self.lost:
-            detail = (
-                f"the lease {self.name} is no longer held"
-                if self.token
-                else f"the lease {self.name} has not been acquired"
-            )
-            raise LeaseLost(detail, outcome="not_applied")
+            state = "is no longer held" if self.token else "has not been acquired"
+            raise LeaseLost(f"the lease {self.name} {state}", outcome="not_applied")
 
     def __repr__(self) -> str:
         return f"<lease {self.name}, token {self.token}{', lost' if self.lost else ''}>"

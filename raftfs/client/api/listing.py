@@ -91,9 +91,8 @@ class ListingCalls(BaseCalls):
         while True:
             target = encoding.directory_url_path(path) if is_directory else encoding.file_url_path(path)
             try:
-                return await self._transport.send(
-                    Request("HEAD", target, query=query or {}, timeout_s=timeout), consume
-                )
+                request = Request("HEAD", target, query=query or {}, timeout_s=timeout)
+                return await self._transport.send(request, consume)
             except IsADirectory:
                 is_directory = True
             except NotADirectory:

@@ -104,11 +104,8 @@ class WatchCalls(ListingCalls):
     async def _watch_until_disconnect(
         self, path: StorePath, since: int | Bookmark | None, *, progress: bool = False
     ) -> AsyncGenerator[tuple[Bookmark, list[WatchEvent]], None]:
-        query = {
-            "prefix": paths.normalize(path),
-            **encoding.query_from_flags(progress=progress),
-            **_resume_query(since),
-        }
+        flags = encoding.query_from_flags(progress=progress)
+        query = {"prefix": paths.normalize(path), **flags, **_resume_query(since)}
         response = await self._transport.send(Request("GET", "/v1/watch", query=query), _pass_response_through)
         url = str(response.url)
         try:

@@ -109,12 +109,8 @@ def _discard_unclosed(file: io.IOBase, raw: Any) -> None:
     """Abort a writable file that is garbage collected without ``close``, and emit a ResourceWarning."""
     if isinstance(raw, RawWriter) and not raw.closed:
         raw.abort(wait=False)
-        warnings.warn(
-            f"{raw.name} was never closed, so the data written to it is discarded",
-            ResourceWarning,
-            stacklevel=3,
-            source=file,
-        )
+        message = f"{raw.name} was never closed, so the data written to it is discarded"
+        warnings.warn(message, ResourceWarning, stacklevel=3, source=file)
 
 
 class _AtomicWriteMixin(io.IOBase):

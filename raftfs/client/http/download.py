@@ -184,13 +184,9 @@ class Download:
                 raise BadAnswer(f"{url} returned a different byte range than requested")
             return response
 
-        request = Request(
-            "GET",
-            pinned.target,
-            _PARTIAL_CONTENT,
-            query={**pinned.query, "revision": str(pinned.revision)},
-            headers={"Range": f"bytes={position}-{self.stop - 1}"},
-        )
+        query = {**pinned.query, "revision": str(pinned.revision)}
+        headers = {"Range": f"bytes={position}-{self.stop - 1}"}
+        request = Request("GET", pinned.target, _PARTIAL_CONTENT, query=query, headers=headers)
         return await self._transport.send(request, check)
 
     async def aclose(self) -> None:

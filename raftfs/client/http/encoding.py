@@ -127,11 +127,9 @@ def guess_content_type(path: str) -> str | None:
     mime_type, compression = _builtin_mime_types().guess_type(path, strict=False)
     if mime_type is None or compression is not None:
         return None
-    return (
-        f"{mime_type}; charset=utf-8"
-        if mime_type.startswith("text/") and mime_type not in _TYPES_WITH_OWN_CHARSET
-        else mime_type
-    )
+    if mime_type.startswith("text/") and mime_type not in _TYPES_WITH_OWN_CHARSET:
+        return f"{mime_type}; charset=utf-8"
+    return mime_type
 
 
 @functools.cache

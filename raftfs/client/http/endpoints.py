@@ -90,19 +90,16 @@ class DirectRouter:
             if self._should_discover(request):
                 await self._discover_members(endpoint)
         elif self._leader_reads and not self._is_discovering and self._routes_are_stale():
-            await self._discover_members(
-                endpoint
-            )  # a former leader still serves reads, but has to query the new leader
+            # A former leader still serves reads, but has to query the new leader.
+            await self._discover_members(endpoint)
         return self._write_url if request.mutation else self._read_url
 
     @property
     def cached_read_member_url(self) -> str | None:
         """The URL of the member that serves reads, or None if ``choose_member`` may have to discover it first."""
-        return (
-            None
-            if self._read_url is None or (self._routes_are_stale() and not self._is_discovering)
-            else self._read_url
-        )
+        if self._read_url is None or (self._routes_are_stale() and not self._is_discovering):
+            return None
+        return self._read_url
 
     def record_failure(self) -> None:
         """Use only the configured endpoints for a backoff period that grows with consecutive failures."""

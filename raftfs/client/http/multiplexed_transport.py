@@ -47,11 +47,9 @@ class MultiplexedTransport(Transport):
         would require waiting or no multiplexed connection is established. Call it only on the client's event loop."""
         leader = self._router.cached_read_member_url
         connection = None if leader is None else self._pool.get(leader, self._tls_context(leader))
-        return (
-            None
-            if connection is None or not connection.supports_raw
-            else PendingRead(connection, method, target, self._default_read_headers(), on_response)
-        )
+        if connection is None or not connection.supports_raw:
+            return None
+        return PendingRead(connection, method, target, self._default_read_headers(), on_response)
 
     def _default_read_headers(self) -> msgspec.Raw:
         token = self.options.token

@@ -73,11 +73,8 @@ def parse_error(status: int, headers: Mapping[str, str], body: bytes, url: str) 
         if (error_class := errors.BY_CODE.get(headers.get("Raftfs-Error", ""))) is not None:
             # A HEAD response has no body, so its error code is in a header.
             path = unquote(urlsplit(url).path.partition("/v1/files")[2])
-            what = (
-                f"{error_class.title}: {path}"
-                if path and status < 500
-                else f"{error_class.title} ({url} returned HTTP {status})"
-            )
+            suffix = f": {path}" if path and status < 500 else f" ({url} returned HTTP {status})"
+            what = error_class.title + suffix
             return error_class(unquote(headers.get("Raftfs-Detail", "")) or what, retry_after_s=retry_after_s)
         known = _ERRORS_BY_STATUS.get(status, RaftfsError)
         return known(f"{url} returned HTTP {status}{_body_excerpt(headers, body)}", retry_after_s=retry_after_s)

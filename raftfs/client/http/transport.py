@@ -263,11 +263,8 @@ class Transport:
         if request.mutation or request is LEADER_REQUEST or request.method == "HEAD":
             return contextlib.nullcontext()
         needed = ProbeResult.RUNNING if request.query.get("consistency") in ("stale", "bounded") else ProbeResult.READY
-        on_transfer = (
-            partial(self._count_replication_as_progress, request, deadline)
-            if request.target.startswith("/v1/files/")
-            else None
-        )
+        reads_file = request.target.startswith("/v1/files/")
+        on_transfer = partial(self._count_replication_as_progress, request, deadline) if reads_file else None
         return LivenessWatch(self._liveness, endpoint, idle_s, needed, deadline.end_s, extend, on_transfer=on_transfer)
 
     def _count_replication_as_progress(self, request: Request, deadline: CallDeadline) -> None:

@@ -130,11 +130,9 @@ class OneWayPlan:
                 "the source has only a few stray files and none of the target's files, which may mean that a disk is "
                 "not mounted"
             )
-        return (
-            None
-            if limit is None
-            else deletion_limit.describe_excess_deletions(len(deleted), len(target), limit, "the target")
-        )
+        if limit is None:
+            return None
+        return deletion_limit.describe_excess_deletions(len(deleted), len(target), limit, "the target")
 
     def summary(self, sizes: Mapping[str, int], removed: Iterable[str], spared: Iterable[str] = ()) -> SyncSummary:
         """Return the summary of the sync. ``sizes`` holds the transferred files; only they count as added or

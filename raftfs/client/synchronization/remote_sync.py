@@ -92,9 +92,8 @@ async def _is_same_cluster(client: StoreCalls, other: StoreCalls) -> bool:
 
 
 async def _fetch_leader_status(client: StoreCalls) -> LeaderStatus:
-    return parse_model(
-        LeaderStatus, await client._transport.send(LEADER_REQUEST, read_response), client.options.endpoints[0]
-    )
+    body = await client._transport.send(LEADER_REQUEST, read_response)
+    return parse_model(LeaderStatus, body, client.options.endpoints[0])
 
 
 def _comparable_metadata(entry: TreeEntry) -> dict[str, str]:
@@ -105,6 +104,10 @@ def _metadata_for_copy(entry: TreeEntry) -> dict[str, str]:
     return entry.metadata | {MTIME: time_text(entry_mtime_ns(entry))}
 
 
+def _write_options_for_copy(entry: TreeEntry) -> dict[str, Any]:
+    return {"content_type": entry.content_type, "metadata": _metadata_for_copy(entry), "parents": True}
+
+
 class _RemoteSyncRun:
     """One run of ``sync_copy``. If ``since`` is given, the target is compared as it was at that revision."""
 
@@ -112,26 +115,17 @@ class _RemoteSyncRun:
         self, client: StoreCalls, source: str, other: StoreCalls, target: str, options: SyncOptions, *,
         since: int | None = None,
     ) -> None:  # fmt: skip
-        self._since = since
-        self._client, self._source, self._target_client, self._target, self._options = (
-            client,
-            source,
-            other,
-            target,
-            options,
-        )
+        self._client, self._source = client, source
+        self._target_client, self._target = other, target
+        self._options, self._since = options, since
         self._source_entries: RemoteEntries = {}  # as of _revision
         self._target_entries: RemoteEntries = {}
         self._revision = 0
 
     async def run(self) -> SyncSummary:
-        is_compared = self._since is not None
+        is_compared, options = self._since is not None, self._options
         self._source_entries, self._revision = await list_remote(
-            self._client,
-            self._source,
-            missing_ok=is_compared,
-            revision=self._options.revision,
-            excluded=self._options.excluded,
+            self._client, self._source, missing_ok=is_compared, revision=options.revision, excluded=options.excluded
         )
         self._target_entries, _ = await list_remote(
             self._target_client, self._target, missing_ok=True, revision=self._since
@@ -179,11 +173,9 @@ class _RemoteSyncRun:
 
     async def _is_same_file(self, entry: TreeEntry, existing: TreeEntry) -> bool:
         """Return True if two files have the same content, content type and metadata, ignoring timestamps."""
-        if (entry.size, entry.content_type, _comparable_metadata(entry)) != (
-            existing.size,
-            existing.content_type,
-            _comparable_metadata(existing),
-        ):
+        if entry.size != existing.size or entry.content_type != existing.content_type:
+            return False
+        if _comparable_metadata(entry) != _comparable_metadata(existing):
             return False
         if existing.type == "directory" or entry.chunks == existing.chunks:
             return existing.type == "file"
@@ -206,11 +198,7 @@ class _RemoteSyncRun:
             )
         for number, entry in enumerate(entries):
             path = paths.join(self._target, paths.relative_to(entry.path, self._source))
-            options: dict[str, Any] = {
-                "content_type": entry.content_type,
-                "metadata": _metadata_for_copy(entry),
-                "parents": True,
-            }
+            options = _write_options_for_copy(entry)
             if contents:
                 transaction.write(path, contents[number], **options)
             else:
@@ -241,11 +229,7 @@ class _RemoteSyncRun:
             parts = [Slice(entry.path, 0, entry.size, self._revision)]
         else:
             parts = self._plan_parts(entry, self._target_entries.get(name))
-        options: dict[str, Any] = {
-            "content_type": entry.content_type,
-            "metadata": _metadata_for_copy(entry),
-            "parents": True,
-        }
+        options = _write_options_for_copy(entry)
         if len(parts) == 1 and isinstance(parts[0], _RemoteFileSlice):
             parts[0].on_progress = moved
             written = await self._target_client.write(path, parts[0], **options)

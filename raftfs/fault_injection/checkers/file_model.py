@@ -28,17 +28,14 @@ def apply_call(state: ModelState, call: h.Call) -> tuple[ModelState, str]:
             before = _value_at(state, path)
             return _state_with_file_value(state, path, before, value), h.CREATED if before is None else h.REPLACED
         case h.Create(path, value):
-            before = _value_at(state, path)
-            return (
-                (_state_with_file_value(state, path, None, value), h.CREATED) if before is None else (state, h.EXISTS)
-            )
+            if _value_at(state, path) is not None:
+                return state, h.EXISTS
+            return _state_with_file_value(state, path, None, value), h.CREATED
         case h.Swap(path, expected, value):
             before = _value_at(state, path)
-            return (
-                (_state_with_file_value(state, path, before, value), h.REPLACED)
-                if before == expected
-                else (state, h.MISMATCH)
-            )
+            if before != expected:
+                return state, h.MISMATCH
+            return _state_with_file_value(state, path, before, value), h.REPLACED
         case h.Delete(path):
             before = _value_at(state, path)
             return (state, h.MISSING) if before is None else (state - {(path, before)}, h.DELETED)

@@ -80,11 +80,9 @@ def check(history: Sequence[Operation], *, configurations_max: int = CONFIGURATI
     for part in file_model.partition_by_path(history):
         verdict.parts += 1
         try:
+            merged = file_model.merge_unobserved_values(part)
             violation = search(
-                file_model.merge_unobserved_values(part),
-                file_model.apply_call,
-                file_model.EMPTY_STATE,
-                configurations_max=configurations_max,
+                merged, file_model.apply_call, file_model.EMPTY_STATE, configurations_max=configurations_max
             )
         except Undecided:
             verdict.undecided += 1

@@ -172,9 +172,8 @@ class NamespaceNetwork:
         """Reset all TCP connections of a host, so that both ends notice. Return how many there were."""
         where = ("state", "established", "dst", f"{_SUBNET}.0/24")
         if self._can_kill_sockets:
-            return len(
-                self._run_in_namespace(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where).splitlines()
-            )
+            killed = self._run_in_namespace(host, "ss", "--kill", "--no-header", "--tcp", "--numeric", *where)
+            return len(killed.splitlines())
         found = len(self._run_in_namespace(host, "ss", "--no-header", "--tcp", "--numeric", *where).splitlines())
         rule = "add rule inet nemesis input meta l4proto tcp tcp flags & (syn | ack) == ack reject with tcp reset\n"
         self._run_in_namespace(host, "nft", "-f", "-", text=rule)

@@ -151,12 +151,8 @@ class RecordingClient:
             tries.append(f"{server}:{last.note}")
             maybe = maybe or last.maybe_applied
             late = time.monotonic() - start > OPERATION_S_MAX
-            if (
-                last.result is not None
-                or last.invalid
-                or late
-                or (only is None and self._rng.random() < _GIVE_UP_CHANCE)
-            ):
+            is_finished = last.result is not None or last.invalid or late
+            if is_finished or (only is None and self._rng.random() < _GIVE_UP_CHANCE):
                 break
             await asyncio.sleep(_BACKOFF_S * len(tries))
         note = " ".join(tries)
@@ -175,12 +171,9 @@ class RecordingClient:
     async def _send_attempt(self, call: h.Call, request: _Request, server: str) -> _Attempt:
         data = io.BytesIO(request.body) if request.body else None
         try:
+            url = self._servers.urls[server] + request.path
             async with self._session.request(
-                request.method,
-                self._servers.urls[server] + request.path,
-                headers=request.headers,
-                data=data,
-                ssl=self._servers.tls,
+                request.method, url, headers=request.headers, data=data, ssl=self._servers.tls
             ) as response:
                 body = await response.read()
                 return self._classify(call, response, body, server)

@@ -99,15 +99,8 @@ class PowerCutFS(mfusepy.Operations):  # type: ignore[misc]
             size = len(node.data) if isinstance(node, FileInode) else 0
             times = dict.fromkeys(("st_mtime", "st_ctime", "st_atime"), node.mtime_ns)
             links = 1 if isinstance(node, FileInode) else 2
-            blocks = -(-size // 512)
-            return {
-                "st_ino": inode,
-                "st_mode": node.mode,
-                "st_nlink": links,
-                "st_size": size,
-                "st_blocks": blocks,
-                **times,
-            }
+            sizes = {"st_size": size, "st_blocks": -(-size // 512)}
+            return {"st_ino": inode, "st_mode": node.mode, "st_nlink": links, **sizes, **times}
 
     def readdir(self, path: str, fh: int) -> list[tuple[str, dict[str, int], int]]:
         with self._request_lock_or_hang(change=False):

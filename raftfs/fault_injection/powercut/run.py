@@ -159,12 +159,8 @@ class _PowerCutTrial(FaultTrial):
                 await self._cut_and_restore_power(victims, "again, at the start")
             await self._start_nodes(victims)
             self.report.complaints += await self._wait_for_restart(f"after the cut in round {number + 1}", victims)
-            if (
-                self.report.complaints
-                or self.observer.violations
-                or self.servers.crashes
-                or self.workload.results.anomalies
-            ):
+            anomalies = self.workload.results.anomalies
+            if self.report.complaints or self.observer.violations or self.servers.crashes or anomalies:
                 self.is_aborted = True  # stop here, so that the disks show the cause
                 return
 

@@ -268,15 +268,9 @@ class Simulation:
             for number in range(rng.choice((3, 4, 5)))
         ]  # fmt: skip
         self._clients += self._create_workload_clients(paths)
+        plant = self._plant
         self._fault_scheduler = FaultScheduler(
-            loop,
-            self._nodes,
-            self._network,
-            self._client_net,
-            self._new_rng(),
-            self._trace,
-            self._plant.harm,
-            self._plant.slow,
+            loop, self._nodes, self._network, self._client_net, self._new_rng(), self._trace, plant.harm, plant.slow
         )
         self._single_faults = SingleFaultScenarios(
             loop, self._nodes, self._network, self._new_rng(), _RAFT_TIMES, self._trace
@@ -386,9 +380,8 @@ class Simulation:
         if self._has_large_files:
             await self._await_chunk_convergence(serving)
         if self._plant.script is not None:
-            await EvictionScenarios(self._loop, self._nodes, self._network, self._oracle, self._trace).run(
-                self._plant.script
-            )
+            scenarios = EvictionScenarios(self._loop, self._nodes, self._network, self._oracle, self._trace)
+            await scenarios.run(self._plant.script)
         for node in serving:
             for corruption in node.service.reader.verify_contents(0)[2]:
                 self._oracle.report_node_failure(node.name, corruption)

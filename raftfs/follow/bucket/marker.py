@@ -63,12 +63,9 @@ class StoredMarkerRecord:
             try:
                 if self._etag is not None:  # a provider that ignores the condition would undo a promotion
                     await self.require_unchanged()
+                key = self._bucket.prefix + MARKER_NAME
                 response = await self._bucket.call(
-                    "put_object",
-                    Key=self._bucket.prefix + MARKER_NAME,
-                    Body=body,
-                    ContentType="application/json",
-                    **condition,
+                    "put_object", Key=key, Body=body, ContentType="application/json", **condition
                 )
             except ProviderError as error:
                 raise error.kind(error.detail) from None  # the error concerns the whole bucket, not one file

@@ -78,13 +78,8 @@ class MultipartUploads:
         lease: HeldLease,
         in_memory: asyncio.Semaphore,
     ) -> None:
-        self._reader, self._bucket, self._stored, self._lease, self._in_memory = (
-            reader,
-            bucket,
-            stored,
-            lease,
-            in_memory,
-        )
+        self._reader, self._bucket, self._stored = reader, bucket, stored
+        self._lease, self._in_memory = lease, in_memory
 
     async def write(
         self, version: ObjectToWrite, origin: CopySource | None, least_bytes: int, headers: Headers

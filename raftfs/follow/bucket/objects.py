@@ -179,11 +179,8 @@ class ObjectWriter:
             and new.size <= _COPY_BYTES_MAX
             and await self._bucket.enforces_copy_precondition(MARKER_NAME)
         ):
-            copy = {
-                "Key": version.put_args["Key"],
-                "MetadataDirective": "REPLACE",
-                **origin.copy_arguments(self._bucket),
-            }
+            copy_arguments = origin.copy_arguments(self._bucket)
+            copy = {"Key": version.put_args["Key"], "MetadataDirective": "REPLACE", **copy_arguments}
 
             async def copy_whole(headers: Headers) -> None:
                 tags = {"TaggingDirective": "REPLACE"} if "Tagging" in headers else {}

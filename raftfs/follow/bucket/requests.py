@@ -132,9 +132,8 @@ class Bucket:
 
     async def download(self, key: str, lengths: Iterable[int]) -> AsyncGenerator[bytes, None]:
         """Yield an object's bytes in pieces of the given lengths. Pieces are shorter if the object ends early."""
-        body = (await self._run_in_thread("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key)))[
-            "Body"
-        ]
+        response = await self._run_in_thread("get_object", lambda: self._client.get_object(Bucket=self.name, Key=key))
+        body = response["Body"]
 
         def read(length: int) -> bytes:
             data = b""

@@ -44,9 +44,8 @@ class SpilledInode(NamedTuple):
         )  # fmt: skip
 
     def to_inode(self, parent: Inode | None) -> Inode:
-        node = Inode(
-            self.number, parent, self.name, EntryAtRevision(Entry.model_validate_json(self.entry), self.revision)
-        )
+        observed = EntryAtRevision(Entry.model_validate_json(self.entry), self.revision)
+        node = Inode(self.number, parent, self.name, observed)
         node.st_ino, node.is_current, node.lookup_count = self.st_ino, bool(self.is_current), self.lookup_count
         node.moved_revision, node.names_revision = self.moved_revision, self.names_revision
         node.page_cache_revision, node.names_changed_ns = self.page_cache_revision, self.names_changed_ns

@@ -60,11 +60,9 @@ class WritePermissions:
     def writable_roots(self) -> list[str]:
         """Return the topmost writable paths inside the mounted directory."""
         top = self._tree.root_path
-        return (
-            [top]
-            if self.is_all_writable
-            else [prefix for prefix in self._writable_prefixes if paths.is_inside(prefix, top)]
-        )
+        if self.is_all_writable:
+            return [top]
+        return [prefix for prefix in self._writable_prefixes if paths.is_inside(prefix, top)]
 
     async def refresh(self, max_age_s: float = _CACHE_TTL_S) -> None:
         """Fetch the permissions unless they are younger than ``max_age_s``. Raise the store's error if that fails."""

@@ -37,11 +37,9 @@ def file_times(node: Inode) -> FileTimes:
         atime_ns = entry.created_ms * 10**6 or _STARTED_NS
     if node.names_changed_ns:
         return FileTimes(atime_ns, node.names_changed_ns, node.names_changed_ns)
-    return FileTimes(
-        atime_ns,
-        modified_ns if stored.mtime_ns is None else stored.mtime_ns,
-        modified_ns if stored.ctime_ns is None else stored.ctime_ns,
-    )
+    mtime_ns = modified_ns if stored.mtime_ns is None else stored.mtime_ns
+    ctime_ns = modified_ns if stored.ctime_ns is None else stored.ctime_ns
+    return FileTimes(atime_ns, mtime_ns, ctime_ns)
 
 
 def file_mode(node: Inode, owner: Owner) -> int:

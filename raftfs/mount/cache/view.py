@@ -238,9 +238,8 @@ class CachedView:
         if (override := node.link_override) is not None and override.thread == request.pid:
             node.link_override = None
             if asyncio.get_running_loop().time() < override.until_s:
-                return replies.attributes_reply(
-                    replies.replace_st_ino(self.pack_attributes(node), override.st_ino), 0.0
-                )
+                attributes = replies.replace_st_ino(self.pack_attributes(node), override.st_ino)
+                return replies.attributes_reply(attributes, 0.0)
         if (node.is_current and self.validator.is_fresh()) or node.is_dirty or self.tree.path(node) is None:
             return self.attributes_reply(node, self.validator.remaining_ttl_s())
         return self._fetch_attributes(node)

@@ -110,11 +110,8 @@ class DirtyExtents:
     def extents_in_range(self, stored_size: int, start: int = 0, stop: int = _BEYOND_ANY_OFFSET) -> Iterator[Extent]:
         """Yield contiguous extents that cover the file from ``start`` to ``stop``, excluding appended data. The first
         and last new extent may reach beyond that range."""
-        offset, stop, stored_end = (
-            start,
-            min(stop, self.size_before_appends(stored_size)),
-            min(stored_size, self._truncated_at),
-        )
+        offset, stop = start, min(stop, self.size_before_appends(stored_size))
+        stored_end = min(stored_size, self._truncated_at)
         for extent in self._overlapping_extents(start, stop):
             yield from _stored_or_zero_extents(offset, extent.start, stored_end)
             yield ZeroExtent(extent.start, min(extent.stop, stop)) if isinstance(extent, ZeroExtent) else extent

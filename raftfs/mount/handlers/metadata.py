@@ -74,9 +74,8 @@ class MetadataHandlers:
                 continue
             self._view.validator.note_own_change(entry.revision, entry.revision)
             if node.page_cache_revision == node.entry.contents_revision:
-                node.page_cache_revision = (
-                    entry.contents_revision
-                )  # the data is unchanged, even if it gets a new revision
+                # The data is unchanged, even if it gets a new revision.
+                node.page_cache_revision = entry.contents_revision
             node.mark_saved(EntryAtRevision(entry, entry.revision), changes, self._tree.applied_revision)
             return
         node.pending_metadata |= changes  # the file was unlinked; open descriptors still see the changes

@@ -58,12 +58,10 @@ class NamespaceHandlers:
     ) -> Inode:  # fmt: skip
         """Create a file of any type except a directory, and return its inode. Raise AlreadyExists if the name is taken.
         ``is_exclusive``: the caller must be certain that no other program created the file."""
-        # The kernel does not retry ``bind`` after ESTALE.
-        parent = (
-            self._tree[request.node_id]
-            if stat.S_ISSOCK(mode)
-            else self._get_directory_unless_stale(request.node_id, request)
-        )
+        if stat.S_ISSOCK(mode):  # the kernel does not retry ``bind`` after ESTALE
+            parent = self._tree[request.node_id]
+        else:
+            parent = self._get_directory_unless_stale(request.node_id, request)
         new_metadata = {
             **(metadata or {}),
             IDENTITY_KEY: new_random_file_id(),
@@ -81,13 +79,9 @@ class NamespaceHandlers:
         await self._writeback.ensure_saved(parent)
 
         async def write(path: str) -> Entry:
+            path_lease = self._locks.lease_for_paths(path)
             return await self._store.write(
-                path,
-                data,
-                if_absent=True,
-                content_type=content_type,
-                metadata=new_metadata,
-                lease=self._locks.lease_for_paths(path),
+                path, data, if_absent=True, content_type=content_type, metadata=new_metadata, lease=path_lease
             )
 
         entry = await self._run_retrying_if_parent_moved(parent, name, write)
@@ -185,9 +179,8 @@ class NamespaceHandlers:
         parent = self._get_directory_unless_stale(request.node_id, request)
         new_metadata = self._new_metadata(request, parent, stat.S_IFDIR | stat.S_IMODE(mode))
         if self._writeback.can_defer_create(parent, name):
-            return self._view.lookup_reply(
-                await self._writeback.create_deferred(parent, name, "directory", new_metadata)
-            )
+            node = await self._writeback.create_deferred(parent, name, "directory", new_metadata)
+            return self._view.lookup_reply(node)
         await self._writeback.ensure_saved(parent)
 
         async def create_directory(path: str) -> TransactionResult:
@@ -311,9 +304,8 @@ class NamespaceHandlers:
                     or self._view.child_path(target_parent, new) != target_path
                 ):
                     raise
-        self._view.note_name_changes(
-            result.revision - len(transaction.operations) + 1, result.revision, parent, target_parent
-        )
+        first_revision = result.revision - len(transaction.operations) + 1
+        self._view.note_name_changes(first_revision, result.revision, parent, target_parent)
         moved.name_stale_s = float("-inf")  # the watch may have reported it first, but the kernel knows the new name
         if self._tree.applied_revision < result.revision:  # the watch will report remote changes under the old paths
             for top in filter(None, (moved, existing if flags & _EXCHANGE else None)):

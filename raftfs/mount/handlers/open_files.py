@@ -425,9 +425,8 @@ class OpenFiles:
     async def _change_lock(self, request: FuseRequest, *, wait: bool) -> Reply:
         """Acquire or release a lock. Save the file first: the next holder must read what was written under the lock."""
         node = self._tree[request.node_id]
-        await asyncio.shield(
-            self._save_before_lock_change(node, is_unlock_request(request))
-        )  # continues if the program is killed
+        # The save continues if the program is killed.
+        await asyncio.shield(self._save_before_lock_change(node, is_unlock_request(request)))
         if grant := await self._send_lock_request(node, lambda: self._locks.set_lock(node, request, wait=wait)):
             since_s = asyncio.get_running_loop().time()
             if grant.revision is not None:

@@ -116,11 +116,10 @@ class OpenDirectory:
             self._page_offset += len(self._entries)
             self._entries, self._is_last_page = self._unsaved_entries(), True
             return
-        page = await (
-            self._store.read_directory_page(self._path, _PAGE_ENTRIES, self._cursor)
-            if self._cursor
-            else self._fetch_first_page()
-        )
+        if self._cursor:
+            page = await self._store.read_directory_page(self._path, _PAGE_ENTRIES, self._cursor)
+        else:
+            page = await self._fetch_first_page()
         self._page_offset += len(self._entries)
         self._entries = page.entries
         self._cursor, self._revision, self._is_last_page = page.next, page.revision, page.next is None

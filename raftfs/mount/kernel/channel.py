@@ -150,13 +150,8 @@ class FuseChannel:
     def _handle_init(self, request: FuseRequest) -> None:
         major, minor, readahead, flags = abi.INIT.unpack_from(request.body)
         if (major, minor) < (abi.PROTOCOL_MAJOR, abi.PROTOCOL_MINOR):
-            log.error(
-                "this kernel supports FUSE %d.%d, but %d.%d is required (Linux 5.4)",
-                major,
-                minor,
-                abi.PROTOCOL_MAJOR,
-                abi.PROTOCOL_MINOR,
-            )
+            required = f"{abi.PROTOCOL_MAJOR}.{abi.PROTOCOL_MINOR}"
+            log.error("this kernel supports FUSE %d.%d, but %s is required (Linux 5.4)", major, minor, required)
             self._send_errno(request, errno.EPROTO)
             return
         reply = abi.INIT_OUT.pack(

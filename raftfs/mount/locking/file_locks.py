@@ -463,13 +463,8 @@ def _owners_using_handle(file: _LockedFile, handle: int) -> list[int]:
 
 def _lease_preferring_lost(files: list[_LockedFile]) -> Delegations | None:
     """Return a lease under which locks on these files are held, preferring a lost one."""
-    found = (
-        delegations
-        for file in files
-        for owner in file.holders
-        if (delegations := file.lease_of_owner(owner)) is not None
-    )
-    return min(found, key=lambda under: not under.is_lost, default=None)
+    leases = (file.lease_of_owner(owner) for file in files for owner in file.holders)
+    return min((one for one in leases if one is not None), key=lambda one: not one.is_lost, default=None)
 
 
 def is_unlock_request(request: FuseRequest) -> bool:

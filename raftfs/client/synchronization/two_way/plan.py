@@ -77,10 +77,8 @@ class TwoWayPlan:
         local_changed = known is None or content != known.content_id or name in self.record.pending
         remote_changed = known is None or entry is None or entry.revision != known.revision
         if known is not None and known.content_id and entry is not None and not remote_changed:
-            remote_changed = whole_file_digest(entry) not in (
-                None,
-                known.digest,
-            )  # files of one transaction share a revision
+            # The files of one transaction share a revision.
+            remote_changed = whole_file_digest(entry) not in (None, known.digest)
         if content is not None and entry is not None:
             is_same = not local_changed and not remote_changed
             is_alike = entry.size == local.sizes[name] and is_executable(entry.metadata) == content.endswith("x")
@@ -124,11 +122,8 @@ class TwoWayPlan:
     def _drop_actions_below_symlinks(self) -> None:
         """Drop the actions that would change files below a symbolic link to a directory. If the whole directory was
         deleted in the store, only the link is removed."""
-        for name in [
-            *self.remove_local,
-            *self.downloads,
-            *(self.remote_dirs - self.local.directories - self.remove_remote),
-        ]:
+        new_dirs = self.remote_dirs - self.local.directories - self.remove_remote
+        for name in [*self.remove_local, *self.downloads, *new_dirs]:
             links = (self.local.links[above] for above in parents_of(name) if above in self.local.links)
             if (link := next(links, None)) is None:
                 continue
@@ -162,13 +157,8 @@ class TwoWayPlan:
         mark = f"{origin} {time.strftime('%Y-%m-%d %H.%M')}"
         for number in itertools.count(1):
             new = paths.with_name_suffix(name, mark if number == 1 else f"{mark} {number}")
-            is_taken = (
-                new in self.remote_files
-                or new in self.remote_dirs
-                or new in self._conflict_names
-                or new in self.record.files
-            )
-            if not is_taken and not os.path.lexists(self.local.path / new):
+            taken = (self.remote_files, self.remote_dirs, self._conflict_names, self.record.files)
+            if not any(new in names for names in taken) and not os.path.lexists(self.local.path / new):
                 break
         self._conflict_names.add(new)
         return new

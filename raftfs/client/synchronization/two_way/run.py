@@ -71,10 +71,8 @@ class _TwoWayRun:
         self._client, self._top, self._concurrency, self._record_path = client, top, concurrency, state
         self._on_error = on_error
         self._record, self._tree = SyncRecord.load(state), LocalSyncTree(local)
-        self._validator, self._trash = (
-            RecordValidator(client, local, top, concurrency),
-            LocalTrash(self._tree, trash_days),
-        )
+        self._validator = RecordValidator(client, local, top, concurrency)
+        self._trash = LocalTrash(self._tree, trash_days)
         self._plan = TwoWayPlan(self._tree, {}, self._record)
         self._has_diverged = False
 

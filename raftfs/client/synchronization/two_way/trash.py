@@ -40,10 +40,8 @@ class LocalTrash:
 
     def expire(self) -> None:
         now = datetime.now(UTC)
-        for root in (
-            self._home_trash,
-            *(self._tree.path / name / TRASH_DIR for name in self._tree.file_system_roots()),
-        ):
+        others = [self._tree.path / name / TRASH_DIR for name in self._tree.file_system_roots()]
+        for root in (self._home_trash, *others):
             if symlinks.is_link(root):
                 continue
             with suppress(OSError):

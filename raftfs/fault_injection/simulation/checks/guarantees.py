@@ -175,9 +175,8 @@ class Oracle:
         voters = raft.configuration.voters
         holders = [name for name in voters if not self._lacks_entry(name, raft, index, term)]
         if 2 * len(holders) <= len(voters):
-            self.fail(
-                Violation("commitment", f"{label} calls {index} committed, and only {sorted(holders)} may have it")
-            )
+            detail = f"{label} calls {index} committed, and only {sorted(holders)} may have it"
+            self.fail(Violation("commitment", detail))
 
     def _lacks_entry(self, name: str, raft: Raft, index: int, term: int) -> bool:
         node, record = self.nodes.get(name), raft.configuration.get(name)

@@ -103,12 +103,8 @@ class SimChunkFiles:
     def digests(self) -> set[bytes]:
         """Return the digests of all chunks on the disk, durable or not."""
         folders = self.root.iterdir() if self.root.exists() else ()
-        return {
-            bytes.fromhex(n)
-            for folder in folders
-            if len(folder.name) == _SLOT_DIR_NAME_LENGTH
-            for n in _list_inodes(folder)
-        }
+        slots = (folder for folder in folders if len(folder.name) == _SLOT_DIR_NAME_LENGTH)
+        return {bytes.fromhex(name) for slot in slots for name in _list_inodes(slot)}
 
     def is_durable(self, digest: bytes) -> bool:
         """Return True if the chunk is intact and would survive any power loss."""

@@ -159,11 +159,8 @@ class SimDisk:
             return written
         rng = self._rng
         self.torn_file_count += 1
-        size = (
-            max(len(durable), len(written))
-            if len(written) >= len(durable)
-            else rng.choice((len(durable), len(written)))
-        )
+        sizes = (len(durable), len(written))
+        size = len(written) if len(written) >= len(durable) else rng.choice(sizes)
         if len(written) > len(durable):
             size = rng.choice((len(durable), len(written), rng.randint(len(durable), len(written))))
         torn = bytearray(size)

@@ -185,11 +185,9 @@ class SimNetwork:
     def dial(self, source: SimTransport, peer: str) -> bool:
         """Open a connection. Return False if the peer is unreachable or the handshake fails."""
         target = self.members.get(peer)
-        if (
-            target is None
-            or target.process.paused
-            or not (self.can_reach(source.name, peer) and self.can_reach(peer, source.name))
-        ):
+        if target is None or target.process.paused:
+            return False
+        if not (self.can_reach(source.name, peer) and self.can_reach(peer, source.name)):
             return False
         if not self.handshake(source, target):
             return False
@@ -245,20 +243,13 @@ class SimNetwork:
         if not wire.is_open:
             return  # the sender has not yet noticed that the connection is broken
         if raw.size > _SMALL_MESSAGE_BYTES and wire.in_flight_bytes() > self.in_flight_bytes_max:
-            self.on_violation(
-                Violation(
-                    "bounded flow", f"{wire.in_flight_bytes()} bytes from {wire.source.name} to {wire.target.name}"
-                )
-            )
+            detail = f"{wire.in_flight_bytes()} bytes from {wire.source.name} to {wire.target.name}"
+            self.on_violation(Violation("bounded flow", detail))
         if not self.can_reach(wire.source.name, wire.target.name):
             wire.held_back.append(raw)
             if len(wire.held_back) == 1:
-                self.loop.call_at_loop_time(
-                    self.loop.now_s + _TCP_TIMEOUT_S,
-                    self._time_out_connection,
-                    wire,
-                    context=wire.source.process.context,
-                )
+                due_s, context = self.loop.now_s + _TCP_TIMEOUT_S, wire.source.process.context
+                self.loop.call_at_loop_time(due_s, self._time_out_connection, wire, context=context)
             return
         self._schedule_delivery(wire, raw)
 
@@ -288,9 +279,8 @@ class SimNetwork:
         try:
             wire.target.on.message(wire.source.name, message)
         except m.ProtocolViolation as error:
-            self.on_violation(
-                Violation("members speak correctly", f"{wire.source.name} to {wire.target.name}: {error}")
-            )
+            detail = f"{wire.source.name} to {wire.target.name}: {error}"
+            self.on_violation(Violation("members speak correctly", detail))
 
     def _drop_in_flight(self, wire: SimConnection) -> None:
         """Decide whether each message on a broken connection is lost, on time, late and reordered, or duplicated."""

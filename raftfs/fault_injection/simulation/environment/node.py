@@ -241,10 +241,8 @@ class SimNode:
         """Restore an older disk ``image``, and the members' log ``positions`` that the node knew at that time."""
         self.crash(power=True)
         self.machine.disk.restore_disk_image(image)
-        self.log_positions, self.rollback_status = (
-            KnownLogPositions(self.log_positions.own_key, positions),
-            "undetected",
-        )
+        self.log_positions = KnownLogPositions(self.log_positions.own_key, positions)
+        self.rollback_status = "undetected"
         self.oracle.invariants.terms.pop(self.label, None)
 
     def set_configured_members(self, members: list[MemberConfig]) -> None:
@@ -265,13 +263,8 @@ class SimNode:
     def start(self) -> None:
         machine = self.machine
         self._trace("start", self.name)
-        self.process = SimProcess(
-            machine.loop,
-            self.name,
-            random.Random(machine.rng.random()),
-            started_s=machine.uptime_s(),
-            rate=machine.clock_rate,
-        )
+        rng = random.Random(machine.rng.random())
+        self.process = SimProcess(machine.loop, self.name, rng, started_s=machine.uptime_s(), rate=machine.clock_rate)
         self.process.disk = machine.disk
         self.process.slowness = machine.slowness
         self.process.on_death = self._on_process_death
@@ -321,10 +314,8 @@ class SimNode:
         )
         raft = self.consensus._raft
         self._cleanup.callback(raft.close)
-        raft.append_bytes_max, raft.in_flight_bytes_max = (
-            self._flow_limits.append_bytes,
-            self._flow_limits.in_flight_bytes,
-        )
+        raft.append_bytes_max = self._flow_limits.append_bytes
+        raft.in_flight_bytes_max = self._flow_limits.in_flight_bytes
         await self.consensus.start()
         self.consensus.failed.add_done_callback(self._on_consensus_failed)
         chunks = self._store_type(self.machine.disk.chunks.root, clock=process.clock, space=space)

@@ -27,16 +27,7 @@ from raftfs.server.service.files.body import UploadBody
 from raftfs.server.service.options import WriteOptions
 from raftfs.server.service.service import Service
 from raftfs.server.service.workers import ReaderThread
-from raftfs.server.state import (
-    ChunkRef,
-    CommitFile,
-    Placement,
-    Reader,
-    Remove,
-    SetSettings,
-    UploadBegin,
-    UploadChunk,
-)
+from raftfs.server.state import ChunkRef, CommitFile, Placement, Reader, Remove, SetSettings, UploadBegin, UploadChunk
 
 _FILE_PATH: Final = "/scripted"
 _CHUNK_DATA: Final = block_content("36000.scripted")

@@ -14,14 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from raftfs.client.http.retry import AttemptFailure, RetryState
-from raftfs.errors import (
-    AlreadyExists,
-    DeadlineExceeded,
-    NotFound,
-    PreconditionFailed,
-    RaftfsError,
-    Unavailable,
-)
+from raftfs.errors import AlreadyExists, DeadlineExceeded, NotFound, PreconditionFailed, RaftfsError, Unavailable
 from raftfs.fault_injection.checkers import history as h
 from raftfs.fault_injection.simulation.checks.guarantees import ObservedRead, ObservedWrite, Oracle
 from raftfs.fault_injection.simulation.environment.event_loop import SimLoop
@@ -156,9 +149,8 @@ class SimClient:
         begin = self._loop.time()
         self._node_index = self._home_index if self._is_sticky_reader else self._rng.randrange(len(self._nodes))
         try:
-            found = await self._call_with_retry(
-                self._build_read_call(path, "linearizable"), mutation=False, timeout_s=None
-            )
+            read = self._build_read_call(path, "linearizable")
+            found = await self._call_with_retry(read, mutation=False, timeout_s=None)
         except RaftfsError:
             return
         value, revision, stat = found

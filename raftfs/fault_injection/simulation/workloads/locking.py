@@ -75,9 +75,8 @@ class LockingClient(SimClient):
             delegations.close()
 
     async def _write_under_lock(self, lease: HeldLease) -> None:
-        _, _, stat = await self._call_with_retry(
-            self._build_read_call(_PATH, "linearizable"), mutation=False, timeout_s=None
-        )
+        read = self._build_read_call(_PATH, "linearizable")
+        _, _, stat = await self._call_with_retry(read, mutation=False, timeout_s=None)
         await asyncio.sleep(self._rng.random() * 0.15)
         value, times = self._next_unique_value(), "perhaps"
         known = None if stat is None else stat.revision
