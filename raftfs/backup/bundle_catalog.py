@@ -81,8 +81,8 @@ class BundleCatalog:
                 self._lookahead = next(self._remaining, None)
 
     def scan_manifest_up_to(self, path: str, digests: Collection[str], *, more: bool) -> None:
-        """Read the newest manifest up to ``path``, and remember which bundles hold the chunks in ``digests``, so that
-        they need no download. ``more``: the file's remaining chunks come in the next call, so stop before that file."""
+        """Read the newest manifest up to ``path``, and remember which bundles hold the chunks in ``digests``. Pass
+        ``more`` if the next call brings further chunks of the file at ``path``; reading then stops before that file."""
         self._matches, end = {}, path_sort_key(path)
         while (
             self._lookahead is not None
@@ -109,7 +109,7 @@ class BundleCatalog:
 
 
 def _intact_chunks(target: BackupDirectory, chunks: Iterable[BackupChunk]) -> Iterator[BackupChunk]:
-    """Yield the chunks whose data is really in their bundles. An unfinished manifest has no digest to prove that."""
+    """Yield the chunks whose bundled data matches their digest; an unfinished manifest does not guarantee that."""
     bundle, data = "", b""
     for chunk in chunks:
         if chunk.bundle != bundle:

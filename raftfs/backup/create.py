@@ -1,7 +1,7 @@
 """Creates online backups: reads the tree at one revision, page by page, and downloads only the missing data.
 
-The revision of the previous backup is only a hint that determines which small files the node inlines in its pages.
-Digests decide what is downloaded.
+The previous backup's revision only tells the node which small files are new, so that it sends their data with the
+pages. Chunk digests alone decide what is downloaded.
 """
 
 from __future__ import annotations
@@ -149,8 +149,8 @@ class _BackupRun:
         self._new_objects = self._new_bytes = 0
 
     async def run(self, cluster_id: str, file: BinaryIO, earlier: list[HeaderLine]) -> Created:
-        """Write the data to the target and the manifest to ``file``. ``earlier``: the headers of the earlier backups on
-        which this one may be based, newest first."""
+        """Write the file data to the backup directory or tar stream, and the manifest to ``file``. ``earlier`` holds
+        the headers of the previous backups on which this one may be based, newest first."""
         async with pinned_revision(self._client) as self._revision:
             mark = await self._client.bookmark()
             base = await find_base_backup(self._client, earlier)
@@ -205,7 +205,7 @@ class _BackupRun:
             self._tally.add(page.entries[-1].path, size, files)
 
     def _find_missing_chunks(self, page: TreePage) -> tuple[list[_MissingChunk], list[_MissingChunk]]:
-        """Return the distinct chunks of a page that the target lacks: the large ones, and the small ones to bundle."""
+        """Return the distinct chunks of ``page`` that are not backed up yet, as (large chunks, small chunks)."""
         large: dict[str, _MissingChunk] = {}
         small: dict[str, _MissingChunk] = {}
         if page.entries:

@@ -27,7 +27,7 @@ def newest_header_per_history(target: BackupDirectory) -> list[HeaderLine]:
 
 
 async def find_base_backup(client: AsyncClient, heads: list[HeaderLine]) -> HeaderLine | None:
-    """Return the header of the first backup that is part of the store's current history, or None."""
+    """Return the first of the headers ``heads`` whose backed-up revision has not been rolled back, or None."""
     for head in heads:
         revision, timeline = head.bookmark or (head.revision, None)
         with suppress(Diverged):

@@ -225,8 +225,8 @@ class ManifestReader:
             raise self._corruption_error("should be the last line, but is not")
 
     def chunk_lists(self) -> Iterator[tuple[str, list[BackupChunk]]]:
-        """Yield the path and the chunks of each file, repeatedly for a file with many chunks. Validation is skipped
-        because it would take most of the time, so the manifest must have passed ``is_intact``."""
+        """Yield (path, chunks) for each line that lists chunks, so a large file appears several times. Lines are not
+        validated, which would take most of the time: the manifest must have passed ``is_intact``."""
         path = ""
         while block := _read_block_of_lines(self._file):
             for line in _decode_chunk_lists(block):

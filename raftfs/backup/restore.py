@@ -234,7 +234,7 @@ class _RestoreRun:
         self._written += 1
 
     async def _write_file(self, pair: BackupClusterPair, item: FileLine) -> None:
-        """Write a file. Raises Conflict if the file has changed since the comparison."""
+        """Write a file from the backup. Raises Conflict if another client has changed it since ``pair`` was read."""
         existing = pair.in_cluster
         data: BackupFileBody | bytes = BackupFileBody(self._chunk_reader, item)
         if item.size <= limits.BUFFERED_BODY_BYTES_MAX:
@@ -254,7 +254,7 @@ class _RestoreRun:
     # Verification
 
     async def _verify_tree(self, top: str, target: str) -> int:
-        """Return the revision at which the restored subtree matches the backup. Raises Conflict."""
+        """Compare the restored ``target`` with the backup's ``top``; return the revision compared. Raises Conflict."""
         cluster = ClusterTree(self._client, target)
         mismatches: list[str] = []
         async with aclosing(self._iter_pairs(top, target, cluster)) as pairs:
@@ -301,7 +301,7 @@ class BackupClusterPair:
 
 
 class ClusterTree:
-    """A subtree of the cluster at one revision. If ``revision`` is None, ``entries`` sets it to the current one."""
+    """Reads a subtree of the cluster at ``revision``. If that is None, ``entries`` sets it to the current revision."""
 
     def __init__(self, client: AsyncClient, path: str, revision: int | None = None) -> None:
         self._client, self._path = client, path
@@ -331,7 +331,7 @@ class ClusterTree:
 async def pair_entries(
     items: Iterator[tuple[str, EntryLine]], cluster: ClusterTree
 ) -> AsyncGenerator[BackupClusterPair, None]:
-    """Pair up entries by path. ``items`` are the backup's entries in path order, each with its target path."""
+    """Pair the backup's entries with the cluster's by path. ``items`` are sorted (target path, entry) tuples."""
     item = next(items, None)
     async with aclosing(cluster.entries()) as entries:
         async for entry in entries:

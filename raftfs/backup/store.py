@@ -59,7 +59,7 @@ class Source(Protocol):
         maximum object size, OSError."""
 
     def strange(self) -> Iterator[str]:
-        """Iterate over files that do not belong to the backups."""
+        """Iterate over the paths of unexpected files, which belong to no backup."""
 
     def notes(self) -> Iterator[str]:
         """Iterate over informational notes, such as one about an interrupted backup."""

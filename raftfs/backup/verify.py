@@ -80,7 +80,7 @@ class ObjectReferences:
             )
 
     def mark_object_present(self, digest: str) -> tuple[int, str] | None:
-        """Record that an object exists. Return its minimum size and a path that needs it, or None if unreferenced."""
+        """Record that an object exists. Return (minimum size, path of a file that uses it), or None if unused."""
         row = self._db.execute("SELECT end, path FROM object WHERE digest = ?", (digest,)).fetchone()
         self._db.execute("UPDATE object SET seen = 1 WHERE digest = ?", (digest,))
         return None if row is None else (row[0], row[1])

@@ -1,4 +1,4 @@
-"""The exceptions that msgspec raises for invalid input. Its documentation mentions only the first one."""
+"""The exceptions that msgspec raises for invalid input. Its documentation mentions only ``MsgspecError``."""
 
 from __future__ import annotations
 

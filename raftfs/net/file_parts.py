@@ -56,8 +56,8 @@ class LocalPart(ABC):
 
 
 class FilePart(LocalPart):
-    """``size`` bytes of an open file from offset ``start``, sent with sendfile. ``on_corruption`` is called, from any
-    thread, if they cannot be read."""
+    """A body part of ``size`` bytes from offset ``start`` of an open file, sent with sendfile. ``on_corruption`` is
+    called, from any thread, if the bytes cannot be read."""
 
     def __init__(self, file: Descriptor, start: int, size: int, on_corruption: Callable[[], None]) -> None:
         self._file, self._start, self._size = file, start, size
@@ -90,7 +90,7 @@ class FilePart(LocalPart):
 
 
 class MemoryPart(LocalPart):
-    """A part of a body in memory. A writable buffer is reused as soon as the next part is requested."""
+    """A body part in memory. If its buffer is writable, the producer overwrites it once the next part is requested."""
 
     def __init__(self, data: memoryview) -> None:
         self.data = data
@@ -123,10 +123,10 @@ def socket_of(transport: asyncio.Transport) -> Descriptor:
 
 
 class SocketPart:
-    """The next ``size`` bytes of another connection, which must have no other reader in the meantime.
+    """A body part that consists of the next ``size`` bytes of the socket ``source``, which must have no other reader.
 
-    With ``silence_s``, the part ends early if that connection closes or is silent for that long. Its creator then
-    fetches the missing bytes from another node.
+    If ``silence_s`` is set, the part ends early when ``source`` closes or is silent for that many seconds. The code
+    that created the part then fetches the missing bytes from another node.
     """
 
     def __init__(self, source: Descriptor, size: int, silence_s: float | None = None) -> None:
@@ -136,7 +136,7 @@ class SocketPart:
         return self._size
 
     def try_truncate(self, missing: int) -> bool:
-        """End the part ``missing`` bytes early. Return False if it is not allowed to end early."""
+        """Shorten the part by ``missing`` bytes and return True, or return False if ``silence_s`` is not set."""
         if self.silence_s is None:
             return False
         self._size -= missing

@@ -71,7 +71,7 @@ class Connection(asyncio.BufferedProtocol):
             self._deliver_frame(frame)
 
     def _parse_buffered_frames(self) -> None:
-        """Deliver the complete frames in the buffer for short frames. Give an incomplete long frame its own buffer."""
+        """Deliver all complete frames in the shared receive buffer. Move an incomplete long one to its own buffer."""
         start, end = 0, self._filled_bytes
         while end - start >= LENGTH.size and not self.closed:
             (length,) = LENGTH.unpack_from(self._short_buffer, start)
@@ -94,8 +94,8 @@ class Connection(asyncio.BufferedProtocol):
             self._short_buffer[: end - start] = bytes(self._short_buffer[start:end])
 
     def _parse_record(self, header: int, start: int, end: int) -> int | None:
-        """Hook for subclasses: handle a four-byte header that is not a valid frame length. The bytes after it are at
-        ``start`` to ``end`` in the short buffer. Return the offset of the next frame, or None to stop parsing."""
+        """Handle a four-byte ``header`` that is not a valid frame length; subclasses override this. The bytes after it
+        are ``_short_buffer[start:end]``. Return the offset of the next frame, or None to stop parsing."""
         self.close()
         return None
 

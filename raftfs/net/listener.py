@@ -113,7 +113,7 @@ class TlsListener:
             task.add_done_callback(lambda done: self._handshakes.pop(done, None))
 
     def _pause_accepting(self, sock: socket.socket) -> None:
-        """Back off briefly: the connection stays queued, so the selector would otherwise report it in a busy loop."""
+        """Stop accepting briefly after running out of resources; retrying at once would be a busy loop."""
         loop = asyncio.get_running_loop()
         loop.remove_reader(sock.fileno())
 

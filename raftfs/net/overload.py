@@ -9,8 +9,8 @@ from raftfs.limits import BACKLOG_S_MIN, LATE_HALF_S, LATE_S_MIN, LATE_TIMES, LA
 
 
 class AdaptiveTimeout:
-    """Lengthens timeouts by the longest recent delay, which halves every ``LATE_HALF_S``. Delays below ``LATE_S_MIN``
-    are ignored, so an idle machine uses its configured timeouts. ``clock`` returns monotonic seconds."""
+    """Lengthens timeouts in proportion to the longest recently recorded delay, which halves every ``LATE_HALF_S``.
+    Delays below ``LATE_S_MIN`` are ignored, so idle machines keep their timeouts. ``clock`` is monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -50,7 +50,7 @@ class LoadShedder:
         self._waited_s, self._recorded_s = now_s - since_s, now_s
 
     def should_shed(self, timeout_s: float, now_s: float) -> bool:
-        """Return True if the last wait exceeded half of ``timeout_s``; the margin allows for a growing queue. An old
-        measurement is ignored, because it says nothing about the next wait."""
+        """Return True if a new request should be rejected because the last one was queued for over half of
+        ``timeout_s``. The other half is a margin for a growing queue. An outdated measurement is ignored."""
         longest_s = max(timeout_s / 2, BACKLOG_S_MIN)
         return self._waited_s > longest_s and now_s - self._recorded_s < BACKLOG_S_MIN

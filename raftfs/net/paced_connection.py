@@ -39,7 +39,7 @@ def _record_header(kind: int, length: int = 0) -> bytes:
 
 
 class QueuedFrame:
-    """A frame that is queued or being sent. ``arrived_s`` is when the peer had all but its last few bytes."""
+    """A frame that is queued or being sent. ``arrived_s`` is when the peer had acknowledged almost all of it."""
 
     __slots__ = ("arrived_s", "number", "parts", "queued_s", "size", "started_s", "unsent_bytes")
 

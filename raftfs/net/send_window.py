@@ -90,7 +90,7 @@ class SendWindow:
         return wait_s if gap_s >= _GAP_S_MIN and wait_s >= _GAP_S_MIN / 2 else 0.0
 
     def record_sent(self, size: int, now_s: float) -> bool:
-        """Count a segment as sent. Return True if a mark must follow it."""
+        """Count ``size`` bytes as sent. Return True if a mark (a request for an acknowledgement) must follow them."""
         self._unmarked_bytes += size
         if self._unmarked_bytes < self.segment_bytes:
             return False
@@ -105,7 +105,7 @@ class SendWindow:
         return True
 
     def record_progress(self, now_s: float) -> None:
-        """Record the receiver's report that it is in the middle of a segment."""
+        """Record the receiver's report that bytes of an incomplete segment are still arriving."""
         self._last_progress_s = now_s
 
     def record_ack(self, now_s: float) -> None:

@@ -313,7 +313,7 @@ def peer_credentials(files: CertificateFiles[Path]) -> Credentials:
 
 
 def node_credentials(files: ClientPortFiles, *, ask: bool = False) -> Credentials:
-    """Return the credentials for a node's client port and for forwarding. ``ask`` allows client certificates."""
+    """Return a node's credentials for its client port and forwarding. ``ask`` requests optional client certificates."""
     cert, key, ca, need = files.cert, files.key, files.ca, files.require_client_cert
     return Credentials("client", "client_tls", (cert, key, ca), lambda: LoadedContexts(
         server_context(cert, key, ca=ca if need or ask else None, need=need), client_context(ca, cert, key),

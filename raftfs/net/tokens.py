@@ -76,7 +76,7 @@ def make_upload_name() -> str:
 
 
 def part_name(name: str, number: int) -> str:
-    """Return the name of one of several uploads that are sent in one request under ``name``."""
+    """Return the name of upload ``number`` in a request that carries several uploads under the base ``name``."""
     return f"{name}-{number}"
 
 

@@ -129,7 +129,7 @@ class VerifiedBody:
         await self._read_trailer(source, previous if signed and has_trailer else None)
 
     def _verify_signature(self, signature: str, kind: str, *lines: str) -> str:
-        """Return ``signature`` if it is correct; otherwise raise S3Error."""
+        """Return ``signature`` if it is correct for the chunk or trailer; otherwise raise S3Error."""
         if not hmac.compare_digest(signature.encode(), self._signer.sign(kind, *lines).encode()):
             raise S3Error("SignatureDoesNotMatch", AWSAccessKeyId=self._signer.access_key)
         return signature

@@ -116,7 +116,7 @@ class S3Call:
         return content
 
     async def read_xml(self, root: str, *, verify_checksum: bool = True) -> xml.Element:
-        """Parse the body as XML with this root. Disable ``verify_checksum`` if checksum headers describe the object."""
+        """Parse the XML body, whose root is ``root``. Unset ``verify_checksum`` if the checksum is not the body's."""
         request = self.request if verify_checksum else self.request.without_headers(checksums.HEADER_PREFIX)
         content = VerifiedBody(request, self._signer, self._payload)
         if content.size is None:

@@ -81,8 +81,8 @@ def last_modified(entry: Entry) -> datetime:
 
 
 def check_read_conditions(headers: Headers, entry: Entry, *, prefix: str = "") -> str:
-    """Evaluate a read's conditional headers, whose names start with ``prefix``. Return the header by which the object
-    is "not modified", or "" if it must be sent. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
+    """Evaluate the conditional headers that start with ``prefix``. Return the name of the one that calls for 304 Not
+    Modified, or "" to send the object. Raise PreconditionFailed if If-Match or If-Unmodified-Since fails."""
     if not any(prefix + name in headers for name in _READ_CONDITION_HEADERS):
         return ""
     etag, modified = attributes.stored_checksums(entry).etag, last_modified(entry)

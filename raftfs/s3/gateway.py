@@ -95,7 +95,7 @@ class S3Gateway:
         return await operation.handler(call)
 
     async def _authenticate(self, verify: Callable[[SecretLookup], Awaitable[_T]]) -> _T:
-        """Verify a signature. If the cached secret does not match, the key may have been replaced: read it again."""
+        """Run the signature check ``verify``. On a mismatch, retry with a fresh secret: the key may have changed."""
         try:
             return await verify(self._keys.get_secret)
         except S3Error as error:
@@ -166,7 +166,7 @@ class S3Gateway:
         return dict(cors.response_headers(cors.from_json(settings.cors), request)) if settings.cors else {}
 
     def _run_cleanup_in_background(self, work: Coroutine[None, None, None]) -> None:
-        """Run cleanup in the background. Skip it if too much is pending: the data it would delete also expires."""
+        """Run ``work`` in the background. Skip it if too much is pending: the data it deletes expires anyway."""
         if len(self._deferred_tasks) >= _DEFERRED_TASKS_MAX:
             work.close()
             return
@@ -187,7 +187,7 @@ class S3Gateway:
 
 
 def _is_health_check(request: S3Request) -> bool:
-    """Return True if a request to a health check path does not address a bucket or object of that name."""
+    """Return True if a request for a health check path is an unsigned GET or HEAD that names no object."""
     is_object = not request.is_path_style and request.path.startswith("/minio/")
     return request.method in ("GET", "HEAD") and not _is_signed(request) and not is_object
 

@@ -64,7 +64,7 @@ class DavRequest:
         return xml.parse(body) if body.strip() else None
 
     async def require_entry(self) -> Entry:
-        """Return the entry at the request's path, for read-only methods. Raises DavError (404) if there is none."""
+        """Return the entry at the request's path, for read-only methods."""
         return self.require_exists(await view.find_entry(self.store, self.path))
 
     def require_exists(self, entry: Entry | None) -> Entry:
@@ -95,7 +95,7 @@ class DavRequest:
 
     @property
     def requires_matching_version(self) -> bool:
-        """True if the request may change only the file version that its client has seen."""
+        """True if the request has a precondition that ties it to the file version that its client has seen."""
         return conditions.has_version_condition(self.headers) or self.if_header.has_etag_condition
 
 

@@ -58,7 +58,7 @@ class DavLock(NamedTuple):
 
     @property
     def lease_holder(self) -> str:
-        """Encode the fields of the lock that its lease's name lacks, for storage in the lease's holder field."""
+        """The lock's remaining fields, which are not in its lease's name, encoded for the lease's holder field."""
         kind, depth = "exclusive" if self.exclusive else "shared", "infinity" if self.deep else "0"
         return f"{kind} {depth} {self.caller or '-'} {self.owner}"
 
@@ -95,7 +95,7 @@ def encode_owner(element: Element | None) -> str:
 
 
 class LockLease(HeldLease):
-    """A lock as a lease that can be passed to the client's write methods. The store checks that it is still held."""
+    """The lease behind a WebDAV lock. A write that is given this lease fails unless the lock is still held."""
 
     def __init__(self, lock: DavLock) -> None:
         super().__init__(lock.lease_name)
@@ -107,7 +107,7 @@ class LockLease(HeldLease):
 
 
 class ActiveLocks:
-    """All locks at one moment, for one request. ``submitted`` are the lock tokens that ``caller`` sent in it."""
+    """A snapshot of all locks, taken for one request. ``submitted`` are the lock tokens that ``caller`` sent."""
 
     def __init__(self, locks: Iterable[DavLock], caller: str, submitted: Collection[str]) -> None:
         self._locks = sorted(locks, key=lambda lock: lock.fencing_token)

@@ -35,7 +35,7 @@ _DEAD_PROPERTY_NAME: Final = re.compile(
 
 
 class Resource(NamedTuple):
-    """A file or directory whose properties are requested. ``space`` is None for files, and if no property needs it."""
+    """A file or directory in a PROPFIND. ``space`` is None for files, and if no quota property was requested."""
 
     entry: Entry
     locks: ActiveLocks

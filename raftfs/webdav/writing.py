@@ -88,7 +88,7 @@ async def put(call: DavRequest) -> Response:
 async def _write_file(
     call: DavRequest, data: bytes | None, upload: str, seen: Entry | None, claim: LockLease | None
 ) -> int:
-    """Create the file, or replace ``seen``, with ``data`` or the contents of ``upload``. Return the new revision."""
+    """Write ``data`` or the staged ``upload``, replacing the entry ``seen`` if any. Return the new revision."""
     content_type = call.header("Content-Type") or encoding.guess_content_type(call.path)
     retained = {} if seen is None else {name: seen.metadata[name] for name in properties.dead_property_names(seen)}
     if_match = None if seen is None else seen.revision

@@ -55,7 +55,6 @@ def escape(text: str) -> str:
 
 
 def escape_line_breaks(content: str) -> str:
-    """Replace line feeds and tabs with equivalent character references."""
     return content.replace("\n", "&#10;").replace("\t", "&#9;")
 
 

@@ -46,7 +46,7 @@ class AccessKeys:
         return self._options.endpoints
 
     async def get_secret(self, access_key: str) -> str | None:
-        """Return the key's secret, or None for an unknown key. Use the cache only if the nodes check tokens."""
+        """Return the key's secret, or None for an unknown key. The cache is used only if access control is on."""
         cached = self.cached_secret(access_key) if self.nodes_check_tokens else None
         return cached or await self.fetch_secret(access_key)
 

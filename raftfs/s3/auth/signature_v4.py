@@ -53,7 +53,7 @@ class Signer(NamedTuple):
     seed_signature: str
 
     def sign(self, kind: str, *lines: str) -> str:
-        """Sign a chunk (``kind`` "PAYLOAD") or the "TRAILER". ``lines`` are the previous signature and the digests."""
+        """Return the signature of a chunk (``kind`` "PAYLOAD") or "TRAILER". ``lines``: prior signature, digests."""
         return _hmac(self.signing_key, "\n".join((f"{ALGORITHM}-{kind}", self.time, self.scope, *lines))).hex()
 
 

@@ -35,7 +35,6 @@ class ObjectChange(NamedTuple):
 
 
 def sort_key(path: str) -> list[str]:
-    """Return the key that sorts paths in the order of the store's recursive listings."""
     return path.split("/")
 
 

@@ -1,7 +1,7 @@
 """A receiver's delivery position: a file in the store that records the last change delivered.
 
-It includes the last path within an event, so that the notifications for a large directory do not start over. Saves are
-rate-limited, and a change to a position file never triggers one.
+The position includes the last path within an event, so that the notifications for a large directory do not start over.
+Saves are rate-limited, and a change to a position file never triggers another save.
 """
 
 from __future__ import annotations

@@ -171,7 +171,6 @@ async def put_versioning(call: S3Call) -> Response:
 async def _update_bucket(
     call: S3Call, metadata: Mapping[str, str | None], status: int, *, if_match: int | None = None
 ) -> Response:
-    """Update the bucket's metadata and respond with ``status``."""
     await _stat_bucket(call)
     try:
         await call.store.set_metadata(call.bucket_path, metadata, if_match=if_match)

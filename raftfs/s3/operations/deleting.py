@@ -27,7 +27,7 @@ _CONCURRENCY: Final = 16
 
 
 class _Deletion(NamedTuple):
-    """The id of the delete marker that a delete created, if any, and whether the key's directory may now be empty."""
+    """The result of a delete: its delete marker's id, if any, and whether the key's directory may now be empty."""
 
     marker: str | None = None
     may_be_empty: bool = True
@@ -87,8 +87,8 @@ async def _purge_versions(call: S3Call, key: str, versions: Sequence[str]) -> di
 
 
 async def _find_revisions(call: S3Call, path: str, versions: Sequence[str]) -> tuple[dict[int, str], int | None]:
-    """Map the store revisions of these versions (one per metadata change) to their version ids. Also return the current
-    version's revision if it is among them."""
+    """Return a map from each store revision of ``versions`` to its version id (a metadata change adds a revision), and
+    the revision of the current version if that is in ``versions``, otherwise None."""
     ids = {parse_version_id(version): version for version in versions if version != NULL_ID}
     ids.pop(0, None)
     oldest = 0 if NULL_ID in versions else min(ids, default=REVISIONS_MAX)
@@ -176,7 +176,7 @@ async def _delete_directory_key(call: S3Call, path: str, if_match: int | None = 
 
 
 class _DeleteItem(NamedTuple):
-    """One ``S3Object`` element of a DeleteObjects request."""
+    """One ``Object`` element of a DeleteObjects request."""
 
     key: str
     version: str | None
@@ -221,8 +221,8 @@ async def delete_objects(call: S3Call) -> Response:
 async def _delete_items_of_key(
     call: S3Call, objects: Sequence[_DeleteItem]
 ) -> list[tuple[_DeleteItem, str | S3Error | None]]:
-    """Delete the items of one key. Pair each with its error, the id of the delete marker created or deleted, or None.
-    All versions are deleted together; otherwise older ones would briefly become current."""
+    """Delete one key's items, all versions at once so that no older one briefly becomes current. Return (item, outcome)
+    pairs; an outcome is an error, the id of the delete marker created or deleted, or None."""
     outcomes: dict[int, str | S3Error | None] = {}
     has_versions = bool((await call.bucket_settings_for(call.bucket_path)).versioning)
     versions = dict[int, str]()

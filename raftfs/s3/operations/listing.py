@@ -181,7 +181,6 @@ def encode_token(key: str) -> str:
 
 
 def decode_token(token: str) -> str:
-    """Return the key in a continuation token."""
     try:
         found = urlsafe_b64decode(token.encode("ascii")).decode()
     except (binascii.Error, ValueError):

@@ -100,7 +100,7 @@ async def _get_upload(call: S3Call) -> MultipartUpload:
 
 
 async def _iter_unfinished_uploads(call: S3Call, prefix: str, path: str | None = None) -> AsyncIterator[UploadEntry]:
-    """Yield the unfinished store uploads whose names start with ``prefix``, at or below ``path`` or the object."""
+    """Yield the store uploads whose names start with ``prefix``, at or below ``path`` (default: the object's)."""
     after = ""
     while True:
         try:
@@ -376,7 +376,7 @@ def _completion_response(call: S3Call, sums: Checksums, headers: dict[str, str])
 
 
 async def _handle_retried_completion(call: S3Call, error: S3Error) -> Response:
-    """Repeat a lost completion response. Raise ``error`` if this upload did not create the object."""
+    """Respond to a retried CompleteMultipartUpload. Raise ``error`` if this upload did not create the object."""
     try:
         entry = await call.stat()
     except S3Error:

@@ -58,7 +58,7 @@ def parse_version_id(version: str) -> int:
 
 
 def sorted_history(page: VersionList) -> list[Version | Removal]:
-    """Merge versions and removals, sorted by key and then from newest to oldest."""
+    """Return the versions and removals of ``page`` in one list, sorted by key and then from newest to oldest."""
     return sorted([*page.versions, *page.removals], key=lambda one: (_key_bytes(one), -_start_revision(one)))
 
 

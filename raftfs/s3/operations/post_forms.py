@@ -180,7 +180,7 @@ def _parse_condition(given: Any) -> list[tuple[str, str, str]]:
 
 
 async def post_object(call: S3Call, form: PostForm, now: datetime) -> Response:
-    """Store the form's file as an object. ``call`` must address the form's key with the policy signer's token."""
+    """Store the form's file as an object. ``call`` must have the form's key and the token of the policy's signer."""
     minimum, maximum = PostPolicy(form.fields["policy"]).check({**form.fields, "bucket": call.bucket}, now)
     parameters.check_request(call.request, "PostObject")
     call.check_common_headers()

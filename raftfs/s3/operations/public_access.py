@@ -61,7 +61,7 @@ async def _has_file_directory_conflict(call: S3Call) -> bool:
 
 
 async def make_public(call: S3Call, path: str, revision: int | None = None) -> None:
-    """Allow anonymous reads of a path. With ``revision``, allow them only while it has that revision's contents."""
+    """Allow anonymous reads of a path. With ``revision``, only until the contents at that revision are replaced."""
     if revision is None and await is_public_path(call, path):
         return
     if revision is not None and await is_public_path(call, paths.split(path)[0]):

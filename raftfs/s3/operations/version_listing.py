@@ -28,8 +28,8 @@ _HISTORY_PAGES_MAX: Final = 20
 
 
 class _Cursor(NamedTuple):
-    """The point after which a page starts: the version of ``key`` that appeared at ``start_revision`` (None: all its
-    versions). ``had_null`` is True if the key's "null" version was already listed."""
+    """The point after which a page starts: the version of ``key`` created at ``start_revision``, or the whole key if
+    that is None. ``had_null`` is True if the key's "null" version was already listed."""
 
     key: str
     start_revision: int | None = None
@@ -106,7 +106,7 @@ async def has_versions(call: S3Call) -> bool:
 
 
 async def _parse_cursor(call: S3Call, key: str) -> _Cursor:
-    """Return the cursor for the request's markers, which may come from the previous page or be any version id."""
+    """Return the cursor for the key marker ``key`` and the request's version id marker, which may be any version id."""
     marker = call.request.query.get_text("version-id-marker")
     if not marker or (marker == NULL_ID and key.endswith("/")):
         return _Cursor(key)

@@ -157,8 +157,8 @@ def parts_to_metadata(parts: Sequence[tuple[int, Checksums]], upload: str) -> di
 def metadata_for_copy(
     source: Entry, requested: Mapping[str, str], *, new_metadata: bool, new_tags: bool
 ) -> dict[str, str]:
-    """Return the metadata of a copy. ``new_metadata`` and ``new_tags`` select which of the source's values are replaced
-    by the ``requested`` ones. A website redirect is never copied."""
+    """Return the metadata for a copy of ``source``. ``requested`` replaces the source's metadata if ``new_metadata`` is
+    True, and its tags if ``new_tags`` is True. A website redirect is never copied."""
     replaceable = without_checksums(source.metadata)  # checksums stay valid, because the copy has the same data
     found = {
         key: value for key, value in source.metadata.items()
@@ -177,7 +177,6 @@ def changes_to_remove_tags() -> dict[str, str | None]:
 
 
 def upload_id_of(entry: Entry) -> str | None:
-    """Return the id of the multipart upload that created the object, if any."""
     return entry.metadata.get(UPLOAD_KEY)
 
 

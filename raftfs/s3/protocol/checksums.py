@@ -56,7 +56,6 @@ _POLYNOMIALS: Final = {"crc32": crc.CRC32, "crc32c": crc.CRC32C, "crc64nvme": cr
 
 
 def element_name(algorithm: str) -> str:
-    """Return the name of the XML element that holds this algorithm's checksum."""
     return "Checksum" + algorithm.upper()
 
 

@@ -127,7 +127,7 @@ class S3Request:
 
 @lru_cache(1024)
 def _is_header_in_query(parameter: str) -> bool:
-    """Return True if a presigned URL's query parameter stands for a header that is not part of the signature itself."""
+    """Return True if a presigned URL's query parameter carries a request header, as opposed to signature data."""
     lower = parameter.lower()
     if lower in SIGV4_PARAMETERS or lower.startswith("x-amz-sdk-"):
         return False

@@ -39,7 +39,7 @@ class ListedKey(str):
 
 
 class Markup(str):
-    """The content of an element that is already XML."""
+    """Element content that is already serialized XML and must not be escaped."""
 
     __slots__ = ()
 
@@ -62,7 +62,6 @@ def render(name: str, content: Value, *, namespace: bool = True) -> bytes:
 
 
 def _append_element(name: str, value: Value, pieces: list[str]) -> None:
-    """Append an element to ``pieces``."""
     if value is None:
         return
     if isinstance(value, (str, int, datetime)):
