@@ -44,23 +44,29 @@ def _flag_option(name: str, help: str) -> Any:
     return typer.Option(name, help=help)
 
 
+Paths = Annotated[list[str] | None, typer.Argument(metavar="[PATH]...", help="Paths to replicate. Default: /.")]
+Source = Annotated[
+    str | None, _text_option("--from", metavar="URL", help="The source cluster. Default: as for --endpoint.")
+]
+Target = Annotated[str | None, _text_option("--to", metavar="URL", help="The standby cluster, or s3://BUCKET/PREFIX.")]
+TargetToken = Annotated[str | None, _text_option(metavar="TOKEN", help="Access token for the target, or @FILE.")]
+TargetCa = Annotated[str | None, _text_option(metavar="FILE", help="CA certificate of the target. Default: --ca.")]
+Force = Annotated[bool, _flag_option("--force", "With --back: accept a cluster that was not the original source.")]
+ChangePaths = Annotated[bool, _flag_option("--change-paths", "Change the replicated paths to those given.")]
+Reseed = Annotated[bool, _flag_option("--reseed", "Replace all files on the target with a fresh copy of the source.")]
+DeleteBefore = Annotated[
+    bool, _flag_option("--delete-before", "Apply deletions first, to free space on a full target.")
+]
+Detach = Annotated[bool, _flag_option("--detach", "Stop replication permanently, leaving both clusters writable.")]
+
+
 @connection.with_client_options
 def follow(
-    paths: Annotated[
-        list[str] | None, typer.Argument(metavar="[PATH]...", help="Paths to replicate. Default: /.")
-    ] = None,
-    source: Annotated[
-        str | None, _text_option("--from", metavar="URL", help="The source cluster. Default: as for --endpoint.")
-    ] = None,
-    to: Annotated[
-        str | None, _text_option("--to", metavar="URL", help="The standby cluster, or s3://BUCKET/PREFIX.")
-    ] = None,
-    to_token: Annotated[
-        str | None, _text_option(metavar="TOKEN", help="Access token for the target, or @FILE.")
-    ] = None,
-    to_ca: Annotated[
-        str | None, _text_option(metavar="FILE", help="CA certificate of the target. Default: --ca.")
-    ] = None,
+    paths: Paths = None,
+    source: Source = None,
+    to: Target = None,
+    to_token: TargetToken = None,
+    to_ca: TargetCa = None,
     to_cert: Annotated[str | None, _text_option(metavar="FILE", help="Client certificate for the target.")] = None,
     to_key: Annotated[str | None, _text_option(metavar="FILE", help="Private key for --to-cert.")] = None,
     rate: Annotated[
@@ -87,21 +93,11 @@ def follow(
     back: Annotated[
         bool, typer.Option("--back", help="Fail back: make the old source a standby of the promoted cluster.")
     ] = False,
-    force: Annotated[
-        bool, _flag_option("--force", "With --back: accept a cluster that was not the original source.")
-    ] = False,
-    change_paths: Annotated[
-        bool, _flag_option("--change-paths", "Change the replicated paths to those given.")
-    ] = False,
-    reseed: Annotated[
-        bool, _flag_option("--reseed", "Replace all files on the target with a fresh copy of the source.")
-    ] = False,
-    delete_before: Annotated[
-        bool, _flag_option("--delete-before", "Apply deletions first, to free space on a full target.")
-    ] = False,
-    detach: Annotated[
-        bool, _flag_option("--detach", "Stop replication permanently, leaving both clusters writable.")
-    ] = False,
+    force: Force = False,
+    change_paths: ChangePaths = False,
+    reseed: Reseed = False,
+    delete_before: DeleteBefore = False,
+    detach: Detach = False,
     forget: Annotated[
         str | None, _text_option(metavar="NAME", help="Remove a retired target from the source's status and metrics.")
     ] = None,
