@@ -1,6 +1,6 @@
 """Asynchronous replication. A stateless *replicator* watches a *source* cluster and applies its changes to a *target*
 (a standby cluster or a ``bucket``). Each transaction on a standby also updates the standby *marker*, which records the
-source revision reached. Start reading at ``roles``.
+source revision reached. Start reading at ``replication_and_failover``.
 
 This must never happen: a change is applied twice or omitted, readers of the standby see a tree that the source never
 had, or data that only one cluster has is overwritten.

@@ -45,7 +45,7 @@ class FollowArgs(NamedTuple):
         return _format_command("follow", "--from", self.source, "--to", self.target, *words)
 
     def once_command(self, *options: str, roots: Sequence[str] | None = None) -> str:
-        """Return a command that catches up and exits. With ``--once``, because these options do not suit a service."""
+        """Return a follow command with ``--once``, since the given ``options`` do not suit a long-running service."""
         return self.command(*options, "--once", *(roots or self.roots))
 
     def failback_command(self, *options: str) -> str:

@@ -63,7 +63,7 @@ def changed_paths(change: Change) -> list[str]:
 
 
 def is_large_move(change: Change) -> bool:
-    """Return True for a rename or copy of a directory or a large file."""
+    """Return True if a change renames or copies a directory or a large file."""
     return change.source is not None and (change.type == "directory" or (change.size or 0) > _RESEND_BYTES_MAX)
 
 
@@ -103,11 +103,11 @@ class _PathSet:
 
 
 class EventBatch:
-    """The changes of consecutive events, in order, as ``items``. ``is_entangled`` is True if the batch has a single
-    event whose changes depend on each other in a way that one transaction cannot repeat.
+    """The changes of consecutive events, in order, as ``items``.
 
-    ``upcoming`` counts the known future changes of each path. A version that is followed by more changes than the
-    target retains (``retained``) need not appear in the target's history.
+    ``is_entangled``: the batch has one event, whose interdependent changes a single transaction cannot replay.
+    ``upcoming``: the number of known future changes of each path. ``retained``: the versions per file that the target
+    retains. A version that is followed by more changes than that may be omitted from the target's history.
     """
 
     def __init__(self, upcoming: Counter[str], retained: int) -> None:
@@ -121,7 +121,7 @@ class EventBatch:
         self._touched, self._moved = _PathSet(), _PathSet()  # all changed paths; the paths of moves and trees
 
     def add(self, event: WatchEvent, changes: Sequence[Change]) -> bool:
-        """Add the next event's changes. Return False if they need a new batch; this one is then unchanged and final."""
+        """Add the next event's changes. If they need a new batch, return False; this one is unchanged and final."""
         is_full = (
             len(self.items) + len(changes) > _BATCH_ITEMS_MAX or self._bytes >= _BATCH_BYTES_MAX or self.is_entangled
         )
@@ -194,7 +194,7 @@ class EventBatch:
 def split_into_batches(
     events: Sequence[WatchEvent], roots: Sequence[str], retained: int, stops: set[int]
 ) -> Iterator[EventBatch]:
-    """Yield batches, ending one at each revision in ``stops``. ``retained``: the target's versions per file."""
+    """Group events into batches that end at revisions in ``stops``. The target keeps ``retained`` versions per file."""
     per_event = [replicated_changes(event, roots) for event in events]
     upcoming = Counter(change.path for changes in per_event for change in changes)
     batch = EventBatch(upcoming, retained)

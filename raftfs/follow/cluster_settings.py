@@ -54,8 +54,8 @@ class ClusterConfigReplicator:
             await self._target.client.cluster_configure(expected.model_dump())
 
     async def _replicate_tokens(self) -> None:
-        """Create and revoke replicated tokens; the standby's own remain. Revoking a token also revokes the share links
-        that it created on the standby, because the source does not record whether the token was stolen."""
+        """Create and revoke tokens to match the source, keeping those created on the standby. Revoking a token also
+        revokes its share links on the standby, because the source does not record whether the token was stolen."""
         target = self._target
         expected, present = await _list_unexpired_tokens(self._source), await _list_unexpired_tokens(target.client)
         copies = set(target.status.copied.tokens)

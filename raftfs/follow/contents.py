@@ -67,7 +67,7 @@ class SourceReader(NamedTuple):
         return data
 
     async def require_readable(self, path: str, revision: int, chunks: Iterable[LocatedChunk]) -> None:
-        """Raise ChunkUnavailable if a chunk that failed before still fails, to avoid sending the rest in vain."""
+        """Raise ChunkUnavailable if a previously unreadable chunk is still unreadable, before any data is sent."""
         known = unreadable_chunks(self.source)
         for chunk in chunks:
             if chunk.digest in known:
@@ -100,7 +100,7 @@ class _ConsecutiveChunksBody(SeekableBody):
 
     @property
     def upload_name(self) -> str:
-        """A deterministic name, so that the next replicator can resume the upload."""
+        """The upload's name, which is deterministic so that the next replicator can resume the upload."""
         return blake3(msgspec.msgpack.encode((self.path, self._revision, self._chunks))).hexdigest(16)
 
     async def require_readable(self) -> None:
@@ -119,8 +119,8 @@ async def stage_contents(
     files: Sequence[EntryDiff],
     failed: dict[tuple[str, int], str] | None = None,
 ) -> list[StagedContent]:
-    """Upload the chunks that the target lacks, and return the content of each file. If the source cannot read a file,
-    ``failed`` gets (path, revision) → reason and that content is invalid. Without ``failed``, the error is raised."""
+    """Upload the chunks that the target lacks, and return each file's staged content. If the source cannot read a file,
+    its content is invalid and ``failed[path, revision]`` gets the reason; without ``failed``, raise the error."""
 
     @contextmanager
     def record_failure(version: tuple[str, int]) -> Iterator[None]:
@@ -179,8 +179,8 @@ async def stage_contents(
 
 
 def _plan_parts(new: TreeEntry, old: TreeEntry | None, revision: int) -> list[Slice | list[LocatedChunk]]:
-    """Split a file into ranges of ``old`` at the target's ``revision``, and runs of chunks to transfer. A partial chunk
-    ends a run, so that the target gets the same chunk boundaries as the source."""
+    """Split ``new`` into ranges to reuse from ``old`` (at the target's ``revision``) and runs of chunks to transfer. A
+    partial chunk ends a run, so that the target gets the same chunk boundaries as the source."""
     chunks = locate_chunks(new.chunks)
     held = {} if old is None else {chunk.digest: chunk.start for chunk in locate_chunks(old.chunks)}
     for known in (held, {}):

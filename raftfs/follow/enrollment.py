@@ -62,7 +62,7 @@ class ReplicationSetup:
         return marker
 
     async def can_reinitialize_standby(self) -> bool:
-        """Return True if the paths or the source differ from a promoted standby's, and it has no files to lose."""
+        """Return True if a promoted standby is now given other paths or another source, and has no files to lose."""
         marker = self._target.marker
         if (
             self._target.status.is_hidden
@@ -147,7 +147,7 @@ class ReplicationSetup:
         return Marker(source=source.cluster_id, source_identity=source.identity, paths=self._roots, turn=turn + 1)
 
     async def _find_conflicting_path(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> str | None:
-        """Return a path inside ``roots`` but outside ``replicated``, which replication would overwrite."""
+        """Return an existing path that adding ``roots`` to the already ``replicated`` paths would overwrite, if any."""
         above = {parent for path in replicated for parent in paths.ancestors(path)}
         for root in roots:
             async with aclosing(self._target.newest_tree.entries(root)) as entries:

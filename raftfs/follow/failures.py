@@ -47,7 +47,7 @@ def _nearest_valid_path(path: str) -> str:
 
 
 class FailureList:
-    """The skipped files below the replicated paths ``roots``. No entry is inside another one."""
+    """The files that replication has skipped below ``roots``. No listed path is inside another listed path."""
 
     def __init__(self, roots: Sequence[str], entries: Iterable[FailedPath] = ()) -> None:
         self._roots = roots
@@ -83,7 +83,7 @@ class FailureList:
         return change.change not in SINGLE_ENTRY_KINDS and any(is_replicated(path, named) for path in self._entries)
 
     def apply_move(self, change: Change) -> None:
-        """Update the entries after a rename, copy or removal on the target."""
+        """Update the list of skipped files after a rename, copy or removal on the target."""
         moved = []
         if (source := change.source) is not None:
             above = self.find_at_or_above(source)
@@ -136,7 +136,7 @@ class RetrySchedule:
         return time.monotonic() >= self._due_s
 
     def postpone(self) -> None:
-        """Restart the backoff timer, because all files have just been tried."""
+        """Postpone the next retry, because all skipped files have just been tried."""
         self._due_s = time.monotonic() + self._backoff_s
 
     @contextmanager

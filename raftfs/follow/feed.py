@@ -33,7 +33,7 @@ async def revision_time_ms(source: AsyncClient, revision: int) -> int | None:
 async def require_revision(
     source: AsyncClient, revision: int, time_ms: int | None, timeline: str | None = None
 ) -> None:
-    """Raise Diverged if the source no longer has the revision with this timeline or, without one, this commit time."""
+    """Raise Diverged unless the source has ``revision`` on ``timeline`` or, if that is None, at ``time_ms``."""
     now = await source.bookmark(Bookmark(revision=revision, timeline=timeline))
     if timeline is None and (found_ms := await revision_time_ms(source, revision)) is not None:
         if found_ms > (time_ms or 0):

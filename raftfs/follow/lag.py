@@ -117,9 +117,8 @@ async def has_caught_up(source: AsyncClient, marker: Marker | None, revision: in
 
 
 async def report_divergence(source: AsyncClient, target: AsyncClient | None, name: str, marker: Marker) -> None:
-    """Report to both clusters that the source has lost changes; for the arguments, see ``periodic_lag_reports``. A
-    cluster with data format 4 would store this as zero lag, so it gets no report and shows a silent replicator
-    instead."""
+    """Report to both clusters that the source has lost changes. The arguments are as for ``periodic_lag_reports``. A
+    cluster with data format 4 gets no report, which it would store as zero lag; its replicator appears unresponsive."""
     for cluster in filter(None, (target, source)):
         with suppress(RaftfsError):
             if (await read_status(cluster)).identity is not None:

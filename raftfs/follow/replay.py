@@ -100,7 +100,7 @@ async def update_standby_by_full_diff(
     reader: SourceReader, target: Standby, goal: int | None, *, accepts_loss: bool = False
 ) -> None:
     """Compare the whole tree, and update the standby to match the source at revision ``goal`` (None for the latest).
-    Raises Pruned, and Diverged unless ``accepts_loss`` is set."""
+    Raises Pruned, and Diverged if the source has lost changes and ``accepts_loss`` is not set."""
     async with pinned_revision(reader.source, goal) as goal, pinned_revision(target.client, target.status.newest):
         known = Bookmark(revision=0) if accepts_loss else target.marker.bookmark
         timeline = (await reader.source._bookmark_at(goal, known)).timeline
@@ -154,8 +154,8 @@ async def _add_changes_to_step(
 async def _bulk_read_files(
     reader: SourceReader, target: Standby, items: Sequence[DirtyPath]
 ) -> dict[tuple[str, int | None], TreeEntry]:
-    """Fetch the small files in ``items`` in bulk to save requests, and return them by path and revision. Return nothing
-    if that does not pay off: there are too few of them, or too many other revisions in between."""
+    """Fetch the small files in ``items`` in bulk to save requests, and return them by path and revision. Return an
+    empty dict if there are too few of them, or if too many unrelated revisions lie between theirs."""
     if len(items) < _BULK_READ_FILES_MIN:
         return {}
     first, until = min(one.last.revision or 0 for one in items) - 1, max(one.revision for one in items)

@@ -93,7 +93,7 @@ async def follow(
 
 
 async def _run_exclusively(standby: Standby, work: Callable[[], Awaitable[None]]) -> None:
-    """Take the lease, reload the marker that the previous replicator left, and run ``work``."""
+    """Take the replicator lease, reload the marker that the previous replicator left, and run ``work``."""
 
     async def reload_and_work() -> None:
         await standby.reload()
@@ -117,7 +117,7 @@ async def _run_until_promoted(standby: Standby, replicator: Replicator) -> Marke
 
 
 async def _catch_up(source: AsyncClient, standby: Standby, replicator: Replicator) -> Marker:
-    """Return when the standby has the source's current revision, no matter which replicator gets it there."""
+    """Return once this replicator or another one has brought the standby to the source's current revision."""
     target, until = standby.client, None
 
     async def attempt() -> Marker | None:

@@ -32,8 +32,8 @@ _IDLE_SAVE_INTERVAL_S: Final = 60.0  # advance the marker even if only other pat
 
 
 class Replicator:
-    """Replicates the paths ``roots`` while the caller holds the lease. ``extras`` are as for ``follow``. With
-    ``accepts_loss``, it starts by comparing the trees, even if the source has lost changes that the standby has."""
+    """Replicates the paths ``roots`` and the ``extras`` (tokens, quotas, settings) to a standby, under the caller's
+    lease. With ``accepts_loss``, it first compares the trees, even if the source has lost replicated changes."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Replicator:
         self._freed_at_revision: int | None = None  # the source revision at which ``_free_space`` last ran
 
     async def run(self, until: int | None = None) -> None:
-        """Replicate until promotion or the source revision ``until``. Raises Conflict if the standby is unsuitable."""
+        """Replicate until promotion or source revision ``until``. Raises Conflict if the standby is unsuitable."""
         if await self._prepare_unless_promoted():
             try:
                 await self._replicate(until)

@@ -25,7 +25,7 @@ _ROLE_SNAPSHOT_NAME: Final = re.compile(r"(promoted|unfinished|returned|replaced
 
 
 async def preserve_revision(client: AsyncClient, occasion: str, revision: int) -> str | None:
-    """Create an unreplicated snapshot for a change of roles. Return its name, or None if it cannot be created."""
+    """Snapshot ``revision`` locally, for example on promotion. Return the snapshot's name, or None on failure."""
     name = f"{occasion}-at-r{revision}"
     assert _ROLE_SNAPSHOT_NAME.fullmatch(name)
     try:
@@ -84,7 +84,7 @@ class SnapshotReplicator:
             await self._target.commit(self._target.marker, copied=copied.model_copy(update={"snapshots": snapshots}))
 
     async def _create_snapshot(self, entry: SnapshotEntry, present: int | None) -> None:
-        """Create a snapshot on the standby. If it exists already, at revision ``present``, only update its expiry."""
+        """Create a source snapshot on the standby. If it exists there (at revision ``present``), update its expiry."""
         target, marker = self._target, self._target.marker
         left_s = None if entry.expires_ms is None else max(1.0, entry.expires_ms / 1000 - time.time())
         try:

@@ -84,8 +84,8 @@ async def file_versions_at(trees: Sequence[RemoteTree], path: str) -> list[TreeE
 
 
 async def is_empty_or_from_source(target: RemoteTree, roots: Sequence[str], source: Sequence[RemoteTree]) -> bool:
-    """Return True if the standby's files appear to come from ``source``: one has exactly the creation time of the
-    source's file, or there are none."""
+    """Return True if the standby has no files, or if they appear to come from ``source`` because at least one has
+    exactly the creation time of its counterpart there."""
     is_empty = True
     async with aclosing(walk_files(target, roots)) as files:
         async for file in files:
@@ -96,8 +96,8 @@ async def is_empty_or_from_source(target: RemoteTree, roots: Sequence[str], sour
 
 
 async def is_restored_copy(tree: RemoteTree, roots: Sequence[str], original: Sequence[RemoteTree]) -> bool:
-    """Return True if ``tree`` has no files, or if most of a sample exist in ``original``, at least one unchanged. A
-    restore preserves neither cluster ID, identity nor timestamps, so only the files can show their origin."""
+    """Return True if ``tree`` is empty, or if most of its sampled files exist in ``original``, at least one unchanged.
+    A restore preserves neither cluster ID, identity nor timestamps, so only the files can show their origin."""
     count = known = unchanged = 0
     async with aclosing(walk_files(tree, roots)) as files:
         async for file in files:

@@ -59,8 +59,8 @@ class ReplicationStep:
         return None
 
     def _skip_file(self, path: str, reason: str, kind: type[RaftfsError]) -> None:
-        """Record a file as skipped, or raise ``kind`` if the standby's data format is too old for that. Never raise
-        while undoing a step, because promotion must succeed."""
+        """Record a file as skipped, or raise the exception class ``kind`` if the standby's data format cannot record
+        that. Never raise while undoing a step, because promotion must succeed."""
         if self._target.status.failures is None and self._reader.source is not self._target.client:
             raise kind(
                 f"cannot replicate {path}: {reason}. To skip such files, finish the upgrade of the target, which needs "

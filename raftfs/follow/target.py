@@ -53,7 +53,6 @@ class Standby:
 
     @property
     def newest_tree(self) -> RemoteTree:
-        """The tree including changes that are still hidden from readers."""
         return RemoteTree(self.client, self.status.newest)
 
     def failures(self) -> FailureList:
@@ -72,8 +71,8 @@ class Standby:
         copied: Copied | None = None, dates: Sequence[tuple[int, int, int]] = (),
         failures: list[FailedPath] | None = None,
     ) -> None:  # fmt: skip
-        """Commit ``txn`` and the new marker atomically. None for ``is_hidden``, ``copied`` or ``failures`` keeps the
-        current value. Raises PreconditionFailed if another replicator has changed the marker."""
+        """Commit ``txn`` and the new marker atomically. The status fields ``is_hidden``, ``copied`` and ``failures``
+        are unchanged if None. Raises PreconditionFailed if another replicator has changed the marker."""
         before, txn = self.status, txn or Transaction()
         is_hidden = before.is_hidden if is_hidden is None else is_hidden
         txn.marker = MarkerChange(

@@ -13,7 +13,7 @@ from raftfs.errors import NotFound
 
 
 class RemoteTree(NamedTuple):
-    """A cluster's tree at one revision. Entries of small files changed after revision ``data_since`` include data."""
+    """A cluster's tree at one revision. Small files changed after revision ``data_since`` are listed with data."""
 
     client: AsyncClient
     revision: int

@@ -1,5 +1,5 @@
 """Remembers the chunks that a replicator could not read. A client retries such a read until its deadline, as a replica
-may return. After the first such chunk, the replicator gives up sooner, or each affected file would cost a deadline."""
+may come back. After the first failure, the replicator uses a shorter timeout, so as not to wait that long per file."""
 
 from __future__ import annotations
 

@@ -17,7 +17,7 @@ class LockTarget(NamedTuple):
 
     @property
     def key(self) -> str | int:
-        """A value that is equal for all targets that share their locks."""
+        """A key that is equal for all targets that refer to the same locked file."""
         return self.path if self.inode is None else self.inode
 
 

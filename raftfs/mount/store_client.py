@@ -179,8 +179,8 @@ class MountClient(AsyncClient):
     async def return_delegation(
         self, target: LockTarget, lease: HeldLease, number: int, locks: list[RangeLock] | None
     ) -> None:
-        """End a delegation if it still exists, or raise LeaseLost. ``locks``: all of the lease's locks on the file from
-        now on; None retains those that the store knows."""
+        """Return a delegation to the store if it still exists. Raise LeaseLost if the lease has ended. ``locks``
+        replaces the lease's locks on the file; None leaves the store's record of them unchanged."""
         decided = None if locks is None else [
             DelegatedLock(type="write" if kind == "write" else "read", owner=owner, start=start, stop=stop)
             for owner, kind, start, stop in locks

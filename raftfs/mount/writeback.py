@@ -51,7 +51,7 @@ _NAME_TAKEN_ERRORS: Final = (AlreadyExists, PreconditionFailed)
 
 
 class _BatchItem(NamedTuple):
-    """A new file or directory as it is sent to the store. ``changes``: to its metadata since it was created."""
+    """A new file or directory as it is sent to the store, with the ``changes`` to its metadata since its creation."""
 
     node: Inode
     path: str
@@ -61,7 +61,7 @@ class _BatchItem(NamedTuple):
 
 class _Rejection(NamedTuple):
     """The store's rejection of a new file or directory, with its retry time (event loop time) and current backoff.
-    ``content_hash`` covers the local copy in ``folder`` and its reason, and shows whether the copy is up to date."""
+    ``content_hash`` hashes the data and reason of the local copy in ``folder``, to detect an outdated copy."""
 
     error: RaftfsError
     retry_at_s: float
@@ -221,8 +221,8 @@ class Writeback:
                 raise rejection.error
 
     async def save_subtree(self, directory: Inode) -> None:
-        """Make everything that was created below a directory durable and visible to all machines. Raise the first
-        rejection there, or FuseError, once, if a file there was discarded."""
+        """Make everything that was created below a directory durable and visible to all machines. Raise the store's
+        error for the first rejected file there. If a file there was discarded, raise FuseError, but only once."""
         await self._save_inodes(
             [node for node in self._queued if directory in _ancestors_upward(node) or self._is_ready_to_save(node)]
         )
@@ -234,7 +234,7 @@ class Writeback:
             raise FuseError(codes[0])
 
     async def try_to_save(self, *, is_final: bool = False) -> None:
-        """Save everything that is due, and log errors instead of raising them. ``is_final``: ignore the backoff."""
+        """Save all queued files that are due; with ``is_final``, also rejected ones that are still in backoff."""
         try:
             await self._save_inodes([node for node in self._queued if is_final or self._is_ready_to_save(node)])
         except RaftfsError as error:

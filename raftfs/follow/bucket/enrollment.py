@@ -38,8 +38,8 @@ class BucketReplicationSetup:
         self._has_reseeded = False  # if True, objects from another source are expected
 
     async def prepare(self, *, accepts_loss: bool = False) -> StoredMarkerRecord:
-        """Return the bucket's record; create it for a new target, or complete one from an older release. Raises
-        Conflict if the bucket must not be changed, and the errors of ``verify_source``."""
+        """Return the bucket's marker record, creating it for a new target or upgrading one from an older release.
+        Raises Conflict if the bucket must not be changed, and the errors of ``verify_source``."""
         stored = await load_record(self._bucket) or await self._create_record()
         if stored.record.marker.is_promoted:
             old, name = stored.record.marker, (await read_status(self._source)).cluster_id
@@ -114,7 +114,7 @@ class BucketReplicationSetup:
             raise advice.bucket_not_empty_error(self.request, key)
 
     async def _find_conflicting_key(self, roots: Sequence[str], replicated: Sequence[str] = ()) -> str | None:
-        """Return a key inside ``roots`` but outside ``replicated``, which replication would overwrite."""
+        """Return an existing key that adding ``roots`` to the already ``replicated`` paths would overwrite, if any."""
         async with aclosing(self._list_keys([root for root in roots if not is_replicated(root, replicated)])) as keys:
             async for key in keys:
                 if not is_replicated(path_of(self._bucket, key), replicated):

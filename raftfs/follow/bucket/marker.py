@@ -21,10 +21,10 @@ _LEGACY_SKIPPED_MAX: Final = 100  # earlier releases recorded no more skipped fi
 
 
 class MarkerRecord(BaseModel):
-    """The JSON content of the marker object. ``left_out``: path of skipped files → reason. ``left_out_files``: path →
-    number of skipped files, if more than one; None in records of earlier releases. ``must_verify``: a comparison
-    skipped files, so retries must verify the bytes of existing objects. ``uploads``: hash of a large file's version →
-    the key and the ID of its unfinished multipart upload."""
+    """The JSON content of the marker object. ``left_out`` maps each skipped path to the reason, and ``left_out_files``
+    to its number of skipped files, if more than one (None in records of earlier releases). ``must_verify``: a
+    comparison skipped files, so retries must verify the bytes of existing objects. ``uploads`` maps the hash of a large
+    file's version to the key and ID of its unfinished multipart upload."""
 
     marker: Marker
     left_out: dict[str, str] = Field(default_factory=dict)
@@ -55,7 +55,7 @@ class StoredMarkerRecord:
         self._save_lock, self._check_lock, self._saved_s = asyncio.Lock(), asyncio.Lock(), -math.inf
 
     async def save(self, **changes: object) -> None:
-        """Save the record with ``changes`` to its marker. Raises PreconditionFailed after a concurrent write."""
+        """Apply ``changes`` to the marker's fields and save. Raises PreconditionFailed after a concurrent write."""
         async with self._save_lock:
             record = self.record.model_copy(update={"marker": self.record.marker.model_copy(update=changes)})
             condition = {"IfNoneMatch": "*"} if self._etag is None else {"IfMatch": self._etag}
@@ -72,8 +72,8 @@ class StoredMarkerRecord:
             self.record.marker, self._etag, self._saved_s = record.marker, response["ETag"], start_s
 
     async def require_bucket_writable(self, age_s: float = 0.0) -> None:
-        """Raise the provider's error unless it accepts a write now, or did within ``age_s``. This distinguishes an
-        outage, revoked credentials or a missing bucket from the failure of a single key."""
+        """Raise the S3 provider's error unless a write succeeds now, or succeeded in the last ``age_s`` seconds. This
+        distinguishes an outage, revoked credentials or a missing bucket from the failure of a single key."""
         since_s = time.monotonic() - age_s
         async with self._check_lock:
             if self._saved_s < since_s:
@@ -111,7 +111,7 @@ async def read_record(bucket: Bucket) -> MarkerRecord:
 
 
 async def promote_bucket(bucket: Bucket) -> MarkerRecord:
-    """End replication and return the record. A running replicator may finish its current batch. Raises NotFound."""
+    """Mark the bucket as promoted; a running replicator may still finish its current batch. Raises NotFound."""
     while not (stored := await _require_record(bucket)).record.marker.is_promoted:
         with suppress(PreconditionFailed):  # a replicator saved the marker first
             await stored.save(is_promoted=True)

@@ -135,8 +135,8 @@ class MirrorPass:
                 insert(found)
 
     async def _mark_wanted_and_blocking_keys(self, db: sqlite3.Connection, path: str) -> None:
-        """Mark the bucket's keys in ``db``: 1 if the source has the key, -1 if it must be deleted first because it is a
-        file where the source has a directory, or vice versa."""
+        """Mark the bucket's keys in ``db``: 1 if the source has that path, and -1 if the key must be deleted first
+        because it is a file where the source has a directory, or vice versa."""
         if db.execute("SELECT 1 FROM key LIMIT 1").fetchone() is None:
             return
         async with aclosing(self._source._replace(data_since=None).entries(path)) as entries:
@@ -232,6 +232,6 @@ class MirrorPass:
 
 
 def _iter_keys_with_mark(db: sqlite3.Connection, mark: int) -> Iterator[str]:
-    """Yield the keys to which ``_mark_wanted_and_blocking_keys`` gave this mark (0 if obsolete), children before their
-    directories."""
+    """Yield the keys in ``db`` that have this ``mark`` (0: obsolete, -1: blocks a new key; see
+    ``_mark_wanted_and_blocking_keys``), children before their directories."""
     return (key for (key,) in db.execute("SELECT key FROM key WHERE is_wanted = ? ORDER BY key DESC", (mark,)))

@@ -68,7 +68,7 @@ def _overlapping_chunks(chunks: Sequence[LocatedChunk], start: int, stop: int) -
 
 
 class MultipartUploads:
-    """Writes, resumes and aborts multipart uploads. ``in_memory`` limits the buffered parts across all files."""
+    """Writes, resumes and aborts multipart uploads. The semaphore ``in_memory`` limits the parts buffered at once."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class MultipartUploads:
     async def write(
         self, version: ObjectToWrite, origin: CopySource | None, least_bytes: int, headers: Headers
     ) -> None:
-        """Write an object in parts of at least ``least_bytes``. The provider copies the parts that ``origin`` has."""
+        """Upload an object in parts of ``least_bytes`` or more; parts that ``origin`` has are copied server-side."""
         new, key, bucket = version.entry, version.put_args["Key"], self._bucket
         chunks, held = locate_chunks(new.chunks), set(origin.chunks if origin else ())
         size = choose_part_bytes(new.size, least_bytes)
@@ -121,7 +121,7 @@ class MultipartUploads:
         self._stored.record.uploads.pop(name, None)
 
     async def _require_unchanged(self, origin: CopySource) -> None:
-        """Raise NotFound if the copy source has changed, which some providers ignore. The parts are not yet visible."""
+        """Raise NotFound if the copied object has changed, because some providers ignore the copy precondition."""
         head = await self._bucket.head(origin.key)
         if head is None or (head["ETag"], stored_digest(head)) != (origin.head["ETag"], stored_digest(origin.head)):
             raise provider_error(NotFound, f"{origin.key} was replaced while it was being copied", "upload_part_copy")

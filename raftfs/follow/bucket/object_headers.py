@@ -32,7 +32,7 @@ Headers = dict[str, Any]
 
 
 class MetadataEncodings(NamedTuple):
-    """Encodings of a file's metadata: the lossless ones, best first, and a fallback with only mtime and ownership."""
+    """Alternative S3 headers for a file's metadata: lossless ones, best first, and a fallback with mtime and owner."""
 
     complete: list[Headers]
     reduced: Headers
@@ -77,7 +77,7 @@ def legacy_metadata_headers(entry: TreeEntry) -> Headers:
 
 
 def headers_match(head: Headers, form: Headers) -> bool:
-    """Return True if an object has the headers in ``form``, including a digest that identifies its bytes."""
+    """Return True if an object's HEAD response has the headers in ``form``, including a digest of its contents."""
     is_equal = (head.get("ContentType"), _user_metadata(head)) == (form["ContentType"], form["Metadata"])
     return is_equal and stored_digest(head) is not None
 
@@ -89,7 +89,7 @@ def _mtime_metadata(entry: TreeEntry) -> dict[str, str]:
 def _encode_metadata_headers(
     given: Mapping[str, str], kind: str, checksum: str | None, *, is_type_hidden: bool = False, is_compact: bool = False
 ) -> Headers:
-    """With ``is_compact``, names with underscores become headers too, although some proxies drop them."""
+    """Encode metadata as S3 headers. ``is_compact`` allows underscores in header names, which some proxies drop."""
     headers = {
         name: text
         for name, text in given.items()

@@ -43,7 +43,7 @@ def is_key_length_valid(key: str) -> bool:
 
 
 class ObjectWriter:
-    """Writes to a bucket while ``lease`` is held."""
+    """Writes the source's files to a bucket as objects, for as long as the replicator's ``lease`` is held."""
 
     def __init__(self, reader: SourceReader, bucket: Bucket, stored: StoredMarkerRecord, lease: HeldLease) -> None:
         self._reader, self._bucket, self._stored, self._lease = reader, bucket, stored, lease
@@ -56,7 +56,6 @@ class ObjectWriter:
         return await self._bucket.call(operation, **arguments)
 
     async def find_key_problem(self, key: str) -> str | None:
-        """Return the reason why the replicator must not use a key, or None if the key is usable."""
         if key == self._bucket.prefix + MARKER_NAME:
             return "this name is reserved for the replication marker: rename the file"
         if not is_key_length_valid(key):
@@ -199,8 +198,8 @@ class ObjectWriter:
 
 
 async def _try_write_method(method: _WriteMethod, headers: Headers, *, is_last_attempt: bool) -> ProviderError | None:
-    """Return None on success, or an error that justifies trying another method. Before the last attempt, a possibly
-    transient error is raised instead, because the other methods cost more."""
+    """Write an object with ``method``. Return None on success, or an error that justifies trying another method. Unless
+    this is the last attempt, raise a possibly transient error instead, because the other methods cost more."""
     try:
         await method(headers)
     except ProviderError as error:

@@ -218,7 +218,7 @@ class _BucketReplicator:
                 await asyncio.sleep(_SAVE_INTERVAL_S * bool(events))
 
     async def _apply_events(self, events: Sequence[WatchEvent]) -> bool:
-        """Apply events in batches that preserve versions. Return False if no event affects the replicated paths."""
+        """Replicate source events in batches that keep every file version. Return False if none needs replicating."""
         saved_s, is_changed = time.monotonic(), False
         for batch in split_into_batches(events, self._roots, limits.HISTORY_VERSIONS_DEFAULT, set()):
             if batch.changes and batch.last_event is not None:

@@ -240,7 +240,7 @@ class Bucket:
             raise provider_error(errors.Unavailable, f"{self.url}: {error}", operation) from None
 
     def _extend_timeout(self, expired_s: float) -> None:
-        """Double the timeout. It applies to each socket operation, so progress normally resets it. But no progress is
+        """Double the socket timeout after it has expired. Progress normally resets the timer, but no progress is
         visible while buffers drain into a slow network link, or while the provider copies an object."""
         with self._reconnect_lock:
             if self._timeout_s == expired_s < _TIMEOUT_S_MAX:

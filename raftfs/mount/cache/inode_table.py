@@ -103,7 +103,7 @@ class InodeTable:
         return node
 
     def get_or_add(self, parent: Inode, name: str, observed: EntryAtRevision) -> Inode:
-        """Return the inode for a directory entry: the known one if it is the same file, else a new replacement."""
+        """Return the known inode under this name if it is the observed file; otherwise replace it with a new inode."""
         parent = _resolve_merged_inode(parent)
         old, applied_revision = self.child(parent, name), min(self.applied_revision, parent.children_revision)
         if old is not None and old.is_same_file(observed.entry):
@@ -304,7 +304,7 @@ class InodeTable:
 
 
 def _is_idle(node: Inode) -> bool:
-    """Return True if only the kernel references the inode, if anything, and spilling it would lose no state."""
+    """Return True if nothing except the kernel references the inode, and spilling it would lose no state."""
     if node.node_id == abi.ROOT_NODE_ID or node.ref_count or node.children or node.is_dirty or node.save_errno:
         return False
     is_merged = node.open_duplicates or node.alias_ids or node.merged_into is not None

@@ -49,7 +49,7 @@ def file_type_of(entry: Entry, mode: int | None) -> int:
 
 
 class LinkStatOverride(NamedTuple):
-    """The inode number that the next ``stat`` shows to the thread that called ``link``, if before ``until_s``."""
+    """The inode number to report in the next ``stat`` of the thread that called ``link``; it expires at ``until_s``."""
 
     thread: int
     st_ino: int
@@ -235,11 +235,9 @@ class Inode:
         return identity is not None and identity == entry.metadata.get(IDENTITY_KEY)
 
     def update_entry(self, observed: EntryAtRevision, applied_revision: int) -> None:
-        """Update the inode from an entry of the same file, unless a newer one is known.
-
-        An entry from before ``applied_revision`` does not count as current: it may have changed since, and the watch
-        will not report that change again.
-        """
+        """Update the inode from a store entry of the same file, unless a newer entry is known. An entry from before
+        ``applied_revision``, the last revision that the watch reported, does not count as current: it may have changed
+        since, and the watch will not report that change again."""
         if observed.revision < self.observed.revision:
             return
         if self.observed.revision == PATH_ONLY_REVISION and observed.entry.inode is not None:

@@ -94,7 +94,7 @@ class WritePermissions:
         }
 
     def _wrap_handler(self, handler: Handler) -> Handler:
-        """Add the check to one handler. It needs no task if the cached permissions are recent and allow everything."""
+        """Wrap a handler in a permission check, which runs synchronously if recent permissions allow all writes."""
 
         def handle(request: FuseRequest) -> Reply | Coroutine[Any, Any, Reply]:
             if request.opcode == Opcode.OPEN and abi.OPEN.unpack_from(request.body)[0] & os.O_ACCMODE == os.O_RDONLY:

@@ -16,7 +16,7 @@ _STARTED_NS: Final = time.time_ns()  # shown for the cluster's root directory, w
 
 
 class Owner(NamedTuple):
-    """The default owner and umask for files that have none because they were not created through a mount."""
+    """The owner and umask to report for files that were not created through a mount and therefore have none."""
 
     uid: int
     gid: int
@@ -78,7 +78,7 @@ def replace_st_ino(attributes: bytes, st_ino: int) -> bytes:
 
 
 def lookup_reply(node: Inode, attributes: bytes, ttl_s: float) -> bytes:
-    """Encode a LOOKUP reply, which the kernel caches for ``ttl_s``, rounded up to its next tick."""
+    """Encode a LOOKUP reply, which the kernel caches for ``ttl_s`` seconds, rounded up to its next clock tick."""
     seconds, rest_ns = divmod(int(ttl_s * _SECOND_NS), _SECOND_NS)
     return abi.ENTRY_OUT.pack(node.node_id, 0, seconds, seconds, rest_ns, rest_ns) + attributes
 

@@ -71,8 +71,8 @@ class RollbackGuardedClient(MountClient):
         await super().close()
 
     async def verify_no_rollback(self, within_s: float | None = None) -> None:
-        """Raise Diverged unless the store had the known history a moment ago. Raise the store's error if the check
-        fails, and DeadlineExceeded after ``within_s``."""
+        """Raise Diverged if a recent check shows that the store has lost revisions that this client has observed. Raise
+        the store's error if the check fails, and DeadlineExceeded after ``within_s`` seconds."""
         if _is_verifying.get():
             return
         for _ in range(2):  # the first response may be from before this process was frozen
@@ -130,7 +130,7 @@ class RollbackGuardedClient(MountClient):
 
 
 class _GuardedTransport(Transport):
-    """Verifies the history before each attempt, because a retry during an outage may reach a different store."""
+    """Checks for a store rollback before each attempt, because a retry during an outage may reach another store."""
 
     def __init__(self, store: RollbackGuardedClient) -> None:
         super().__init__(store.options)

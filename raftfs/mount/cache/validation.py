@@ -140,11 +140,9 @@ class CacheValidator:
                     await self._change_applied.wait()
 
     async def was_directory_moved_or_removed(self, directory: Inode, path: str, revision: int | None = None) -> bool:
-        """Return True if a directory was renamed or deleted, so that a response about a name below ``path`` did not
-        concern it. ``revision``: that of the response, if any.
-
-        Programs may still use the directory through a descriptor before the watch reports the change.
-        """
+        """Return True if ``directory`` was renamed or deleted, so that a response about a name below its old ``path``
+        describes another directory. ``revision`` is the response's revision, if known. Programs may still use the
+        directory through a descriptor before the watch reports the change."""
         is_known = directory is self._tree.root or (revision is not None and revision <= self._tree.applied_revision)
         if not (is_known or directory.is_new) and self._tree.path(directory) == path:
             with suppress(NotFound, NotADirectory):

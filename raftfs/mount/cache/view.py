@@ -218,7 +218,7 @@ class CachedView:
         return self.tree.path(parent) not in (path, None)
 
     def note_name_changes(self, first: int, last: int, *parents: Inode) -> None:
-        """Record a local change of names in these directories, which got the revisions ``first`` to ``last``."""
+        """Record that a local transaction (revisions ``first`` to ``last``) added or removed names in ``parents``."""
         self.validator.note_own_change(first, last)
         for parent in parents:
             parent.names_revision = max(parent.names_revision, last)
@@ -261,7 +261,7 @@ class CachedView:
         return self.attributes_reply(node, self.validator.remaining_ttl_s())
 
     def attributes_reply(self, node: Inode, ttl_s: float = 0.0) -> bytes:
-        """Return a GETATTR or SETATTR reply. ``ttl_s``: as in ``lookup_reply``."""
+        """Return a GETATTR or SETATTR reply, which the kernel may cache for ``ttl_s`` if the inode is current."""
         return replies.attributes_reply(self.pack_attributes(node), self._grant_kernel_ttl(node, ttl_s))
 
     def pack_attributes(self, node: Inode) -> bytes:

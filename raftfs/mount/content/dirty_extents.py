@@ -127,11 +127,8 @@ class DirtyExtents:
         return extent if isinstance(extent, BufferedExtent) and len(extent.data) > EXTENT_BYTES_MAX // 2 else None
 
     def write(self, start: int, data: bytes | bytearray | memoryview) -> None:
-        """Write data at an offset.
-
-        Here and in the following methods, the caller ensures that the range has no remote extent (``has_remote_data``),
-        and that any data appended before it was saved or given an offset (``convert_appends_to_writes``).
-        """
+        """Write data at an offset. Before any edit, the caller must ensure that the range has no ``RemoteExtent``, and
+        that earlier appended data was saved or given an offset (``convert_appends_to_writes``)."""
         if not data:
             return
         index = self._remove_range(start, start + len(data))

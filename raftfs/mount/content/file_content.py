@@ -231,7 +231,7 @@ class FileContent:
                 self._spill_or_raise()
 
     def _spill_or_raise(self) -> None:
-        """Like ``spill``, but raise FuseError (ENOSPC). Skip files that have a name. The caller holds ``_lock``."""
+        """Move an unlinked file's unsaved data to disk, or raise FuseError (ENOSPC). The caller holds ``_lock``."""
         if self._node.is_new or self._tree.path(self._node) is not None:
             return
         self._dirty.convert_appends_to_writes(self._version.entry.size)
@@ -258,7 +258,7 @@ class FileContent:
             self._append_complete.set()
 
     def end_append(self, thread: int | None = None) -> None:
-        """Record that no second part of an append will come from this thread, or with None, from any thread."""
+        """Record that the kernel will send no further part of ``thread``'s append; None means any thread's."""
         if thread in (None, self._append_thread):
             self._append_complete.set()
 
@@ -345,10 +345,8 @@ class FileContent:
             self.refresh()
 
     async def _attempt_save(self, path: str) -> None:
-        """Make one attempt to save the in-place changes, or if there are none, the appended data.
-
-        If the store's version differs from ``_version``, rebase onto it for the caller to retry. Raise other errors.
-        """
+        """Make one attempt to save the in-place changes, or if there are none, the appended data. If the store has a
+        different version by now, rebase the changes onto it so that the caller can retry. Raise other errors."""
         node, is_in_place = self._node, self._dirty.has_in_place_changes and self._pending_append is None
         changes = {IDENTITY_KEY: node.metadata.get(IDENTITY_KEY) or new_random_file_id()} | node.pending_metadata
         if (node.attributes.mode or 0) & (stat.S_ISUID | stat.S_ISGID):  # the kernel decides which writes clear these

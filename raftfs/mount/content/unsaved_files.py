@@ -26,7 +26,7 @@ _POLL_INTERVAL_S: Final = 0.05
 
 
 class LocalCopy(NamedTuple):
-    """A file's length and (offset, data) extents. Gaps are zeros, except ``missing_bytes`` that only the store has."""
+    """A file's length and its (offset, data) extents. Gaps are zeros, except for ``missing_bytes`` not held locally."""
 
     size: int
     extents: list[tuple[int, bytes | bytearray]]
@@ -34,8 +34,8 @@ class LocalCopy(NamedTuple):
 
 
 class UnsavedFile(NamedTuple):
-    """The record of a local copy. ``path``: its path in the store. ``mount``: the mount point through which it was
-    written. ``file``: the local file with its data. ``missing_bytes``: as in ``LocalCopy``."""
+    """Describes the local copy of an unsaved file: its ``path`` in the store, the ``mount`` point through which it was
+    written, the local ``file`` with its data, and the number of ``missing_bytes`` that only the store has."""
 
     path: str
     mount: str
@@ -132,6 +132,6 @@ class UnsavedFiles:
         return directory
 
     def delete_copy(self, directory: Path | None) -> None:
-        """Delete a copy after the file was saved after all, or deleted by a program."""
+        """Delete a local copy, because its file has since been saved to the store or deleted by a program."""
         if directory is not None:
             shutil.rmtree(directory, ignore_errors=True)

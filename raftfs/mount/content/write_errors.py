@@ -43,7 +43,7 @@ class WriteErrors:
             raise FuseError(self._errors[handle])
 
     def raise_unreported_on_fsync(self, node: Inode, handle: int) -> None:
-        """Like ``raise_if_failed``, but also raise any error of the file that no ``fsync`` has reported yet."""
+        """Raise the error of this handle or, if it has none, any error of the file that no ``fsync`` has reported."""
         unreported = self._unreported.pop(node, None)
         self.raise_if_failed(handle)
         if unreported is not None:

@@ -64,7 +64,7 @@ class MetadataHandlers:
             await self._save_changes(node, dict(node.pending_metadata))
 
     async def _save_changes(self, node: Inode, changes: MetadataChanges) -> None:
-        """Save metadata changes, for files only onto the known version, so that cached pages stay valid."""
+        """Save metadata changes. For a file, require that its version is unchanged, so that cached pages stay valid."""
         while (path := self._tree.path(node)) is not None:
             revision = None if node.is_directory else node.entry.revision
             try:

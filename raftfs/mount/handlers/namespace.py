@@ -89,7 +89,7 @@ class NamespaceHandlers:
         return await self._view.get_or_add(parent, name, EntryAtRevision(entry, entry.revision))
 
     def _is_under_lock(self, parent: Inode, name: str) -> bool:
-        """Return True if a lock covers this name. ``Writeback`` would save a file there without the lease."""
+        """Return True if a file lock covers this name, so that ``Writeback``, which uses no lease, must not save it."""
         return self._locks.lease_for_paths(self._view.child_path(parent, name)) is not None
 
     async def _run_retrying_if_parent_moved(
@@ -335,8 +335,8 @@ class NamespaceHandlers:
 
 
 def _rename_transaction(source: str, target: str, moved: Inode, existing: Inode | None, flags: int) -> Transaction:
-    """Return a transaction that the store rejects if a path has another type than the kernel was shown. A program
-    therefore never replaces something that it has not seen, least of all a directory with its contents."""
+    """Build a rename transaction that fails if either path's file type differs from the one reported to the kernel. A
+    program therefore never replaces something that it has not seen, such as a directory with its contents."""
     transaction = Transaction()
     if flags & _NO_REPLACE and existing is not None:
         raise FuseError(errno.EEXIST)

@@ -437,7 +437,7 @@ class OpenFiles:
         return b""
 
     async def _save_before_lock_change(self, node: Inode, unlocks: bool) -> None:
-        """Save a file before its locks change. Errors are deferred to the next call when the WAL index is unlocked:
+        """Save a file before its locks change. When unlocking SQLite's WAL index, defer any error to the next call:
         SQLite cannot handle a failure there, and no other machine gets that lock next."""
         for other in sqlite_files.files_covered_by_lock_on(node) if unlocks else ():
             await (self._try_to_save(other) if sqlite_files.is_wal_index(node) else self.save(other))

@@ -123,7 +123,7 @@ class FuseChannel:
             waiting[1].cancel()
 
     async def _release_killed_callers(self) -> None:
-        """Reply to the requests of killed programs, which cannot exit before. Modifying requests still complete."""
+        """Reply to killed programs, which cannot exit until they get a reply. Their writes still run to completion."""
         already_running: set[int] = set()
         while True:
             await asyncio.sleep(_KILL_CHECK_INTERVAL_S)

@@ -30,7 +30,7 @@ _SLOW_RECALL_POLL_S: Final = 1.0  # if the mount knows of no delegation but may 
 
 
 class LockStore(Protocol):
-    """The store's lock requests; ``MountClient`` documents them."""
+    """The store's API for locks and delegations; see ``MountClient`` for the documentation of each method."""
 
     async def lock(self, target: LockTarget, lease: HeldLease, requested: RangeLock) -> int | None: ...
     async def delegate(self, target: LockTarget, lease: HeldLease, number: int) -> int | None: ...
@@ -54,8 +54,8 @@ class _FileLockState:
 
 
 class Delegations:
-    """The locks and delegations under one lease. ``idle_s``: a delegation is returned after this long without a lock
-    request. ``shared_s``: how long no delegation is requested for a file that another client wants to lock."""
+    """Manages the locks and delegations held under one lease. A delegation is returned after ``idle_s`` without a lock
+    request, and is not requested for ``shared_s`` after another client has tried to lock the file."""
 
     def __init__(self, store: LockStore, lease: HeldLease, *, idle_s: float = 2.0, shared_s: float = 10.0) -> None:
         self._store, self.lease, self._idle_s, self._shared_s = store, lease, idle_s, shared_s
@@ -93,8 +93,8 @@ class Delegations:
         return [] if file is None else [lock for lock in file.locks if lock.owner == owner]
 
     async def lock(self, target: LockTarget, requested: RangeLock, *, may_delegate: bool = True) -> int | None:
-        """Acquire or release a lock. Return the store's revision if a request was sent and reported it. Raise LeaseHeld
-        if another owner has a conflicting lock, LeaseLost, or another error of the store."""
+        """Acquire or release a lock. Return the store's revision from the response, or None if there is none. Raise
+        LeaseHeld if another owner has a conflicting lock, LeaseLost, or another error of the store."""
         async with self._exclusive_access(target) as file:
             after, revision = apply_lock(file.locks, requested), None
             file.used_s = asyncio.get_running_loop().time()
@@ -180,7 +180,7 @@ class Delegations:
         file.number, file.is_returning = 0, False
 
     async def _poll_recalls(self) -> None:
-        """Return recalled and idle delegations, for as long as the mount may hold any."""
+        """Poll for recalls, and release recalled and idle delegations, for as long as the mount may hold any."""
         try:
             while (self._known_numbers or self._may_have_unknown) and not self.is_lost:
                 await asyncio.sleep(_RECALL_POLL_S if self._known_numbers else _SLOW_RECALL_POLL_S)
@@ -217,6 +217,6 @@ class Delegations:
                 await self._return_delegation(target, file)
 
     def close(self) -> None:
-        """Stop returning delegations; the lease is about to end."""
+        """Stop returning delegations to the store, because the lease is about to be released."""
         if self._recall_task is not None:
             self._recall_task.cancel()

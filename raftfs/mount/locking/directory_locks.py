@@ -56,7 +56,7 @@ class DirectoryLocks:
         self._tasks: set[asyncio.Task[None]] = set()
 
     async def on_open(self, node: Inode, handle: int, flags: int) -> None:
-        """Wait until a ``flock`` through this handle can succeed only while this machine has the token."""
+        """Wait until this machine holds the directory's lock in the store, or local ``flock`` calls are blocked."""
         if flags & (os.O_DIRECTORY | os.O_NONBLOCK) or self._view.store.pinned_revision is not None:
             return
         if (directory := self._by_inode.get(node)) is None:
@@ -109,7 +109,7 @@ class _DirectoryLock:
         self._blocker: asyncio.subprocess.Process | None = None
 
     async def rotate_token_among_machines(self) -> None:
-        """Pass the token between machines until the last handle is closed."""
+        """Take turns with other machines at holding the directory's lock in the store, until it is closed here."""
         try:
             while self.handle_count:
                 self.unused.clear()
@@ -144,8 +144,8 @@ class _DirectoryLock:
         await self._stop_lock_holding_process()
 
     async def _request_lock_token(self) -> bool:
-        """Return True if local programs may lock the directory. That includes the case that the store grants this mount
-        no locks at all, as with a read-only access token: the lock is then local."""
+        """Request the directory's lock in the store, and return True if local programs may now lock the directory. Also
+        return True if the store grants this mount no locks at all, as with read-only access: locking is then local."""
         try:
             delegations = await self._locks.ensure_lease()
             if self._lease_and_target is None or self._lease_and_target[0] is not delegations:

@@ -163,7 +163,7 @@ class LockManager:
         return abi.LOCK_OUT.pack(0, 0, fcntl.F_UNLCK, 0)
 
     async def list_locks(self, target: LockTarget) -> list[tuple[RangeLock, bool]]:
-        """Return the locks on a file by offset, each with whether it is held through this mount."""
+        """Return (lock, is held through this mount) pairs for all locks on a file, sorted by offset."""
         if self._delegations is not None and (locks := self._delegations.delegated_locks(target)) is not None:
             return [(lock, True) for lock in sorted(locks, key=lambda lock: lock.start)]
         return [
@@ -291,12 +291,12 @@ class LockManager:
     # Closing
 
     def process_holds_lock(self, node: Inode, owner_id: int) -> bool:
-        """Return True if ``on_flush`` would release a lock."""
+        """Return True if a process holds a lock on the file, which closing any of its descriptors would release."""
         file = self._files.get(_file_key(node))
         return file is not None and file.lease_of_owner(_store_owner_id(owner_id)) is not None
 
     def handle_holds_lock(self, node: Inode, handle: int) -> bool:
-        """Return True if ``on_release`` would release a lock."""
+        """Return True if an open file handle holds a lock, which closing its last descriptor would release."""
         file = self._files.get(_file_key(node))
         return file is not None and any(file.lease_of_owner(owner) for owner in _owners_using_handle(file, handle))
 
@@ -381,7 +381,6 @@ class LockManager:
         return [*([own] if own else []), *self._locked_files_covering_paths(self._tree.path(node) or node.entry.path)]
 
     def is_under_lock(self, node: Inode) -> bool:
-        """Return True if a local program holds a lock that covers this file."""
         return _lease_preferring_lost(self._locked_files_covering_inode(node)) is not None
 
     async def verify_lease(self, node: Inode) -> None:

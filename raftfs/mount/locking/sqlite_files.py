@@ -52,8 +52,8 @@ def files_covered_by_lock_on(node: Inode) -> list[Inode]:
 
 
 class WalCommitDetector:
-    """Detects the writes that commit a transaction in one write-ahead log. Below ``synchronous=FULL``, no ``fsync``
-    follows them, so they are the last calls through which SQLite can learn that the commit was not saved."""
+    """Detects the writes that commit a transaction in one SQLite write-ahead log. Unless ``synchronous`` is FULL or
+    higher, no ``fsync`` follows them, so they are the last calls that can report a failed save of the commit."""
 
     def __init__(self) -> None:
         self._frame_bytes = 0
